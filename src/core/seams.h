@@ -199,8 +199,9 @@ struct rb_core_gateways {
      */
     bool (*msg)(void *ctx, struct rb_account *account, const struct rb_msg *msg,
                 const struct rb_way *way);
-    /** Takes a message to "_GR_." that a route or a gateway has brought. */
-    void (*reply)(void *ctx, struct rb_account *account, const struct rb_msg *msg);
+    /** Takes a message to "_GR_." that a route or a gateway has brought. `origin`: as in way.h. */
+    void (*reply)(void *ctx, struct rb_account *account, const struct rb_msg *msg,
+                  struct rb_slice origin);
     /** Takes what another shard has passed to this one (rb_core_shards.forward). */
     void (*mailed)(void *ctx, const struct rb_forward *forward, struct rb_account *account,
                    const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);

@@ -64,12 +64,12 @@ struct rb_account *rb_gateway_account(struct rb_gateway *gateway, const struct r
     return gateway->last;
 }
 
-/* Handles a message or interest (invariant 1). */
+/* Handles a message or interest (invariant 1). The only origin is that of messages.c. */
 static void take_traffic(struct rb_gateway *gateway, const struct rb_route_op *op)
 {
     bool is_msg = op->kind == RB_ROUTE_MSG;
     if (gateway->state != RB_GATEWAY_ESTABLISHED || is_msg == gateway->outbound ||
-        op->origin.len > 0) {
+        op->origin.len > (is_msg ? 1 : 0)) {
         rb_conn_log(&gateway->link.conn, RB_LOG_ERR,
                     "Received unexpected %s from gateway on %s connection",
                     is_msg ? "message" : "interest", gateway->outbound ? "outbound" : "inbound");

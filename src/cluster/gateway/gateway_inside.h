@@ -197,7 +197,8 @@ struct rb_slice rb_gateways_map_reply(struct rb_gateways *gateways,
 /** Returns the live cluster that a mapped subject names, as a set. */
 uint64_t rb_gateways_named_by(const struct rb_gateways *gateways, struct rb_slice mapped);
 /** As rb_core_gateways.reply. */
-void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct rb_msg *msg);
+void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct rb_msg *msg,
+                            struct rb_slice origin);
 
 /* jetstream.c */
 /** Fills in what INFO says of JetStream, and returns a hash of that. `roster` NULL: no servers. */

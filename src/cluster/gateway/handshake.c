@@ -48,6 +48,7 @@ static uint64_t describe(const struct rb_gateways *gateways, bool trusted, struc
                                 .gateway_url = rb_slice_of(urls->text, url.len),
                                 .gateway_urls = urls->items,
                                 .gateway_url_count = urls->count,
+                                .leaf_origin = true,
                                 .gateway_nrp = true,
                                 .gateway_iom = true };
     return rb_slice_hash(rb_slice_of(urls->text, len)) +
@@ -163,6 +164,8 @@ static void log_in(struct rb_gateway *gateway, const struct rb_route_info *info)
     gateway->about = (struct rb_gateway_outbound){ .cid = link->conn.cid,
                                                    .rtt_ns = UINT32_MAX,
                                                    .ringbus = info->ringbus_version.len > 0,
+                                                   .takes_origin = info->ringbus_version.len > 0 &&
+                                                                   info->leaf_origin,
                                                    .traces = info->proto >= PROTO_TRACES };
     memcpy(gateway->about.server_id, link->peer_id, sizeof(link->peer_id));
     memcpy(gateway->about.server_name, link->peer_name, sizeof(link->peer_name));

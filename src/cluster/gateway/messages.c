@@ -6,6 +6,9 @@
 #include "core/deliver/trace.h"
 
 #define NOBODY RB_GATEWAYS_MAX
+/* The origin of every leaf node's message. It keeps the message from isolated leaf nodes; the true
+ * name would also keep it from others of that name. */
+#define SOME_LEAF RB_S("*")
 
 /* Clusters that get the same line, and whose connections one shard has. */
 struct target {
@@ -25,8 +28,11 @@ static bool write_msg(const struct target *to, const struct rb_msg *msg)
     bool sent = false;
     for (uint64_t rest = to->clusters; rest != 0; rest &= rest - 1) {
         struct rb_gateway *gateway = to->gateways->slots[first_of(rest)].outbound;
-        sent |= gateway != NULL && rb_conn_open(&gateway->link.conn) &&
-                rb_link_send_msg(&gateway->link, to->account, &to->line, msg);
+        if (gateway != NULL && rb_conn_open(&gateway->link.conn)) {
+            struct rb_link_line line = to->line;
+            line.origin.len = gateway->about.takes_origin ? line.origin.len : 0;
+            sent |= rb_link_send_msg(&gateway->link, to->account, &line, msg);
+        }
     }
     return sent;
 }
@@ -39,7 +45,9 @@ static bool send_to(void *ctx, const struct rb_msg *msg)
     if (shard == core->options.shard_index) {
         return write_msg(to, msg);
     }
-    const struct rb_forward forward = { .to = RB_FORWARD_GATEWAYS, .number = to->clusters };
+    const struct rb_forward forward = { .to = RB_FORWARD_GATEWAYS,
+                                        .number = to->clusters,
+                                        .mark = to->line.origin };
     return core->shards.forward(core->shards.ctx, shard, &forward, to->account->id, msg,
                                 to->line.queues, to->line.queue_count);
 }
@@ -48,12 +56,13 @@ static void send_mailed(void *ctx, const struct rb_forward *forward, struct rb_a
                         const struct rb_msg *msg, const struct rb_slice *queues,
                         uint32_t queue_count)
 {
-    const struct target to = {
-        ctx,
-        account,
-        forward->number,
-        { .account = account->name, .queues = queues, .queue_count = queue_count }
-    };
+    const struct target to = { ctx,
+                               account,
+                               forward->number,
+                               { .origin = forward->mark,
+                                 .account = account->name,
+                                 .queues = queues,
+                                 .queue_count = queue_count } };
     (void)write_msg(&to, msg);
 }
 
@@ -116,7 +125,8 @@ static void list_groups(struct target *to, const struct rb_match *match, const s
         }
     }
     to->line.queues = gateways->queues;
-    to->line.queue_count = rb_way_fit_line(to->account, msg, 0, gateways->queues, count);
+    to->line.queue_count =
+        rb_way_fit_line(to->account, msg, to->line.origin.len, gateways->queues, count);
 }
 
 /* The core's hook */
@@ -157,7 +167,11 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
                      const struct rb_way *way)
 {
     struct rb_gateways *gateways = ctx;
-    const struct target to = { gateways, account, 0, { .account = account->name } };
+    const struct target to = { gateways,
+                               account,
+                               0,
+                               { .origin = way->origin.len > 0 ? SOME_LEAF : RB_S(""),
+                                 .account = account->name } };
     if (rb_reply_is_mapped(msg->subject)) {
         return send_all(to, rb_gateways_named_by(gateways, msg->subject), 0, NULL, msg);
     }
@@ -204,6 +218,7 @@ void rb_gateway_deliver(struct rb_gateway *gateway, const struct rb_route_op *op
     struct rb_way way = { .from = RB_FROM_GATEWAY,
                           .queues = op->queues,
                           .queue_count = op->queue_count,
+                          .origin = op->origin,
                           .hint = &link->conn.hint };
     rb_link_read_msg(link, account, op, &msg);
     if (gateway->about.ringbus || rb_gateway_may_enter(gateway, op->subject)) {

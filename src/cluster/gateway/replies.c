@@ -92,7 +92,8 @@ static uint64_t peer_named_by(const struct rb_gateways *gateways, struct rb_slic
     return rest & -rest;
 }
 
-void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct rb_msg *msg)
+void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct rb_msg *msg,
+                            struct rb_slice origin)
 {
     const struct rb_gateways *gateways = ctx;
     const struct rb_core_cluster *cluster = &gateways->core->cluster;
@@ -104,7 +105,7 @@ void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct 
         msg->reply.len == 0 ? RB_S("") : rb_replies_find(account, msg->reply);
     uint64_t peer = rb_msg_is_routed(msg) ? 0 : peer_named_by(gateways, msg->subject);
     answer.reply = mapped_reply.len > 0 ? mapped_reply : msg->reply;
-    if (peer != 0 && cluster->msg(cluster->ctx, peer, account, &answer, RB_S(""), NULL, 0)) {
+    if (peer != 0 && cluster->msg(cluster->ctx, peer, account, &answer, origin, NULL, 0)) {
         return;
     }
     answer.subject = rb_reply_plain(msg->subject);
@@ -113,6 +114,7 @@ void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct 
     struct rb_way way = { .from = rb_slice_starts(answer.subject, RB_S("_R_.")) ? RB_FROM_GATEWAY
                                                                                 : RB_FROM_LEAF,
                           .all_groups = true,
+                          .origin = origin,
                           .mapped_reply = mapped_reply };
     if (!rb_reply_is_mapped(answer.subject)) {
         (void)rb_deliver_on_way(account, &answer, &way);

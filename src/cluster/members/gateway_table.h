@@ -46,8 +46,9 @@ struct rb_gateway_outbound {
     char server_id[RB_LINK_TEXT_MAX], server_name[RB_LINK_TEXT_MAX];
     char domain[RB_LINK_TEXT_MAX]; /* of the cluster's JetStream */
     bool ringbus, traces, jetstream;
-    bool clustered; /* that JetStream can form a meta group with others */
-    bool settled;   /* `jetstream` is known */
+    bool takes_origin; /* it may be told that a message is a leaf node's */
+    bool clustered;    /* that JetStream can form a meta group with others */
+    bool settled;      /* `jetstream` is known */
 };
 
 struct rb_gateway_about {

@@ -29,7 +29,7 @@ static bool send_mapped(struct rb_account *account, const struct rb_msg *msg, st
     struct rb_delivery d;
     struct rb_served served;
     if (way->from >= RB_FROM_ROUTE && gateways->reply != NULL) {
-        gateways->reply(gateways->ctx, account, msg);
+        gateways->reply(gateways->ctx, account, msg, way->origin);
         return true;
     }
     begin_delivery(&d, account, msg, NULL);

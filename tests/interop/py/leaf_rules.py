@@ -316,6 +316,39 @@ def check_isolated_messages(ringbus):
             expect(raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream)
 
 
+def check_isolated_clusters(ringbus):
+    """Isolation holds across a gateway, also for a subject with the prefix of a reply."""
+    accounts = ACCOUNTS.replace("{", "{ S {},", 1) + "system_account: S\n"
+    with Site(4) as site:
+        gateway = 'gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [{ name: G0, url: "nats://127.0.0.1:%d" }] }'
+        near, far = (site.client(site.node(ringbus, "hub%d" % at, block(site.ports[at]) + gateway % (at, site.ports[2 + at], site.ports[2]), accounts))
+                     for at in range(2))
+        senders = [site.raw(site.ports[0], isolate=True) for _ in range(4)]  # on both shards
+        isolated, other = site.raw(site.ports[1], isolate=True), site.raw(site.ports[1], isolate=False)
+        for raw in (isolated, other, senders[0]):
+            raw.send(b"LS+ ask\r\n" if raw is senders[0] else b"LS+ news\r\n")
+            raw.lines()
+        sync([near, far])
+
+        def prefix():
+            far.send(b"UNSUB 1\r\nSUB asked 1\r\nPUB ask asked 0\r\n\r\n")
+            return next((line.split()[2].removesuffix("asked") for line in senders[0].lines() if line.startswith("LMSG ask _GR_.")), None)
+
+        def arrives():
+            near.pub("news", b"public")
+            return "public" in other.lines()
+
+        mapped = timing.until(prefix).encode()
+        expect(timing.until(arrives), "the interest does not cross")
+        for raw in senders:
+            raw.send(b"LMSG news 7\r\nprivate\r\nLMSG %snews 7\r\nprivate\r\n" % mapped)
+        other.receive_until(lambda stream: stream.count(b"private") == 8)
+        expect(other.stream.count(b"private") == 8, "the other leaf node got %r" % other.stream)
+        near.pub("news", b"last")
+        isolated.receive_until(lambda stream: b"last" in stream)
+        expect(b"last" in isolated.stream and b"private" not in isolated.stream, "the isolated leaf node got %r" % isolated.stream)
+
+
 def check_payload_limits(ringbus):
     accounts = "accounts { %s }\n" % ",".join("%s { users: [{ user: %s, password: %s }], limits { max_payload: %d } }" % (user.upper(), user, user, limit)
                                               for user, limit in (("a", 100), ("b", -1), ("c", 200), ("d", 300)))
@@ -544,7 +577,7 @@ def cases(ringbus, oracle, certs):
     for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
         yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
     for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
-                  check_mapped_replies, check_forged_prefixes, check_isolated_messages, check_payload_limits,
+                  check_mapped_replies, check_forged_prefixes, check_isolated_messages, check_isolated_clusters, check_payload_limits,
                   check_forged_headers, check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
