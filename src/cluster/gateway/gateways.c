@@ -30,6 +30,7 @@ struct rb_link_options rb_gateways_link_options(const struct rb_gateways *gatewa
                                      .pass = options->pass,
                                      .tls_map = options->tls_map,
                                      .tls_known_urls = options->tls_known_urls,
+                                     .settled_login = gateways->settled_login,
                                      .auth_timeout_ns = options->auth_timeout_ns,
                                      .tls_timeout_ns = options->tls_timeout_ns,
                                      .write_deadline_ns = options->write_deadline_ns,
@@ -176,7 +177,7 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
     rb_node_hash(core->options.info.server_name, core->cluster.node_hash);
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;
     const struct rb_link_options options = rb_gateways_link_options(gateways);
-    gateways->login = rb_link_login_hash(&options);
+    gateways->login = gateways->settled_login = rb_link_login_hash(&options);
     if (core->options.shard_index == 0) {
         rb_gateway_table_set_login(table, rb_link_login_mark(&options), false);
         configure(gateways);

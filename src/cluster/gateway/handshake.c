@@ -80,6 +80,9 @@ void rb_gateways_send_news(struct rb_gateways *gateways)
     uint64_t before = gateways->info_hash;
     const uint64_t logins = gateways->logins;
     gateways->logins = rb_gateway_table_logins(gateways->table);
+    if (gateways->logins != logins) {
+        gateways->settled_login = gateways->login;
+    }
     gateways->info_hash = describe(gateways, true, &own);
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {

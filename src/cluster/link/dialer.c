@@ -7,6 +7,7 @@
 /* Attempts in quick succession to reach a certain server at an address that several share. */
 #define MISDIRECTED_MAX 200u
 #define MISDIRECTED_NS UINT32_C(10000000)
+#define OUTDATED_NS (RB_SECOND_NS / 20)
 
 void *rb_dialer_acquire(struct rb_link_port *port, const struct rb_dialer_kind *kind)
 {
@@ -79,6 +80,7 @@ static void connect_to(struct rb_dialer *dialer, const struct rb_addr *addr)
     }
     dialer->kind->dialled(dialer);
     struct rb_link_options options = rb_link_options(dialer->link);
+    dialer->link->dialled_login = options.settled_login;
     rb_link_arm(dialer->link, options.proxy != NULL          ? options.proxy->timeout_ns
                               : options.dial_timeout_ns != 0 ? options.dial_timeout_ns
                                                              : CONNECT_NS);
@@ -136,6 +138,8 @@ void rb_dialer_lose(struct rb_dialer *dialer)
     link->dialer = NULL;
     if (dialer->ended) {
         rb_dialer_end(dialer);
+    } else if (link->outdated) {
+        rb_dialer_arm(dialer, OUTDATED_NS, 0);
     } else if (link->misdirected && ++dialer->misdirected < MISDIRECTED_MAX) {
         rb_dialer_arm(dialer, 0, MISDIRECTED_NS);
     } else {

@@ -94,12 +94,14 @@ struct rb_link {
     bool dialled;     /* by this server; a route that is being replaced has no dialer */
     bool is_local;    /* it was dialled from the address that it goes to */
     bool misdirected; /* it has led to another server than the one that was meant */
+    bool outdated;    /* a reload has changed the login while it was dialled */
     struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
     uint64_t stuck_send_ns;            /* start of the send that last missed its deadline */
     char why[RB_WHY_MAX]; /* it ends, where that says more than the reason of the close */
     /* Of an accepted link: hashes of the credentials that it gave, and of the options that took them. */
     uint64_t offered_login, accepted_login;
+    uint64_t dialled_login; /* of a dialled link: the options' settled_login at its begin */
     /* What the peer says of itself, in CONNECT or INFO. */
     char peer_id[RB_LINK_TEXT_MAX], peer_name[RB_LINK_TEXT_MAX], peer_cluster[RB_LINK_TEXT_MAX];
     bool peer_cluster_dynamic;

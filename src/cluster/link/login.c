@@ -86,12 +86,19 @@ static void set_credentials(const struct rb_link *link, struct rb_route_connect 
 void rb_link_send_connect(struct rb_link *link, struct rb_route_connect *connect, bool log_in)
 {
     struct rb_core *core = link->conn.core;
+    const struct rb_link_options options = rb_link_options(link);
+    /* Until all shards have a new login, one may dial a server that another is about to shut out. */
+    if (link->dialled_login != rb_link_login_hash(&options)) {
+        link->outdated = link->conn.quiet = true;
+        rb_conn_want_end(&link->conn, RB_CLOSE_ROUTE_REMOVED, true);
+        return;
+    }
     if (log_in) {
         set_credentials(link, connect);
     }
     connect->name = core->options.info.server_id;
     connect->headers = core->options.headers;
-    connect->tls_required = rb_link_options(link).tls_dial != NULL;
+    connect->tls_required = options.tls_dial != NULL;
     connect->echo = connect->leaf_origin = connect->leaf_no_cluster = true;
     struct rb_buf *buf = rb_buf_acquire(&core->bufs, RB_LINK_INFO_BYTES_MAX);
     rb_link_write_line(link, buf,

@@ -42,6 +42,7 @@ struct rb_link_options {
     uint32_t url_count;
     const char *user, *pass;
     bool tls_map, tls_known_urls;
+    uint64_t settled_login; /* the hash of the last login that all shards have applied */
     uint64_t auth_timeout_ns, tls_timeout_ns, write_deadline_ns, permissions_bytes;
     enum rb_compression compression;
     const uint64_t *rtt_thresholds_ns;

@@ -274,8 +274,8 @@ void rb_gateway_table_set_login(struct rb_gateway_table *table, struct rb_login_
     pthread_mutex_lock(&table->lock);
     table->mark = mark;
     table->demands_mark = demands;
-    atomic_fetch_add(&table->logins, 1);
-    unlock(table, false);
+    const bool changed = atomic_fetch_add(&table->logins, 1) > 0;
+    unlock(table, changed);
 }
 
 uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table)

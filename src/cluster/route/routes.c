@@ -254,20 +254,23 @@ static struct rb_link_options link_options(const struct rb_link_port *port)
 {
     const struct rb_core *core = port->core;
     const struct rb_cluster_options *options = core->settings->cluster;
-    return (struct rb_link_options){ .tls_accept = core->settings->route_accept,
-                                     .tls_dial = core->settings->route_dial,
-                                     .urls = options->routes,
-                                     .url_count = options->route_count,
-                                     .user = options->user,
-                                     .pass = options->pass,
-                                     .tls_map = options->tls_map,
-                                     .tls_known_urls = options->tls_known_urls,
-                                     .auth_timeout_ns = options->auth_timeout_ns,
-                                     .tls_timeout_ns = options->tls_timeout_ns,
-                                     .write_deadline_ns = options->write_deadline_ns,
-                                     .permissions_bytes = options->permissions_bytes,
-                                     .compression = options->compression,
-                                     .rtt_thresholds_ns = options->rtt_thresholds_ns };
+    return (struct rb_link_options){
+        .tls_accept = core->settings->route_accept,
+        .tls_dial = core->settings->route_dial,
+        .urls = options->routes,
+        .url_count = options->route_count,
+        .user = options->user,
+        .pass = options->pass,
+        .tls_map = options->tls_map,
+        .tls_known_urls = options->tls_known_urls,
+        .settled_login = RB_CONTAINER(port, const struct rb_routes, port)->terms.login,
+        .auth_timeout_ns = options->auth_timeout_ns,
+        .tls_timeout_ns = options->tls_timeout_ns,
+        .write_deadline_ns = options->write_deadline_ns,
+        .permissions_bytes = options->permissions_bytes,
+        .compression = options->compression,
+        .rtt_thresholds_ns = options->rtt_thresholds_ns
+    };
 }
 
 void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_members *members)

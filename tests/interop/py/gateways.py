@@ -6,6 +6,7 @@
 Mixed super-clusters need $NATS_SERVER. The last line printed is "gateways: N passed, N failed, N skipped".
 """
 
+import contextlib
 import hashlib
 import itertools
 import json
@@ -388,6 +389,24 @@ def check_mapped_reply(binary):
         expect(client.wait(lambda _: "newer" in client.got) and bodies(client, "newer") == ["2"], "%r" % client.got)
 
 
+def check_dialled_before_reload(binary):
+    """Only a connection that the server has chosen to make under a new login gets the password."""
+    with Site(east=1, west=1) as site:
+        listener, east = listen_as(site, "west"), site.start(binary, "east", block=LOGIN % "first", shards=4)
+        early = site.enter_context(listener.accept()[0])
+        east.change(block=LOGIN % "second")
+
+        def answer(sock):
+            sock.settimeout(timing.LIMIT)
+            with contextlib.suppress(ConnectionError):
+                sock.sendall(info_line())
+                return sock.recv(65536)
+            return b""
+
+        expect(answer(early) == b"", "the server has logged in")
+        expect(timing.until(lambda: b'"pass":"second"' in answer(site.enter_context(listener.accept()[0]))), "no login with the new password")
+
+
 def cluster_hash(name):
     return bytes(b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"[byte % 62] for byte in hashlib.sha256(name.encode()).digest()[:6])
 
@@ -439,7 +458,7 @@ def cases(ringbus, oracle, certs):
     yield from mixtures("known URLs %s", check_certificates, ringbus, oracle, "rrr", certs, "verify_cert_and_check_known_urls: true", "")
     yield "names", given(check_names, ringbus, certs)
     for check in (check_forgotten, check_reload, check_refusals, check_wrong_cluster, check_first_and_last, check_nearest, check_mapped_reply,
-                  check_returns, check_stale, check_stuck):
+                  check_dialled_before_reload, check_returns, check_stale, check_stuck):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
 
 
