@@ -238,7 +238,7 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
     }
     rb_list_append(&account->conns, &conn->account_link);
     rb_account_serve(account);
-    if (!rb_link_check_pins(link) || !rb_leaf_check_domain(leaf, account) ||
+    if (!rb_link_check_certificate(link) || !rb_leaf_check_domain(leaf, account) ||
         !take_seat(leaf, account)) {
         return false;
     }

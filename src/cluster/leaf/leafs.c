@@ -70,7 +70,7 @@ static void apply_reload(struct rb_leaf *leaf)
         rb_conn_want_end(&link->conn, RB_CLOSE_MISSING_ACCOUNT, false);
     } else if (mode != leaf->configured && !rb_link_recompress(link)) {
         rb_conn_want_end(&link->conn, RB_CLOSE_CLIENT, false); /* to negotiate anew */
-    } else if (rb_link_check_pins(link) && check_limit(leaf)) {
+    } else if (rb_link_check_certificate(link) && check_limit(leaf)) {
         leaf->configured = mode;
         rb_leaf_announce_mappings(leaf);
         rb_leaf_revalidate(leaf);

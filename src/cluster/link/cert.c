@@ -59,7 +59,7 @@ bool rb_link_is_certified(const struct rb_link *link)
            (has_user(options, &subject.with_domain, 1) || has_user(options, &subject.text, 1));
 }
 
-bool rb_link_check_pins(struct rb_link *link)
+bool rb_link_check_certificate(struct rb_link *link)
 {
     struct rb_conn *conn = &link->conn;
     const struct rb_link_options options = rb_link_options(link);

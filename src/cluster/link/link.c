@@ -152,7 +152,7 @@ void rb_link_stop_all(struct rb_list *links)
 
 void rb_link_open(struct rb_link *link)
 {
-    if (!rb_link_check_pins(link)) { /* a reload has come since the handshake began */
+    if (!rb_link_check_certificate(link)) { /* a reload has come since the handshake began */
         return;
     }
     set_state(link, link->kind == &rb_link_anonymous ? RB_LINK_LOGIN : RB_LINK_OPEN);

@@ -212,7 +212,7 @@ void rb_link_time_out(struct rb_link *link);
 
 /* cert.c */
 /** False: the present pinned_certs or ca_file shut the peer out, and the link ends. */
-bool rb_link_check_pins(struct rb_link *link);
+bool rb_link_check_certificate(struct rb_link *link);
 /** True if the peer's certificate has a name that the options accept. */
 bool rb_link_is_certified(const struct rb_link *link);
 /** Returns the first DNS name without a wildcard in the peer's certificate; empty: none. */

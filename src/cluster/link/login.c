@@ -213,7 +213,7 @@ bool rb_link_revalidate(struct rb_link *link)
     if (!rb_conn_open(&link->conn) || link->state < RB_LINK_LOGIN) {
         return true;
     }
-    if (rb_link_check_pins(link) && !link->dialled && link->state == RB_LINK_OPEN &&
+    if (rb_link_check_certificate(link) && !link->dialled && link->state == RB_LINK_OPEN &&
         !keeps_login(link)) {
         rb_link_finish_login(link, false);
     }

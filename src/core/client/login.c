@@ -57,7 +57,7 @@ static bool join_account(struct rb_conn *conn, struct rb_account *account)
     if (conn->account == account && !rb_list_empty(&conn->account_link)) {
         return true;
     }
-    if (!rb_client_is_pinned(conn)) { /* a reload has come since its handshake began */
+    if (!rb_client_is_certified(conn)) { /* a reload has come since its handshake began */
         rb_conn_want_end(conn, RB_CLOSE_TLS, false);
         return false;
     }

@@ -194,7 +194,7 @@ bool rb_conn_is_pinned(const struct rb_conn *conn, const struct rb_tls_context *
            rb_tls_context_pins(tls, peer->certs[0].spki_sha256);
 }
 
-bool rb_client_is_pinned(const struct rb_conn *conn)
+bool rb_client_is_certified(const struct rb_conn *conn)
 {
     const struct rb_core_settings *settings = conn->core->settings;
     const bool needs_tls = conn->type == RB_TYPE_STANDARD && conn->core->options.info.tls_required;
@@ -237,7 +237,7 @@ void rb_client_revalidate(struct rb_conn *conn, const struct rb_policy *before)
     enum rb_close_reason reason = RB_CLOSE_NONE;
     bool validated = rb_conn_open(conn) && !rb_list_empty(&conn->account_link);
     if (validated) {
-        reason = rb_client_is_pinned(conn)
+        reason = rb_client_is_certified(conn)
                      ? rb_conn_why_refused(conn, before, core->settings->policy, &user)
                      : RB_CLOSE_TLS;
     }
