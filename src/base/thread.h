@@ -8,12 +8,18 @@
 #define RB_THREAD_STACK_BYTES (8u << 20)
 
 /** False: the system has no thread or memory to give. */
-static inline bool rb_thread_start(pthread_t *ret_thread, void *(*run)(void *), void *ctx)
+static inline bool rb_thread_start_sized(pthread_t *ret_thread, void *(*run)(void *), void *ctx,
+                                         size_t stack_bytes)
 {
     pthread_attr_t attributes;
     (void)pthread_attr_init(&attributes);
-    (void)pthread_attr_setstacksize(&attributes, RB_THREAD_STACK_BYTES);
+    (void)pthread_attr_setstacksize(&attributes, stack_bytes);
     const bool started = pthread_create(ret_thread, &attributes, run, ctx) == 0;
     (void)pthread_attr_destroy(&attributes);
     return started;
+}
+
+static inline bool rb_thread_start(pthread_t *ret_thread, void *(*run)(void *), void *ctx)
+{
+    return rb_thread_start_sized(ret_thread, run, ctx, RB_THREAD_STACK_BYTES);
 }

@@ -17,6 +17,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/thread.h"
 #include "base/work.h"
 
 #define RESPONDER_THREADS_MAX (RB_OCSP_THREADS_MAX / 2)
@@ -192,13 +193,9 @@ void rb_ocsp_threads_join(struct rb_ocsp *ocsp)
 bool rb_ocsp_thread_start(pthread_t *thread, void *(*run)(void *ocsp), struct rb_ocsp *ocsp)
 {
     sigset_t all, before;
-    pthread_attr_t attributes;
-    (void)pthread_attr_init(&attributes);
-    (void)pthread_attr_setstacksize(&attributes, STACK_BYTES);
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool started = pthread_create(thread, &attributes, run, ocsp) == 0;
-    (void)pthread_attr_destroy(&attributes);
+    const bool started = rb_thread_start_sized(thread, run, ocsp, STACK_BYTES);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (started) {
         (void)pthread_setname_np(*thread, "rb-ocsp");
