@@ -86,24 +86,6 @@ __attribute__((noinline)) static bool is_request(struct rb_slice subject)
            !rb_slice_starts(subject, RB_S("$JS.API.DIRECT.GET."));
 }
 
-/* Delivers a message of a user with permissions that may be a request for dead letters. */
-__attribute__((noinline)) static bool deliver_guarded(struct rb_conn *conn, struct rb_msg *msg)
-{
-    char text[RB_LETTER_SUBJECT_MAX];
-    const struct rb_slice letters = rb_letter_guard_subject(RB_S(""), msg, text);
-    const bool denied = letters.len > 0 && !rb_perms_publish_every(conn->perms, letters);
-    struct rb_buf *const marked = denied ? rb_letter_guard_mark(conn->core, msg) : NULL;
-    if (denied && marked == NULL) {
-        return false;
-    }
-    const bool delivered =
-        (msg->trace == NULL ? rb_deliver_publish : rb_deliver_traced)(conn->account, msg);
-    if (marked != NULL) {
-        rb_buf_release(marked);
-    }
-    return delivered;
-}
-
 static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
                                                           const struct rb_op *op,
                                                           struct rb_slice subject,
@@ -133,7 +115,7 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
     }
     uint32_t shared_bytes = core->shared_bytes;
     bool delivered = conn->perms != NULL && rb_letter_guard_applies(subject)
-                         ? deliver_guarded(conn, &msg)
+                         ? rb_letter_guard_publish(conn->account, &msg)
                      : trace == NULL ? rb_deliver_publish(conn->account, &msg)
                                      : rb_deliver_traced(conn->account, &msg);
     bool fans_out =

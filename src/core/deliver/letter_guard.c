@@ -7,6 +7,9 @@
 
 #include <stdio.h>
 
+#include "core/account/perms.h"
+#include "core/conn/conn.h"
+#include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
 #include "proto/header.h"
 
@@ -101,4 +104,22 @@ struct rb_buf *rb_letter_guard_mark(struct rb_core *core, struct rb_msg *msg)
 bool rb_letter_guard_is_marked(struct rb_slice headers)
 {
     return headers.len > 0 && rb_header_get(headers, MARK).ptr != NULL;
+}
+
+bool rb_letter_guard_publish(struct rb_account *account, struct rb_msg *msg)
+{
+    char text[RB_LETTER_SUBJECT_MAX];
+    const struct rb_slice letters = letters_for(msg->subject, msg, text);
+    const bool denied = letters.len > 0 &&
+                        (msg->from == NULL || !rb_perms_publish_every(msg->from->perms, letters));
+    struct rb_buf *const marked = denied ? rb_letter_guard_mark(account->core, msg) : NULL;
+    if (denied && marked == NULL) {
+        return false;
+    }
+    const bool delivered =
+        (msg->trace == NULL ? rb_deliver_publish : rb_deliver_traced)(account, msg);
+    if (marked != NULL) {
+        rb_buf_release(marked);
+    }
+    return delivered;
 }

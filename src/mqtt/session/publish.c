@@ -17,6 +17,7 @@
 #include "core/account/perms.h"
 #include "core/client/shared.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/letter_guard.h"
 #include "mqtt/wire/sparkplug.h"
 #include "mqtt/wire/topic.h"
 #include "proto/header.h"
@@ -324,8 +325,12 @@ void rb_mqtt_publish_live(struct rb_mqtt_session *session, const struct rb_mqtt_
         (void)rb_account_publish(account, certificate, RB_S(""), 0, rb_mqtt_body(message));
     }
     if (session->conn == NULL || !session->accepted) { /* a will */
-        (void)rb_account_publish(account, message->subject, message->reply, message->header_len,
-                                 message->payload);
+        (void)rb_letter_guard_publish(account,
+                                      &(struct rb_msg){ .subject = message->subject,
+                                                        .reply = message->reply,
+                                                        .payload = message->payload,
+                                                        .header_len = message->header_len,
+                                                        .published_ns = account->core->now_ns });
         return;
     }
     const struct rb_op op = { .subject = message->subject,

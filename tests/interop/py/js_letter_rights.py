@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Who may name a stream for dead letters (docs/jetstream.md): users, importers and leaf nodes, through each server of a cluster."""
+"""Who may name a stream for dead letters (docs/jetstream.md): users, importers, leaf nodes and MQTT clients, through each server."""
 
 import json
 import sys
@@ -8,6 +8,7 @@ import tempfile
 import checks
 import clusters
 import jetstream
+import mqtt_servers
 from checks import expect
 from js_servers import LOST, until
 from js_settings import ask
@@ -97,8 +98,22 @@ def check(binary, count):
         check_restore(admin, login(hubs[0], "allow"))
 
 
+def check_mqtt(binary):
+    """A publish and a will, which the server sends when the client's connection is gone."""
+    with mqtt_servers.Stage(binary, None, 5) as stage:
+        stage.serve(ACCOUNTS)
+        admin, login = stage.nats("a"), mqtt_servers.login("deny")
+        ask(admin, "STREAM.CREATE.JOBS", {"name": "JOBS"})
+        sid = admin.subscribe("answer")
+        request = {"topic": "$JS/API/CONSUMER/CREATE/JOBS/new", "payload": document("new", "AUDIT"), "response_topic": "answer"}
+        for send in (lambda: stage.client(**login).publish(**request), lambda: stage.client(will=request, **login).close()):
+            send()
+            answer = mqtt_servers.hear(admin, sid).body.decode()
+            expect(DENIED in answer, answer)
+
+
 def cases(binary):
-    return [("one server", checks.given(check, binary, 1)), ("two servers", checks.given(check, binary, 2))]
+    return [("one server", checks.given(check, binary, 1)), ("two servers", checks.given(check, binary, 2)), ("MQTT", checks.given(check_mqtt, binary))]
 
 
 if __name__ == "__main__":
