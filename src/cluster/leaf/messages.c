@@ -191,10 +191,14 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
     return buf;
 }
 
-/* Applies the account's mappings. False: they drop the message. */
+/* Applies the account's mappings, but not to answers whose subject has tokens that no permission
+ * covers. False: they drop the message. */
 static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way *way,
                         uint8_t out[MAPPED_MAX])
 {
+    if (rb_reply_is_mapped(msg->subject) || rb_slice_starts(msg->subject, RB_S("_R_."))) {
+        return true;
+    }
     size_t len;
     enum rb_mapped mapped =
         rb_mappings_apply(conn->account->mappings, msg->subject, rb_env_random(conn->core->env),
@@ -276,8 +280,7 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
     rb_link_read_msg(&leaf->link, conn->account, op, &msg);
     msg.from = conn;
     if (!check_msg(leaf, op, &msg) ||
-        (conn->account->mappings != NULL && !rb_reply_is_mapped(msg.subject) &&
-         !map_subject(conn, &msg, &way, mapped))) {
+        (conn->account->mappings != NULL && !map_subject(conn, &msg, &way, mapped))) {
         return;
     }
     const bool denied = denies_letters(leaf, &msg, way.unmapped);

@@ -287,10 +287,11 @@ def check_forged_prefixes(ringbus):
         own.sub("1", ">")
         own.flush()
         raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
-        for subject in ("$GR.abcd.up", "$GR.a.b..up", "$GR.abcd.inner", "_GR_.AAAAAA.AAAAAA.$GR.abcd.inner", "_GR_.orders.AAAAAA.up", "up"):
+        for subject in ("$GR.abcd.up", "$GR.a.b..up", "$GR.abcd.inner", "_GR_.AAAAAA.AAAAAA.$GR.abcd.inner", "_GR_.orders.AAAAAA.up",
+                        "_R_.orders.new", "up"):
             raw.send(b"LMSG %s 0\r\n\r\n" % subject.encode())
         own.wait(lambda client: ("up", "", "") in client.got.get("1", ()))
-        expect(own.got["1"] == [("up", "", "")], "the client got %r" % own.got)
+        expect([subject for subject, _, _ in own.got["1"]] == ["_R_.orders.new", "up"], "the client got %r" % own.got)
 
 
 def check_isolated_messages(ringbus):
