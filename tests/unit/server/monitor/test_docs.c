@@ -29,7 +29,7 @@ static void expect_golden(const char *name, const char *text)
     assert_non_null(in);
     char *wanted = calloc(1, 65536);
     assert_non_null(wanted);
-    (void)fread(wanted, 1, 65535, in);
+    assert_in_range(fread(wanted, 1, 65535, in), 1, 65534);
     (void)fclose(in);
     assert_string_equal(text, wanted);
     free(wanted);
