@@ -461,6 +461,10 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     rb_js_consumer_recount(consumer);
     listen_all(consumer);
     rb_js_consumer_end_overheard(consumer, true);
+    /* The log does not say which deliveries went to the deliver subject before. */
+    if (in->moved_ns != 0 && js->wall_ns < in->moved_ns + (uint64_t)consumer->config->ack_wait) {
+        rb_js_consumer_expire_all(consumer);
+    }
     rb_js_consumer_take_config(consumer);
     rb_js_consumer_want(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);

@@ -165,6 +165,7 @@ struct rb_js_consumer_inside {
      * none.
      */
     uint64_t again_from;
+    uint64_t moved_ns; /* when the deliver subject last changed; 0: not since the checkpoint */
     struct rb_js_acks *batch;
     struct rb_js_outbox outbox;
     struct rb_js_record deliveries;

@@ -418,6 +418,26 @@ static void another_subject_gets_what_is_unacked(void **state)
     (void)rig_expect_message(rig, "n", 5, 1);
 }
 
+/* A new leader, which a restart stands for, sends what the one before may still owe. */
+static void the_next_leader_sends_what_is_unacked(void **state)
+{
+    struct rig *rig = *state;
+    rig_listen(rig, "d", NULL);
+    rig_publish_many(rig, "s.a", 2);
+    (void)push_consumer(rig, "\"ack_policy\":\"explicit\"");
+    rig_unlisten(rig, "d");
+    rig_turn(rig);
+    assert_non_null(rig_consumer(
+        rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"n\",\"ack_policy\":\"explicit\"}"));
+    rig_publish_many(rig, "s.a", 1);
+    rig_restart(rig, NULL, 0);
+    rig_listen(rig, "n", NULL);
+    rig_turn(rig);
+    (void)rig_expect_message(rig, "n", 1, 2);
+    (void)rig_expect_message(rig, "n", 2, 2);
+    (void)rig_expect_message(rig, "n", 3, 1);
+}
+
 /* Made in any order, they are listed by name. */
 static void names_come_in_order(void **state)
 {
@@ -474,13 +494,21 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(interest_decides),           TEST(a_group_wants_its_queue),
-        TEST(heartbeats_come_in_silence), TEST(flow_control_bounds_what_is_on_the_way),
-        TEST(flow_control_may_ack),       TEST(the_rate_is_limited),
-        TEST(the_original_pace_is_kept),  TEST(the_unheard_are_deleted),
-        TEST(pauses_are_commands),        TEST(resets_begin_anew),
-        TEST(late_commands_are_ignored),  TEST(interest_is_told_to_whom_it_concerns),
-        TEST(names_come_in_order),        TEST(another_subject_gets_what_is_unacked),
+        TEST(interest_decides),
+        TEST(a_group_wants_its_queue),
+        TEST(heartbeats_come_in_silence),
+        TEST(flow_control_bounds_what_is_on_the_way),
+        TEST(flow_control_may_ack),
+        TEST(the_rate_is_limited),
+        TEST(the_original_pace_is_kept),
+        TEST(the_unheard_are_deleted),
+        TEST(pauses_are_commands),
+        TEST(resets_begin_anew),
+        TEST(late_commands_are_ignored),
+        TEST(interest_is_told_to_whom_it_concerns),
+        TEST(names_come_in_order),
+        TEST(another_subject_gets_what_is_unacked),
+        TEST(the_next_leader_sends_what_is_unacked),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
