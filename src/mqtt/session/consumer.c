@@ -9,6 +9,9 @@
  *    stream of the sessions, and the last one to quit deletes the consumer.
  * 3. A gap in the sequence of an own consumer shows that deliveries were lost with a link or a
  *    leader. Later ones must not overtake them, so it gets another deliver subject then, too.
+ * 4. The answer to CREATE says where that sequence goes on. A delivery that comes before it may be a
+ *    new leader's, ahead of the old one's, so it counts as a gap. Not twice in a row, since a
+ *    JetStream may always be that fast.
  */
 #include "mqtt/session/session.h"
 
@@ -98,6 +101,12 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
             start_anew(consumer);
             return true;
         }
+        if (consumer->shared.len == 0 && consumer->next_number == 0 && !consumer->came_early) {
+            consumer->came_early = true; /* invariant 4 */
+            start_anew(consumer);
+            return true;
+        }
+        consumer->came_early &= consumer->next_number == 0;
         consumer->next_number = number + 1;
         struct rb_mqtt_message message = {
             .subject = rb_slice_of(msg->shown.ptr + prefix.len, msg->shown.len - prefix.len),

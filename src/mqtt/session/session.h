@@ -227,6 +227,7 @@ struct rb_mqtt_consumer {
     uint64_t next_number; /* the consumer sequence of its next delivery; 0: not known yet */
     uint8_t step;
     bool memory, has_members;
+    bool came_early; /* its last start was given up for a delivery before the answer */
 };
 
 /*           QoS 1                     PUBACK
