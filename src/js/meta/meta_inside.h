@@ -311,9 +311,9 @@ struct rb_js_meta_form {
     uint64_t leader;   /* as the log says */
     char foreign[256]; /* found.c: the nats-server beside which it founds none; empty: none */
     bool removed;
-    bool founded;     /* it drew the cluster's number since it started */
-    bool offered;     /* its cluster, to all that had none when it came to belong there */
-    bool raise_asked; /* version.c, like the next */
+    bool founded;              /* it drew the cluster's number since it started */
+    bool offered;              /* its cluster, to all that had none when it came to belong there */
+    bool raise_asked, raising; /* version.c, like the next */
     uint64_t all_know_ns;
     struct rb_js_doubt doubt;
     struct rb_js_facts own;

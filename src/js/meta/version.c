@@ -67,6 +67,13 @@ void rb_js_version_tend(struct rb_js_meta *meta)
     const struct rb_js *js = meta->js;
     const struct rb_js_identity *own = &meta->identity;
     struct rb_js_meta_form *form = meta->form;
+    if (form->raising && own->phase == RB_JS_IDENTITY_KNOWN) { /* a restart now finds it */
+        form->raising = false;
+        rb_log_inf(js->text_log,
+                   "JetStream cluster: its version is %u: no server can go back to release 0.2.0. "
+                   "New streams spread over the shards, and the others with a server's next start",
+                   RB_JS_VERSION);
+    }
     if (own->raised || own->cluster == 0 || own->set_aside || own->phase != RB_JS_IDENTITY_KNOWN) {
         return;
     }
@@ -78,9 +85,6 @@ void rb_js_version_tend(struct rb_js_meta *meta)
     if (is_raised_elsewhere(meta) ||
         (due && meta->group.told_term != 0 && rb_js_version_obstacle(js) == NULL)) {
         rb_js_identity_raise(meta);
-        rb_log_inf(js->text_log,
-                   "JetStream cluster: its version is %u: no server can go back to release 0.2.0. "
-                   "New streams spread over the shards, and the others with a server's next start",
-                   RB_JS_VERSION);
+        form->raising = true;
     }
 }
