@@ -35,6 +35,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
 #include "ringbus/slice.h"
+#include "ringbus/space.h"
 
 #define RB_MSGSTORE_EVENTS_MAX 256
 /** Messages read ahead of one reader. */
@@ -63,7 +64,8 @@ struct rb_message {
 };
 
 struct rb_msgstore_home_options {
-    struct rb_disk *disk; /* NULL: memory stores only */
+    struct rb_disk *disk;         /* NULL: memory stores only */
+    struct rb_space_share *space; /* compaction claims its room there; may be NULL */
     struct rb_env *env;
     struct rb_budget *budget;
     uint64_t cache_bytes;   /* blocks read from disk or written lately; 0: 64 MiB */
@@ -140,9 +142,12 @@ bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home);
 uint64_t rb_msgstore_home_behind(const struct rb_msgstore_home *home);
 /** The second of the two: it is over when a write succeeds again. */
 bool rb_msgstore_home_full(const struct rb_msgstore_home *home);
+/** The disk has told its free space: compaction whose claim was refused tries again. */
+void rb_msgstore_home_claim_again(struct rb_msgstore_home *home);
 struct rb_msgstore_home_stats {
     uint64_t cache_bytes, behind_bytes, index_bytes; /* in memory */
     uint64_t disk_bytes;                             /* files of all stores */
+    uint64_t moving_bytes; /* what compaction has yet to move of the segments that it has begun */
     uint64_t loads, writes, write_errors, checkpoints;
     uint64_t index_limit_bytes;        /* 0: none */
     uint64_t index_loads, index_drops; /* pages of indexes that were read again, and that left */
@@ -211,11 +216,8 @@ uint64_t rb_msgstore_durable_index(const struct rb_msgstore *store);
  * call reads a few bytes for every 64 KiB of the index.
  */
 uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store);
-/**
- * For a full disk: compacts the open segment too, if it is sparse and the copy of its messages fits
- * into *room_bytes, which shrinks by that.
- */
-void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes);
+/** For a full disk: compacts the open segment too, if it is sparse. */
+void rb_msgstore_compact_open(struct rb_msgstore *store);
 /** True while checkpoints refer to a file without messages; two further ones free it. */
 bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store);
 

@@ -31,6 +31,7 @@
 #include "ringbus/disk.h"
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
+#include "ringbus/space.h"
 
 /** Longest body of a record; a log may be opened with less. */
 #define RB_WAL_BODY_MAX (32u << 20)
@@ -176,6 +177,7 @@ struct rb_wal_ops {
     void (*stats)(struct rb_wal *log, struct rb_wal_stats *ret_stats);
     void (*damage_handled)(struct rb_wal *log);
     void (*repeat_failed)(struct rb_wal *log, bool repeats);
+    void (*share_space)(struct rb_wal *log, struct rb_space_share *share);
     void (*close)(struct rb_wal *log);
     void (*destroy)(struct rb_wal *log);
 };
@@ -384,6 +386,15 @@ static inline void rb_wal_damage_handled(struct rb_wal *log)
 static inline void rb_wal_repeat_failed(struct rb_wal *log, bool repeats)
 {
     log->ops->repeat_failed(log, repeats);
+}
+
+/**
+ * From now on the log claims each file that it can do without, and leaves as much free again.
+ * A refused claim is like a full disk. Lends `share` until the log is destroyed.
+ */
+static inline void rb_wal_share_space(struct rb_wal *log, struct rb_space_share *share)
+{
+    log->ops->share_space(log, share);
 }
 
 /** Writes what is queued and a seal, then RB_WAL_CLOSED. No call but complete, poll and destroy is

@@ -108,6 +108,7 @@ struct rb_js_shared {
     _Atomic uint32_t batches, fast_batches;
     /* from when a log, a store or room.c finds the disk full until there is room */
     _Atomic bool out_of_space;
+    struct rb_space space;
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
 };
 

@@ -5,8 +5,11 @@
  * messages can be deleted. A full disk allows neither, and even a purge would free nothing. So
  * publishes are refused earlier:
  *
- *   free >= reserve + bytes still to be written
- *           + twice the bytes published since the disk was asked (log and store)
+ *   free >= reserve + bytes that all homes have yet to write
+ *           + twice the bytes published here since the disk was asked (log and store)
+ *
+ * A home tells the others what it has yet to write whenever it asks the disk. Logs and compaction
+ * claim their room from the same figures (space.h).
  *
  * Other programs may still fill the disk. Then the log and the stores get errors, and continue when
  * there is room.
@@ -23,7 +26,7 @@
 
 #define RESERVE_MAX (UINT64_C(32) << 20)
 #define RESERVE_PARTS 8u /* on small disks: part of the space that JetStream uses and could use */
-/* part of the free space; the disk's answer is out of date after publishes of that size */
+/* part of the space left to publishes, which all homes together may take before they ask again */
 #define OLD_PARTS 4u
 
 #define MEMORY_PARTS 8u
@@ -34,11 +37,26 @@ void rb_js_room_init(struct rb_js *js)
     uint64_t part = js->budget == NULL ? 0 : js->budget->limit_bytes / MEMORY_PARTS;
     js->room.memory_bytes = part < MEMORY_MAX ? part : MEMORY_MAX;
     js->pace.moment_max = part / 2; /* clients are held back before memory ends */
+    js->room.share.space = &js->shared->space;
     rb_js_room_open(js, false);
+}
+
+static void owe(struct rb_space_share *share, uint64_t bytes)
+{
+    atomic_fetch_add(&share->space->owed_bytes, bytes - share->owed_bytes);
+    share->owed_bytes = bytes;
+}
+
+static void end_claims(struct rb_space_share *share, uint64_t bytes)
+{
+    atomic_fetch_sub(&share->space->claimed_bytes, bytes);
+    share->claimed_bytes -= bytes;
 }
 
 void rb_js_room_deinit(struct rb_js *js)
 {
+    owe(&js->room.share, 0);
+    end_claims(&js->room.share, js->room.share.claimed_bytes);
     rb_js_room_open(js, true);
 }
 
@@ -79,7 +97,8 @@ static void look_at_memory(struct rb_js *js)
 static uint64_t needed(const struct rb_js *js)
 {
     const struct rb_js_room *room = &js->room;
-    return room->reserve_bytes + rb_msgstore_home_behind(js->store_home) + 2 * room->taken_bytes;
+    return room->reserve_bytes + room->others_bytes + rb_msgstore_home_behind(js->store_home) +
+           2 * room->taken_bytes;
 }
 
 bool rb_js_room_has(const struct rb_js *js)
@@ -87,14 +106,18 @@ bool rb_js_room_has(const struct rb_js *js)
     return js->room.reserve_bytes == 0 || js->room.free_bytes >= needed(js);
 }
 
-void rb_js_room_take(struct rb_js *js, uint64_t bytes)
+static void ask_if_out_of_date(struct rb_js *js)
 {
-    struct rb_js_room *room = &js->room;
-    room->taken_bytes += bytes;
-    if (room->reserve_bytes > 0 && !room->op.in_flight &&
-        2 * room->taken_bytes > room->free_bytes / OLD_PARTS) {
+    const struct rb_js_room *const room = &js->room;
+    if (room->reserve_bytes > 0 && !room->op.in_flight && room->taken_bytes > room->old_bytes) {
         rb_js_room_ask(js);
     }
+}
+
+void rb_js_room_take(struct rb_js *js, uint64_t bytes)
+{
+    js->room.taken_bytes += bytes;
+    ask_if_out_of_date(js);
 }
 
 void rb_js_room_ask(struct rb_js *js)
@@ -106,16 +129,17 @@ void rb_js_room_ask(struct rb_js *js)
     }
     room->op.owner = js;
     room->asking_bytes = room->taken_bytes;
+    room->asking_claimed_bytes = room->share.claimed_bytes;
+    const uint64_t behind_bytes = rb_msgstore_home_behind(js->store_home);
+    if (behind_bytes > room->share.owed_bytes) { /* less counts only with the new answer */
+        owe(&room->share, behind_bytes);
+    }
     (void)!rb_disk_space(js->disk, &room->op); /* refused: the next time */
 }
 
-void rb_js_room_told(struct rb_js *js)
+static void take_answer(struct rb_js *js)
 {
     struct rb_js_room *room = &js->room;
-    if (room->op.err != RB_OK) {
-        room->reserve_bytes = room->taken_bytes = 0; /* the log and the stores get the error */
-        return;
-    }
     struct rb_msgstore_home_stats stores;
     struct rb_wal_stats log;
     rb_msgstore_home_stats(js->store_home, &stores);
@@ -125,4 +149,27 @@ void rb_js_room_told(struct rb_js *js)
     uint64_t ours = room->free_bytes + stores.disk_bytes + log.file_bytes;
     uint64_t part = ours / RESERVE_PARTS + 1;
     room->reserve_bytes = part < RESERVE_MAX ? part : RESERVE_MAX;
+
+    atomic_store(&room->share.space->free_bytes, room->free_bytes);
+    owe(&room->share, stores.behind_bytes + stores.moving_bytes);
+    room->others_bytes = atomic_load(&room->share.space->owed_bytes) - stores.behind_bytes;
+    const uint64_t needed_bytes = needed(js);
+    const uint64_t left_bytes = room->free_bytes > needed_bytes + room->reserve_bytes
+                                    ? room->free_bytes - needed_bytes
+                                    : room->reserve_bytes;
+    room->old_bytes = left_bytes / 2 / OLD_PARTS / js->homes->options.home_count;
+}
+
+void rb_js_room_told(struct rb_js *js)
+{
+    struct rb_js_room *room = &js->room;
+    room->share.known = room->op.err == RB_OK;
+    if (room->share.known) {
+        take_answer(js);
+    } else {
+        room->reserve_bytes = room->taken_bytes = 0; /* the log and the stores get the error */
+    }
+    end_claims(&room->share, room->asking_claimed_bytes);
+    rb_msgstore_home_claim_again(js->store_home);
+    ask_if_out_of_date(js); /* a late answer may refuse all publishes, and then none would ask */
 }

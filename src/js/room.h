@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "ringbus/disk.h"
+#include "ringbus/space.h"
 
 struct rb_js;
 
@@ -15,8 +16,12 @@ struct rb_js_room {
     uint64_t reserve_bytes; /* publishes leave this much free; 0: not known yet */
     uint64_t taken_bytes;   /* by publishes since the disk was asked */
     uint64_t asking_bytes;  /* `taken_bytes` when the disk was asked */
-    uint64_t memory_bytes;  /* part of the shard's budget, for accepted commands */
-    bool memory_spent;      /* the log has the warning */
+    uint64_t old_bytes;     /* with so much `taken_bytes` the answer is out of date */
+    uint64_t others_bytes;  /* what other homes and compaction had yet to write at the answer */
+    struct rb_space_share share;
+    uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
+    uint64_t memory_bytes;         /* part of the shard's budget, for accepted commands */
+    bool memory_spent;             /* the log has the warning */
 };
 
 /**

@@ -22,6 +22,9 @@
  * 7. Files become free in bursts. A log that fills a file in less than BUSY_NS keeps more of them as
  *    spares, since it would have to write new ones full of zeroes a moment later. It removes those
  *    when it has not been that fast for BUSY_NS.
+ * 8. With FILES_NEEDED files a log can go on by reusing them. It claims any further one (space.h),
+ *    because the checkpoints that free its files need room, too; but not the one without which records
+ *    that free space could not be written.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -31,6 +34,7 @@
 #include "storage/log/wal_inside.h"
 
 #define BUSY_NS UINT64_C(1000000000)
+#define FILES_NEEDED 3u /* the current one, the next, and a spare */
 
 void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *suffix)
 {
@@ -262,6 +266,11 @@ static void make_files(struct wal *w)
         return;
     }
     if (w->full && rb_wal_now(w) < w->retry_due_ns) {
+        return;
+    }
+    if (count >= FILES_NEEDED && !rb_wal_is_cramped(w) &&
+        !rb_space_claim(w->space, w->options.file_bytes, w->options.file_bytes)) {
+        refuse_space(w);
         return;
     }
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;

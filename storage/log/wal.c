@@ -121,6 +121,11 @@ bool rb_wal_lacks_room(const struct wal *w)
     return w->stuck_count > 0 && rb_wal_failure(w) == RB_OK;
 }
 
+static void wal_share_space(struct rb_wal *log, struct rb_space_share *share)
+{
+    wal_of(log)->space = share;
+}
+
 static void wal_repeat_failed(struct rb_wal *log, bool repeats)
 {
     struct wal *w = wal_of(log);
@@ -321,6 +326,12 @@ static bool for_urgent(struct wal *w, uint64_t bytes, const struct rb_wal_record
     room -= w->open == NULL ? 0 : wal_pad(w->open->used);
     uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes) + URGENT_PARTS * w->options.reserve_bytes;
     return room < need || room_known(w) < need + RB_DISK_ALIGN + reserve_from(w, RB_WAL_ENTRY);
+}
+
+bool rb_wal_is_cramped(struct wal *w)
+{
+    return w->phase == WAL_OPEN && w->next == SLOT_NONE &&
+           room_in_file(w) < reserve_from(w, RB_WAL_ENTRY) + w->options.reserve_bytes;
 }
 
 /* True if a record of this kind may begin a new file. Entries may not use the last spare, nor
@@ -687,6 +698,7 @@ static const struct rb_wal_ops wal_ops = {
     .stats = rb_wal_info_stats,
     .damage_handled = rb_wal_info_damage_handled,
     .repeat_failed = wal_repeat_failed,
+    .share_space = wal_share_space,
     .close = wal_close,
     .destroy = wal_destroy,
 };

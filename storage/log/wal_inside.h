@@ -190,6 +190,7 @@ struct wal {
     uint32_t stuck_count; /* number of these that are STUCK */
     bool repeats;         /* rb_wal_repeat_failed() */
     uint64_t stuck_due_ns;
+    struct rb_space_share *space; /* NULL: the log takes what the disk gives */
     uint64_t log_seed, epoch;
     uint64_t sequence;        /* of the next batch */
     uint64_t released;        /* last batch whose writes were completed */
@@ -276,6 +277,8 @@ void rb_wal_stop(struct wal *w, enum rb_err err);
 enum rb_err rb_wal_failure(const struct wal *w);
 /** True if a batch waits for room on the disk. */
 bool rb_wal_lacks_room(const struct wal *w);
+/** True if there is no next file, and urgent entries have used half of their room in the last one. */
+bool rb_wal_is_cramped(struct wal *w);
 void rb_wal_damage(struct wal *w, const struct rb_wal_damage *damage);
 uint64_t rb_wal_now(struct wal *w);
 enum rb_err rb_wal_put(struct wal *w, struct rb_wal_write *write,

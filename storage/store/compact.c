@@ -8,6 +8,8 @@
  *    checkpoint refers to it.
  * 3. A file is removed when both checkpoints on disk, and the one being written, are newer than the
  *    last one that referred to it.
+ * 4. No checkpoint completes before the moved messages are written. So compaction begins a segment
+ *    only when the disk has room for all its messages and for the checkpoints (space.h).
  */
 #include <stdlib.h>
 #include <string.h>
@@ -72,13 +74,39 @@ void rb_store_compact_small(struct rb_msgstore *store)
     }
 }
 
-void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes)
+void rb_msgstore_compact_open(struct rb_msgstore *store)
 {
     struct store_segment *open = store->open;
-    if (open != NULL && !store->memory && sparse(open) && open->live_bytes <= *room_bytes &&
-        !rb_msgstage_busy(store)) {
-        *room_bytes -= open->live_bytes;
+    if (open != NULL && !store->memory && sparse(open) && !rb_msgstage_busy(store)) {
         rb_store_segment_seal(open);
+    }
+}
+
+/* ---- room on the disk (invariant 4) ---- */
+
+/* Takes the next candidate that may be moved now; NULL: the store waits for room. Checkpoints wait
+ * for condemned segments, so these do not. */
+static struct store_segment *take_candidate(struct rb_msgstore *store)
+{
+    struct rb_msgstore_home *const home = store->home;
+    struct store_segment *const segment =
+        RB_CONTAINER(rb_list_pop(&store->candidates), struct store_segment, candidate);
+    if (store->memory || store->condemned_count > 0 ||
+        rb_space_claim(home->options.space, segment->live_bytes,
+                       rb_msgstore_checkpoint_bytes(store))) {
+        return segment;
+    }
+    rb_list_append(&store->candidates, &segment->candidate); /* a smaller one may fit */
+    if (rb_list_empty(&store->refused_link)) {
+        rb_list_append(&home->refused, &store->refused_link);
+    }
+    return NULL;
+}
+
+void rb_msgstore_home_claim_again(struct rb_msgstore_home *home)
+{
+    for (struct rb_list *link; (link = rb_list_pop(&home->refused)) != NULL;) {
+        rb_store_wake(RB_CONTAINER(link, struct rb_msgstore, refused_link));
     }
 }
 
@@ -308,7 +336,7 @@ static bool move_first(struct rb_msgstore *store, bool *ret_again)
     return true;
 }
 
-bool rb_store_compact_step(struct rb_msgstore *store)
+static bool move_some(struct rb_msgstore *store)
 {
     struct rb_msgstore_home *home = store->home;
     bool again = false;
@@ -327,8 +355,10 @@ bool rb_store_compact_step(struct rb_msgstore *store)
             return true;
         }
         if (store->moving == NULL) {
-            store->moving =
-                RB_CONTAINER(rb_list_pop(&store->candidates), struct store_segment, candidate);
+            store->moving = take_candidate(store);
+            if (store->moving == NULL) {
+                return false;
+            }
             if (store->moving == store->target) {
                 close_target(store);
             }
@@ -339,6 +369,15 @@ bool rb_store_compact_step(struct rb_msgstore *store)
         }
     }
     return false;
+}
+
+bool rb_store_compact_step(struct rb_msgstore *store)
+{
+    const bool again = move_some(store);
+    const uint64_t bytes = store->moving == NULL || store->memory ? 0 : store->moving->live_bytes;
+    store->home->moving_bytes += bytes - store->moving_bytes;
+    store->moving_bytes = bytes;
+    return again;
 }
 
 /* ---- erasing ---- */

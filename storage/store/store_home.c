@@ -54,12 +54,12 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     home->disk = options->disk;
     home->env = options->env;
     home->budget = options->budget;
-    struct rb_list *lists[] = { &home->stores,  &home->busy,          &home->told,
-                                &home->partial, &home->writes,        &home->loads,
-                                &home->clean,   &home->dying,         &home->files,
-                                &home->damages, &home->damages_given, &home->parts,
-                                &home->scanned, &home->part_loads,    &home->fresh,
-                                &home->seen,    &home->unseen,        &home->discarded };
+    struct rb_list *lists[] = {
+        &home->stores,        &home->busy,   &home->told,      &home->partial,    &home->writes,
+        &home->loads,         &home->clean,  &home->dying,     &home->files,      &home->damages,
+        &home->damages_given, &home->parts,  &home->scanned,   &home->part_loads, &home->fresh,
+        &home->seen,          &home->unseen, &home->discarded, &home->refused
+    };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -497,6 +497,7 @@ void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
         .behind_bytes = home->behind_bytes,
         .index_bytes = home->index.bytes,
         .disk_bytes = home->disk_bytes,
+        .moving_bytes = home->moving_bytes,
         .loads = home->load_total,
         .writes = home->write_total,
         .write_errors = home->write_errors,

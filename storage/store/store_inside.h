@@ -268,6 +268,8 @@ struct rb_msgstore {
     uint64_t behind_bytes; /* sum for all its segments */
     struct rb_list dead, unsynced, candidates, erasing;
     struct store_segment *moving;  /* segment that compaction empties */
+    uint64_t moving_bytes;         /* its messages at the last step of compaction */
+    struct rb_list refused_link;   /* in home->refused */
     uint32_t target_bytes;         /* size of the next target of a memory store */
     struct store_damaged *damaged; /* messages that cannot be read, ascending */
     uint32_t damaged_count, damaged_cap;
@@ -322,6 +324,7 @@ struct rb_msgstore_home {
     struct rb_env *env;
     struct rb_budget *budget;
     struct rb_list stores, busy, told, partial;
+    struct rb_list refused;      /* stores whose compaction waits for room on the disk */
     struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
     uint64_t round_ns;           /* when its next round begins */
     struct rb_list writes, loads, dying, files;
@@ -335,7 +338,7 @@ struct rb_msgstore_home {
     uint32_t work_given; /* bytes that compaction may move in this turn */
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
-    uint64_t clean_bytes, behind_bytes, disk_bytes;
+    uint64_t clean_bytes, behind_bytes, moving_bytes, disk_bytes;
     struct rb_pages_home index; /* pages of all indexes */
     uint8_t *page_room;         /* aligned memory for one page; NULL without a disk */
     uint64_t index_stalls;      /* pages that were read while the shard stood still */

@@ -20,7 +20,7 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
 {
     struct rb_list *lists[] = { &store->busy_link, &store->told_link, &store->partial_link,
                                 &store->dead,      &store->unsynced,  &store->candidates,
-                                &store->erasing,   &store->mended };
+                                &store->erasing,   &store->mended,    &store->refused_link };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -265,6 +265,8 @@ void rb_store_free(struct rb_msgstore *store)
     rb_list_remove(&store->told_link);
     rb_list_remove(&store->partial_link);
     rb_list_remove(&store->round_link);
+    rb_list_remove(&store->refused_link);
+    home->moving_bytes -= store->moving_bytes;
     rb_free(home->budget, store, sizeof(*store));
 }
 

@@ -7,6 +7,8 @@
            reads, deletes, acks and a restart go on, and publishing resumes by itself when there is room again
   ext2     the same where files cannot be preallocated; btrfs: where that reserves nothing
   xfs      the same on XFS; cloned: in a store whose blocks are shared with another one
+  sparse   a filtered purge leaves all segments of a full disk less than half full; compaction frees the rest
+  shards   the streams of eight shards fill a slow disk together, and a purge frees it
   limits   max_file of the server, then of an account, reached by publishes in flight: never passed, refused by name
   memory   max_mem, and the memory budget of the whole server
   slow     the same image behind a limit of 8 MB/s (cgroup blkio): publishers are held back, every publish is answered
@@ -16,6 +18,7 @@ without the rights for it. Ends with "N passed, N failed, N skipped".
 """
 
 import argparse
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -81,6 +84,10 @@ class Disk:
     def free(self):
         found = os.statvfs(self.path)
         return found.f_bavail * found.f_frsize
+
+    def usage(self):
+        """The free space and each file, in KiB."""
+        return "%d\tfree\n%s" % (self.free() // 1024, run("du", "-ak", self.path))
 
     def device(self):
         number = os.stat(self.path).st_dev
@@ -178,6 +185,11 @@ def fetch_and_ack(js, stream, consumer, count):
     return found
 
 
+def purge(js, stream, **request):
+    purged = answer(js, "$JS.API.STREAM.PURGE." + stream, json.dumps(request))
+    expect(purged.get("success"), "%s: a full disk is not purged: %s", stream, purged)
+
+
 def full(server, running, disk):
     first, second = Publisher("full.a"), Publisher("full.b")
     with Js(running) as js:
@@ -201,8 +213,7 @@ def full(server, running, disk):
         first.check(js, "FULL", deleted)
         jobs.check(js, "QUEUE", done)
         expect_refusal(first.publish(js, 50), 503, 10023)
-        purged = answer(js, "$JS.API.STREAM.PURGE.FULL", json.dumps({"keep": 100}))
-        expect(purged.get("success"), "a full disk is not purged: %s", purged)
+        purge(js, "FULL", keep=100)
         kept = sorted(set(first.acked) - set(deleted))[-100:]
         first.acked = {seq: number for seq, number in first.acked.items() if seq in kept}
         until_taken(js, second)
@@ -219,6 +230,41 @@ def full(server, running, disk):
         until_taken(js, second)
         first.acked.update(second.acked)
         first.check(js, "FULL")
+
+
+def sparse(_server, running, _disk):
+    with Js(running) as js:
+        make(js, "SPARSE")
+        kept, purged = Publisher("sparse.kept"), Publisher("sparse.purged")
+        for _ in range(1000):
+            if len(kept.publish(js, 30)) + len(purged.publish(js, 70)) == 100:
+                break
+        until_refused(js, purged, 503, 10023)
+        purge(js, "SPARSE", filter=purged.subject)
+        until_taken(js, kept)
+        kept.check(js, "SPARSE")
+
+
+def shards(server, running, disk):
+    """Each shard has much to write when the disk's room ends."""
+    names = ["S%d" % at for at in range(16)]
+    publishers = [Publisher(name.lower() + ".a") for name in names]
+
+    def fill(publisher):
+        with Js(running) as own:
+            for _ in range(1000):
+                if [error["err_code"] for error in publisher.publish(own, 100).values()] == [10023] * 100:
+                    return
+
+    with Js(running) as js:
+        for name in names:
+            make(js, name)
+        with Throttle(server.pid, disk.device(), 8 * SLOW_BYTES), concurrent.futures.ThreadPoolExecutor(len(names)) as threads:
+            list(threads.map(fill, publishers))
+        for name in names[1:]:
+            purge(js, name, keep=1)
+        until_taken(js, publishers[0])
+        publishers[0].check(js, names[0])
 
 
 ACCOUNTS = """accounts {
@@ -398,6 +444,8 @@ KINDS = {"ext2": "ext2", "btrfs": "btrfs", "xfs": "xfs", "taken-btrfs": "btrfs",
 PARTS = {
     "full": (full, 192 * MB, "max_file: 10G, max_mem: 1G", ""),
     "ext2": (full, 192 * MB, "max_file: 10G, max_mem: 1G", ""),
+    "sparse": (sparse, 640 * MB, "max_file: 10G, max_mem: 1G", "shards: 2"),
+    "shards": (shards, 900 * MB, "max_file: 10G, max_mem: 1G", "shards: 8"),
     "btrfs": (full, 512 * MB, "max_file: 10G, max_mem: 1G", ""),
     "xfs": (full, 400 * MB, "max_file: 10G, max_mem: 1G", ""),
     "taken": (taken, 400 * MB, "max_file: 10G, max_mem: 1G", ""),
@@ -421,6 +469,8 @@ def play(options, name):
             try:
                 server.start()
                 play_part(server, running, disk)
+            except Wrong as wrong:
+                raise Wrong("\n".join([str(wrong), *traceback.format_tb(wrong.__traceback__), disk.usage(), *server.lines[-30:]])) from wrong
             finally:
                 server.stop()
                 if options.verbose:

@@ -547,9 +547,14 @@ uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store)
     return store->shelf == NULL ? 0 : store->now.count * sizeof(struct message);
 }
 
-void rb_msgstore_compact_open(struct rb_msgstore *store, uint64_t *room_bytes)
+void rb_msgstore_compact_open(struct rb_msgstore *store)
 {
     /* The model has no segments. */
+}
+
+void rb_msgstore_home_claim_again(struct rb_msgstore_home *home)
+{
+    /* The model does not compact. */
 }
 
 bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store)

@@ -460,6 +460,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_js_room_init(js);
     struct rb_msgstore_home_options home = {
         .disk = js->disk,
+        .space = &js->room.share,
         .env = js->env,
         .budget = js->budget,
         .cache_bytes = js->settings->cache_bytes == 0 ? CACHE_BYTES : js->settings->cache_bytes,
@@ -488,6 +489,8 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
         rb_free(js->budget, js, sizeof(*js));
         return err;
     }
+    rb_wal_share_space(js->log, &js->room.share);
+    rb_js_room_ask(js); /* the log makes files as soon as it is open */
     *ret_js = js;
     return RB_OK;
 }

@@ -368,13 +368,12 @@ static void unpin(struct rb_js *js, bool cheap)
 static void give_back(struct rb_js *js)
 {
     uint32_t begun = 0;
-    uint64_t room_bytes = js->room.free_bytes / 2;
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (begun == PINNED_MAX || !may_begin(stream)) {
                 continue;
             }
-            rb_msgstore_compact_open(stream->store, &room_bytes);
+            rb_msgstore_compact_open(stream->store);
             if (stream->group.log_bytes > 0 || rb_msgstore_holds_dead_files(stream->store)) {
                 checkpoint_twice(stream);
                 begun++;

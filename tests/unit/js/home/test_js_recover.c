@@ -12,14 +12,19 @@
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 
-static struct js_rig *open_rig(void)
+static struct js_rig *open_with_log_files(uint64_t file_bytes)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
     js_rig_init(rig, 11);
-    rig->wal_file_bytes = 2u << 20;
+    rig->wal_file_bytes = file_bytes;
     js_rig_open(rig);
     return rig;
+}
+
+static struct js_rig *open_rig(void)
+{
+    return open_with_log_files(2u << 20);
 }
 
 static void close_rig(struct js_rig *rig)
@@ -380,6 +385,30 @@ static void compaction_waits_for_room(void **state)
     close_rig(rig);
 }
 
+/* Whatever the disk's size, no file of the log takes the room of the checkpoint that frees space. */
+static void a_purge_frees_a_disk_of_any_size(void **state)
+{
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    for (uint64_t bytes = 18u << 20; bytes < 28u << 20; bytes += 256u << 10) {
+        struct js_rig *rig = open_with_log_files(4u << 20); /* larger than the reserve */
+        rb_sim_disk_set(rig->disk, &(struct rb_sim_disk_options){ .capacity_bytes = bytes });
+        js_rig_make(rig, "{\"name\":\"K\",\"subjects\":[\"k\"]}");
+        js_rig_advance(rig, UINT64_C(2000000000));
+        while (strstr(js_rig_request(rig, "k", NULL, body), "error") == NULL) {
+        }
+        js_rig_cut(rig, true);
+        js_rig_open(rig);
+        js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":5}", "\"purged\"");
+        js_rig_advance(rig, UINT64_C(6000000000));
+        struct rb_msgstore_home_stats stats;
+        rb_msgstore_home_stats(rig->js->store_home, &stats);
+        assert_int_equal(stats.write_errors, 0);
+        assert_true(is_taken(rig));
+        close_rig(rig);
+    }
+}
+
 /* What a restart has to apply is bounded: checkpoints come by themselves when the log has grown, also after a restart. */
 static void tails_are_short(void **state)
 {
@@ -636,6 +665,7 @@ int main(void)
         cmocka_unit_test(room_is_asked_again),
         cmocka_unit_test(a_purge_frees_the_open_segment),
         cmocka_unit_test(compaction_waits_for_room),
+        cmocka_unit_test(a_purge_frees_a_disk_of_any_size),
         cmocka_unit_test(tails_are_short),
         cmocka_unit_test(lost_checkpoints),
 #endif
