@@ -579,9 +579,10 @@ __attribute__((noinline)) static bool denies_letters(const struct rb_account *ac
                                                      const struct rb_msg *request)
 {
     char text[RB_LETTER_SUBJECT_MAX];
-    const bool checked = rb_letter_guard_subject(RB_S(""), sent, text).len > 0;
     const struct rb_slice letters = rb_letter_guard_subject(unmapped, request, text);
     bool denied = letters.len > 0;
+    char sent_text[RB_LETTER_SUBJECT_MAX];
+    const bool checked = denied && rb_letter_guard_subject(RB_S(""), sent, sent_text).len > 0;
     for (uint32_t i = 0; i < account->imports.service_count && denied && checked; i++) {
         const struct rb_service_import *const service = &account->imports.services[i];
         denied = service->to != exporter || !rb_subject_subset(letters, service->policy->subject);
