@@ -16,6 +16,8 @@
  *    wipes the first copy in any case.
  * 5. After a failed sync the content of a file is unknown: its messages are moved to another file
  *    before the next checkpoint; a slot is rewritten.
+ * 6. A checkpoint does not wait for room for its messages, but fails. Otherwise it would keep the
+ *    purged ones, and the deletion or the close of its store, waiting on a full disk.
  */
 #include <string.h>
 
@@ -300,7 +302,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         store->founded = true;
         store->changes -= w->changes;
     } else {
-        slot->kept = 0;
+        slot->kept = w->step >= WRITE_OPEN ? 0 : slot->kept; /* before, it has no slot */
         slot->doubtful = slot->doubtful || w->step >= WRITE_HEADER;
         rb_store_hold_writes(store->home, w->err);
         store->retry_ns = store->home->retry_ns;
@@ -336,6 +338,29 @@ void rb_store_checkpoint_block(struct rb_msgstore *store)
         store->writing->marks--;
         rb_store_wake(store);
     }
+}
+
+static void unmark(struct store_writing *w, const struct store_segment *segment)
+{
+    for (uint32_t i = 0; i < segment->block_count && segment->behind_bytes > 0; i++) {
+        struct store_block *const block = segment->blocks[i];
+        if (block != NULL && block->mark > 0) {
+            block->mark = 0;
+            w->marks--;
+        }
+    }
+}
+
+void rb_store_checkpoint_give_up(struct rb_msgstore *store)
+{
+    struct store_writing *const w = store->writing;
+    if (w == NULL || w->step != WRITE_DATA || store->state != STORE_READY) {
+        return;
+    }
+    for (uint32_t i = 0; i < w->header.segment_count; i++) {
+        unmark(w, w->listed[i]);
+    }
+    rb_store_writing_fail(store, w, RB_ERR_SPACE);
 }
 
 static void condemn(struct rb_msgstore *store, struct store_segment *segment)

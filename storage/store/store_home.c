@@ -189,6 +189,11 @@ void rb_store_file_name(const struct rb_msgstore *store, char *out, const char *
 
 void rb_store_hold_writes(struct rb_msgstore_home *home, enum rb_err err)
 {
+    if (err == RB_ERR_SPACE && home->retry_ns == 0) { /* once for each round of attempts */
+        RB_LIST_EACH (struct rb_msgstore, store, &home->stores, link) {
+            rb_store_checkpoint_give_up(store);
+        }
+    }
     home->disk_full = home->disk_full || err == RB_ERR_SPACE;
     home->retry_ns = rb_env_now(home->env) + STORE_RETRY_NS;
 }

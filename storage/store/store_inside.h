@@ -690,6 +690,8 @@ void rb_store_checkpoint_done(struct rb_msgstore *store, struct rb_disk_op *op);
 void rb_store_checkpoint_piece(struct rb_msgstore *store, struct store_piece *piece);
 /* call when a marked block was written or dropped */
 void rb_store_checkpoint_block(struct rb_msgstore *store);
+/** The disk is full: fails a checkpoint that waits for its messages to be written. */
+void rb_store_checkpoint_give_up(struct rb_msgstore *store);
 void rb_store_checkpoint_synced(struct rb_msgstore *store, struct store_segment *segment,
                                 enum rb_err err);
 /** After a failed sync: the segment's messages move, and a checkpoint that is being written fails. */

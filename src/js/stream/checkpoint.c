@@ -297,10 +297,14 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
     if (event->err != RB_OK) {
         stream->group.log_bytes += inside->log_bytes_before;
         inside->checkpoint_failed_ns = js->now_ns;
-        rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
-                   RB_S_ARG(stream->name), rb_err_text(event->err));
+        if (event->err != RB_ERR_SPACE || !inside->lacked_space) {
+            rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
+                       RB_S_ARG(stream->name), rb_err_text(event->err));
+        }
+        inside->lacked_space = event->err == RB_ERR_SPACE;
         return;
     }
+    inside->lacked_space = false;
     if (inside->leaves) {
         return;
     }

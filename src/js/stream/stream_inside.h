@@ -237,6 +237,7 @@ struct rb_js_stream_inside {
     struct rb_js_change *waiting; /* changes that wait until the stream is created or deleted */
     struct rb_wal_write write, prefix_write;
     bool checkpointing, checkpoint_again;
+    bool lacked_space; /* its last checkpoint; a full disk is tried each second, and logged once */
     struct rb_js_saving saving;
     struct rb_chore role_chore; /* role.c: opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */

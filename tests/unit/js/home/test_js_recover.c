@@ -409,6 +409,44 @@ static void a_purge_frees_a_disk_of_any_size(void **state)
     }
 }
 
+/* Somebody else takes the last block while messages and their checkpoint wait to be written. */
+static struct js_rig *open_without_a_block(void)
+{
+    struct js_rig *rig = open_rig();
+    static char body[20000];
+    memset(body, 'b', sizeof(body) - 1);
+    js_rig_make(rig, "{\"name\":\"K\",\"subjects\":[\"k\"]}");
+    for (int i = 0; i < 505; i++) {
+        js_rig_expect(rig, "k", NULL, body, "\"seq\"");
+    }
+    struct rb_sim_disk_options disk = { .capacity_bytes = 1u << 30 };
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    disk.capacity_bytes -= rig->js->room.free_bytes;
+    rb_sim_disk_set(rig->disk, &disk);
+    js_rig_advance(rig, UINT64_C(4000000000));
+    assert_true(rb_msgstore_home_full(rig->js->store_home));
+    return rig;
+}
+
+static void a_deleted_stream_frees_a_disk_without_a_block(void **state)
+{
+    struct js_rig *rig = open_without_a_block();
+    js_rig_expect(rig, "$JS.API.STREAM.DELETE.K", NULL, "", "\"success\":true");
+    js_rig_advance(rig, UINT64_C(3000000000));
+    assert_true(rig->js->room.free_bytes > 9u << 20);
+    close_rig(rig);
+}
+
+static void the_server_stops_on_a_disk_without_a_block(void **state)
+{
+    struct js_rig *rig = open_without_a_block();
+    js_rig_close(rig);
+    js_rig_open(rig);
+    assert_int_equal(messages(rig, "K"), 505);
+    close_rig(rig);
+}
+
 /* What a restart has to apply is bounded: checkpoints come by themselves when the log has grown, also after a restart. */
 static void tails_are_short(void **state)
 {
@@ -666,6 +704,8 @@ int main(void)
         cmocka_unit_test(a_purge_frees_the_open_segment),
         cmocka_unit_test(compaction_waits_for_room),
         cmocka_unit_test(a_purge_frees_a_disk_of_any_size),
+        cmocka_unit_test(a_deleted_stream_frees_a_disk_without_a_block),
+        cmocka_unit_test(the_server_stops_on_a_disk_without_a_block),
         cmocka_unit_test(tails_are_short),
         cmocka_unit_test(lost_checkpoints),
 #endif
