@@ -248,6 +248,27 @@ def check_missed_deletion(binary):
         site.client(nodes[0], account)
 
 
+def check_paused(binary, kind, loses_routes):
+    """A server that was paused during a revocation ends the user's connection when it wakes."""
+    with Site(2) as site:
+        account = site.account()
+        pings = 'ping_interval: "500ms"\n' if loses_routes else ""
+        awake = site.serve(binary, name="n0", text=pings + cluster("C", site.ports, 0))
+        paused = member(site, binary, 1, kind=kind, options="")
+        site.push(awake, account)
+        comes_to_reach(site.admin(paused), site.admin(awake), "hello")
+        comes_to_reach(site.admin(awake), site.admin(paused), "hello")
+        expect(kind == "cache" or timing.until(lambda: account.public in files(site, "n1")), "n1 lacks the account")
+        user = account.user()
+        client = site.client(paused, user)
+        paused.process.send_signal(signal.SIGSTOP)
+        expect(not loses_routes or timing.until(lambda: awake.page("/routez")["num_routes"] == 0), "the routes stay")
+        site.push(awake, account.change(revocations={"*": now()}))
+        paused.process.send_signal(signal.SIGCONT)
+        same(client.end(), ["-ERR 'User Authentication Revoked'"])
+        expect(not site.try_login(paused, user).admitted, "the revoked user logs in")
+
+
 def check_cache(binaries):
     with Site(2) as site:
         accounts = [site.account() for _ in range(4)]
@@ -370,6 +391,9 @@ def cases(ringbus, oracle, certs):
         yield check.__name__[6:], given(check, ringbus)
     yield "kills", given(check_kills, ringbus, 2)
     yield "many kills", timing.timed(given(check_kills, ringbus, 40))
+    for kind in ("full", "cache"):
+        yield "paused %s" % kind, given(check_paused, ringbus, kind, False)
+        yield "paused %s without routes" % kind, timing.timed(given(check_paused, ringbus, kind, True))
     yield "url", given(check_url, ringbus, None)
     yield "url with TLS", given(check_url, ringbus, certs)
     yield from mixtures("swapped binary %s", check_swapped_binary, ringbus, oracle, "rr nr rn")
