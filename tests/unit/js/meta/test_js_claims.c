@@ -100,6 +100,7 @@ static void taken_back(void **state)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
+    cluster_run(w, 100); /* an update waits until the meta leader has heard of that answer */
     struct server *leader = cluster_lead(w);
     struct rb_js_account *account = js_rig_js_account(&leader->rig);
     struct rb_js_stream_config config = cluster_assignment(leader, "S")->doc->config;
