@@ -278,7 +278,9 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
         return false;
     }
     if (rb_js_brake_refuses(stream, msg)) {
-        rb_js_stream_refuse(stream, msg->reply, RB_ERR_FULL);
+        /* Where files are copied on write, a full disk stops the log's accepted writes, too. */
+        const bool no_space = rb_js_stream_may_store(stream) == RB_ERR_SPACE;
+        rb_js_stream_refuse(stream, msg->reply, no_space ? RB_ERR_SPACE : RB_ERR_FULL);
         return true;
     }
     subject = rb_js_stream_map(stream, subject, mapped);
