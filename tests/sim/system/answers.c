@@ -109,6 +109,9 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
             stream->loss = LOSS_WHOLE;
             stream->changed_round = w->round - 1;
             w->totals->lost++;
+        } else if (stream->state == STREAM_DELETED && stream->loss == LOSS_WHOLE && has_config) {
+            /* A repeated request had no answer yet when the lost stream was deleted. */
+            stream->state = STREAM_DELETING;
         }
         break;
     case REQUEST_UPDATE:
