@@ -94,6 +94,11 @@ static void add_job(struct world *w)
     }
     s->jobs[s->job_count] = (struct job){ .key = key, .before = before };
     s->jobs[s->job_count].fate = draw < 75 ? FATE_ACK : draw < 92 ? FATE_TERM : FATE_POISON;
+    s->jobs[s->job_count].entry = ledger_open(w);
+    /* Any job can use up its deliveries. */
+    ledger_expect(w, s->jobs[s->job_count].entry, s->letters,
+                  s->jobs[s->job_count].fate == FATE_ACK ? PROMISE_AT_MOST_ONCE
+                                                         : PROMISE_EXACTLY_ONCE);
     s->newest[key] = ++s->job_count;
     if (before != 0) {
         s->jobs[before - 1].after = s->job_count;
@@ -139,11 +144,11 @@ void jobs_watch(struct world *w)
             uint32_t number;
             subject[rb_msgstore_subject_of(letters->store, ++s->letter_count, (uint8_t *)subject)
                         .len] = '\0';
-            if (sscanf(subject, "k.%*u.%u", &number) != 1 || number >= s->job_count ||
-                s->jobs[number].letter_seq != 0) {
-                seed_fail(&w->seed, "letter %.40s is stored twice, or is no job", subject);
+            if (sscanf(subject, "k.%*u.%u", &number) != 1 || number >= s->job_count) {
+                seed_fail(&w->seed, "letter %.40s is no job", subject);
                 return;
             }
+            ledger_arrive(w, s->jobs[number].entry, s->letters);
             s->jobs[number].letter_seq = s->letter_count;
             w->totals->letters++;
         }
@@ -155,8 +160,10 @@ void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct r
     struct job *job = &w->settings.jobs[number];
     if (what == WHAT_MADE && strstr(reply->body, "\"config\":") != NULL) {
         w->settings.made |= 1u << number;
-    } else if (what == WHAT_PUBLISH && !reply->is_status) {
-        job->stored |= strstr(reply->body, "\"error\"") == NULL;
+    } else if (what == WHAT_PUBLISH && !reply->is_status &&
+               strstr(reply->body, "\"error\"") == NULL) {
+        job->stored = true;
+        ledger_acknowledge(w, job->entry);
     } else if (what == WHAT_ACK && !reply->is_status) {
         job->confirmed = true;
         if (job->fate == FATE_TERM && job->letter_seq == 0) { /* rule 3 */
@@ -200,6 +207,7 @@ void jobs_deliver(struct world *w, uint32_t host, const struct reply *reply)
     struct job *job = &w->settings.jobs[number];
     check_order(w, number, delivery);
     job->stored = true;
+    ledger_acknowledge(w, job->entry);
     if (job->fate != FATE_POISON && seed_chance(&w->seed, 850)) {
         (void)snprintf(job->ack_subject, sizeof(job->ack_subject), "%.95s", reply->reply_to);
         send_job(w, number);

@@ -49,6 +49,8 @@ static void report(const void *totals)
     printf("settings: %" PRIu64 " deliveries in order, %" PRIu64 " dead letters, %" PRIu64
            " fresh direct gets, %" PRIu64 " refused\n",
            t->ordered, t->letters, t->fresh_gets, t->refused_gets);
+    printf("ledger: %" PRIu64 " acknowledged, %" PRIu64 " arrivals, %" PRIu64 " excused\n",
+           t->followed, t->arrivals, t->excused);
 }
 
 int main(int argc, char **argv)

@@ -376,6 +376,7 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     draw_plan(w);
     w->settings.on = seed_has_settings(number);
     w->settings.retention = (uint32_t)(number % 3);
+    w->settings.letters = ledger_target(w, "LETTERS");
     servers_begin(w, number);
     run(w, number);
     *ret_digest = w->seed.digest;

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "cluster/node.h"
+#include "ledger.h"
 
 #define SERVERS_MAX 5
 #define HOSTS_MAX (SERVERS_MAX + 1) /* the host after the last server is the clone's */
@@ -45,7 +46,8 @@ struct totals {
     uint64_t created, grown, shrunk, deleted, lost;
     uint64_t acked, delivered, confirmed, read, compared;
     uint64_t ordered, letters, fresh_gets, refused_gets;
-    uint64_t heal_ns; /* the longest time until a quiet point */
+    uint64_t followed, arrivals, excused; /* by the ledger */
+    uint64_t heal_ns;                     /* the longest time until a quiet point */
 };
 
 struct client {
@@ -132,6 +134,7 @@ struct job {
     enum { FATE_ACK, FATE_TERM, FATE_POISON } fate; /* what workers make of it in the end */
     uint32_t key, before;                   /* 1 + the number of the key's previous job; 0: none */
     uint32_t after;                         /* likewise */
+    uint32_t entry;                         /* in the ledger */
     uint64_t sent_ns;                       /* the publish, later the ack */
     uint64_t first_delivery, last_delivery; /* consumer sequences; 0: none arrived */
     uint64_t letter_seq;                    /* 0: the target does not have it */
@@ -148,6 +151,7 @@ struct settings {
     uint32_t job_count, newest[KEY_COUNT]; /* 1 + the number of the key's last job */
     struct job jobs[JOBS_MAX];
     uint64_t letter_count;
+    uint32_t letters;        /* their stream, as a target of the ledger */
     uint64_t newest_value;   /* the highest sequence that was acknowledged */
     bool doomed[VALUES_MAX]; /* by sequence: a client has asked for its deletion */
     uint32_t write_count;
@@ -170,6 +174,7 @@ struct world {
     uint32_t renamed_count; /* names "other<n>" that were used */
     struct load load;
     struct settings settings;
+    struct ledger ledger;
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;

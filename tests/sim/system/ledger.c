@@ -1,0 +1,81 @@
+/* ledger.c - see ledger.h. */
+#include "ledger.h"
+
+#include <stdio.h>
+
+#include "ringbus/check.h"
+#include "world.h"
+
+uint32_t ledger_target(struct world *w, const char *name)
+{
+    struct ledger *ledger = &w->ledger;
+    rb_assert(ledger->target_count < LEDGER_TARGETS_MAX);
+    (void)snprintf(ledger->names[ledger->target_count], sizeof(ledger->names[0]), "%s", name);
+    return ledger->target_count++;
+}
+
+uint32_t ledger_open(struct world *w)
+{
+    rb_assert(w->ledger.entry_count < LEDGER_ENTRIES_MAX);
+    return w->ledger.entry_count++;
+}
+
+void ledger_expect(struct world *w, uint32_t number, uint32_t target, enum promise promise)
+{
+    w->ledger.entries[number].targets[target].promise = (uint8_t)promise;
+}
+
+void ledger_acknowledge(struct world *w, uint32_t number)
+{
+    w->totals->followed += !w->ledger.entries[number].acknowledged;
+    w->ledger.entries[number].acknowledged = true;
+}
+
+void ledger_arrive(struct world *w, uint32_t number, uint32_t target)
+{
+    struct ledger *ledger = &w->ledger;
+    seed_trace(&w->seed, "message %u arrives at %s", number, ledger->names[target]);
+    if (number >= ledger->entry_count ||
+        ledger->entries[number].targets[target].promise == PROMISE_NONE) {
+        seed_fail(&w->seed, "message %u is not meant for %s", number, ledger->names[target]);
+        return;
+    }
+    struct ledger_entry *entry = &ledger->entries[number];
+    if (entry->targets[target].arrived && entry->targets[target].promise != PROMISE_AT_LEAST_ONCE) {
+        seed_fail(&w->seed, "message %u arrives twice at %s", number, ledger->names[target]);
+    }
+    entry->targets[target].arrived = true;
+    w->totals->arrivals++;
+}
+
+bool ledger_owes(const struct world *w, uint32_t number, uint32_t target)
+{
+    const struct ledger_entry *entry = &w->ledger.entries[number];
+    return entry->acknowledged && entry->targets[target].promise >= PROMISE_AT_LEAST_ONCE &&
+           !entry->targets[target].arrived && !entry->targets[target].excused;
+}
+
+void ledger_excuse(struct world *w, uint32_t number, uint32_t target, const char *why)
+{
+    if (ledger_owes(w, number, target)) {
+        seed_trace(&w->seed, "message %u need not arrive at %s: %s", number,
+                   w->ledger.names[target], why);
+        w->totals->excused++;
+    }
+    w->ledger.entries[number].targets[target].excused = true;
+}
+
+const char *ledger_unsettled(const struct world *w)
+{
+    static char text[96];
+    for (uint32_t number = 0; number < w->ledger.entry_count; number++) {
+        for (uint32_t target = 0; target < w->ledger.target_count; target++) {
+            if (ledger_owes(w, number, target)) {
+                (void)snprintf(text, sizeof(text), "the acknowledged message %u has not reached %s",
+                               number, w->ledger.names[target]);
+                return text;
+            }
+        }
+    }
+    return NULL;
+}

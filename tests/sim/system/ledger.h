@@ -1,0 +1,54 @@
+/* ledger.h - follows each acknowledged message to those who are to get it: mirrors, sources, streams of dead letters
+ * and MQTT subscribers, here called targets.
+ *
+ * 1. A message arrives only where it is expected, and no more often than promised.
+ * 2. At a quiet point an acknowledged message has arrived at each of its targets, or its origin still has it and the
+ *    status says why, or a limit or request that the model knows has removed it.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define LEDGER_ENTRIES_MAX 8192
+#define LEDGER_TARGETS_MAX 32
+
+struct world;
+
+enum promise {
+    PROMISE_NONE, /* the message must not arrive */
+    PROMISE_AT_MOST_ONCE,
+    PROMISE_AT_LEAST_ONCE,
+    PROMISE_EXACTLY_ONCE,
+};
+
+struct ledger_entry {
+    bool acknowledged;
+    struct {
+        uint8_t promise;
+        bool arrived, excused;
+    } targets[LEDGER_TARGETS_MAX];
+};
+
+struct ledger {
+    uint32_t entry_count, target_count;
+    char names[LEDGER_TARGETS_MAX][24];
+    struct ledger_entry entries[LEDGER_ENTRIES_MAX];
+};
+
+/** Adds a target, and returns its index. */
+uint32_t ledger_target(struct world *w, const char *name);
+/** Adds a message, and returns its number, which the message carries. */
+uint32_t ledger_open(struct world *w);
+/** Call before the message is sent; later to change the promise. */
+void ledger_expect(struct world *w, uint32_t number, uint32_t target, enum promise promise);
+/** The origin has acknowledged the message to its publisher. */
+void ledger_acknowledge(struct world *w, uint32_t number);
+/** Rule 1. `number` comes from a server, and may be anything. */
+void ledger_arrive(struct world *w, uint32_t number, uint32_t target);
+/** The message need not arrive, though it may. `why` goes to the trace. */
+void ledger_excuse(struct world *w, uint32_t number, uint32_t target, const char *why);
+/** Whether the target has yet to get an acknowledged message. */
+bool ledger_owes(const struct world *w, uint32_t number, uint32_t target);
+/** Rule 2: names a message that is owed; NULL: there is none. */
+const char *ledger_unsettled(const struct world *w);
