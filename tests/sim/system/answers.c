@@ -148,6 +148,9 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     case REQUEST_VALUE:
         values_answer(w, index, number, reply);
         break;
+    case REQUEST_COPY:
+        copies_answer(w, index, number, reply);
+        break;
     case REQUEST_ADMIN:
         break;
     }
@@ -161,6 +164,8 @@ void answers_take(struct world *w, uint32_t host, const struct reply *reply)
         take_answer(w, (enum request)kind, index, number, reply);
     } else if (reply->subject[0] == 'k') {
         jobs_deliver(w, host, reply);
+    } else if (reply->subject[0] == 'c') {
+        copies_deliver(w, host, reply);
     } else if (!reply->is_status) {
         take_delivery(w, host, reply);
     }

@@ -141,6 +141,9 @@ bool clients_turn(struct world *w)
     if (w->settings.on) {
         jobs_watch(w);
     }
+    if (w->edge.link != EDGE_NONE) {
+        copies_watch(w);
+    }
     connect_to(w, ADMIN, 0);
     bool heard = read_from(w, ADMIN);
     for (uint32_t host = 0; host <= w->server_count; host++) {

@@ -112,7 +112,7 @@ void fault_reshard(struct world *w, uint32_t index)
 void faults_heal(struct world *w)
 {
     heal_links(w);
-    for (uint32_t i = 0; i < w->server_count; i++) {
+    for (uint32_t i = 0; i < w->server_count + (w->edge.link != EDGE_NONE); i++) {
         w->servers[i].node.paused_until_ns = 0;
         w->servers[i].node.start_ns = 0;
     }

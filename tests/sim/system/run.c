@@ -14,10 +14,11 @@
 #define SCENARIO_COUNT 2u /* of a seed */
 #define STEP_NS (10 * MS) /* between steps of the workload */
 #define ROUND_NS (4 * SECOND)
-#define HEAL_NS (40 * SECOND) /* within it the cluster is healthy */
-#define STAYS_NS (2 * SECOND) /* and remains so */
-#define FAULT_PERMILLE 15u    /* of steps */
-#define REGROWTH_EVERY 11u    /* seeds */
+#define SILENCE_NS (10 * SECOND) /* after it a source starts over */
+#define HEAL_NS (40 * SECOND)    /* within it the cluster is healthy */
+#define STAYS_NS (2 * SECOND)    /* and remains so */
+#define FAULT_PERMILLE 15u       /* of steps */
+#define REGROWTH_EVERY 11u       /* seeds */
 #define RESHARD_EVERY 7u
 #define FIRST_CREATE_NS (200 * MS)
 #define BURST_COUNT 100u
@@ -36,6 +37,9 @@ static void live(struct world *w, uint64_t ns, struct load load, bool faults)
         if (faults && seed_chance(&w->seed, FAULT_PERMILLE)) {
             fault_any(w);
         }
+        if (faults && w->edge.link != EDGE_NONE && seed_chance(&w->seed, FAULT_PERMILLE / 2)) {
+            edge_fault(w);
+        }
         workload_step(w);
         servers_run(w, STEP_NS);
     }
@@ -49,7 +53,7 @@ static void settle(struct world *w)
         live(w, 5 * STEP_NS, (struct load){ 0 }, false);
         const char *why = check_unhealthy(w);
         healthy_ns = why == NULL ? healthy_ns : w->now_ns;
-        if (why != NULL && w->now_ns > begin_ns + HEAL_NS) {
+        if (why != NULL && w->now_ns > begin_ns + HEAL_NS + w->edge.patience_ns) {
             seed_fail(&w->seed, "%llu s after the last fault %s", HEAL_NS / SECOND, why);
         }
     }
@@ -307,6 +311,60 @@ static void slow_links(struct world *w)
     faults_heal(w);
 }
 
+/* ---- scenarios with an edge ---- */
+
+/* The edge may store more than it had, before its hub hears of it. */
+static void edge_goes_back(struct world *w)
+{
+    if (seed_chance(&w->seed, 500)) { /* the backup then has much that the hub gets later */
+        edge_cut(w);
+    }
+    live(w, seed_below(&w->seed, 2000) * MS, messages_only, false);
+    edge_back_up(w);
+    faults_heal(w);
+    live(w, seed_below(&w->seed, 4000) * MS, messages_only, seed_chance(&w->seed, 300));
+    if (seed_chance(&w->seed, 500)) {
+        edge_cut(w);
+    }
+    edge_set_back(w, seed_chance(&w->seed, 400));
+    live(w, seed_below(&w->seed, 8000) * MS, messages_only, seed_chance(&w->seed, 300));
+    (void)heal(w);
+}
+
+static void target_refuses(struct world *w)
+{
+    copies_refuse(w, 1 + seed_below(&w->seed, REFUSAL_COUNT - 1));
+    live(w, ROUND_NS, messages_only, false);
+    live(w, ROUND_NS / 2, (struct load){ 0 }, false);
+    copies_check_refusal(w);
+    live(w, ROUND_NS / 2, messages_only, seed_chance(&w->seed, 500));
+    if (seed_chance(&w->seed, 300)) {
+        edge_set_back(w, true);
+        live(w, 2 * ROUND_NS, messages_only, false);
+    }
+    faults_heal(w);
+    live(w, ROUND_NS, (struct load){ 0 }, false); /* so that no earlier update is on its way */
+    copies_refuse(w, 0);
+    (void)heal(w);
+}
+
+/* Each origin has more than the line carries while a source waits for a sign. Sources that start over
+ * meanwhile throw away one window each, and no more. */
+static void slow_line(struct world *w)
+{
+    const uint64_t bytes_per_s = 30000, count = 25;
+    const uint64_t line_ns = SECOND * 3 * count * BODY_BYTES_MAX / bytes_per_s;
+    fault_slow_links(w, w->server_count, bytes_per_s, 20 * MS);
+    copies_burst(w, count);
+    live(w, 2 * line_ns + SILENCE_NS, (struct load){ 0 }, false);
+    w->edge.patience_ns = 3 * line_ns; /* source.c, invariant 3 */
+    const char *why = ledger_unsettled(w);
+    if (why != NULL) {
+        seed_fail(&w->seed, "after twice the time that the line needs %s", why);
+    }
+    (void)heal(w);
+}
+
 /* ---- the run ---- */
 
 /* A new group waits for no timer, though its servers have yet to connect their lanes. */
@@ -328,6 +386,8 @@ static void run(struct world *w, uint64_t number)
         crashes_and_cuts, lost_disk,        old_backup,     old_backup,
         clone_beside,     misnamed_servers, renamed_server, slow_links,
     };
+    static const scenario with_edge[] = { crashes_and_cuts, lost_disk,      edge_goes_back,
+                                          edge_goes_back,   target_refuses, slow_line };
     if (seed_chance(&w->seed, 500)) {
         create_first(w);
     } else {
@@ -341,6 +401,9 @@ static void run(struct world *w, uint64_t number)
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
         drawn = i == 0 && w->settings.on && number % 2 == 1 ? letter_in_doubt : drawn;
         drawn = i == 0 && number % RESHARD_EVERY == 0 ? other_shards : drawn;
+        if (w->edge.link != EDGE_NONE) {
+            drawn = with_edge[seed_below(&w->seed, sizeof(with_edge) / sizeof(with_edge[0]))];
+        }
         drawn(w);
     }
     servers_end(w);
@@ -377,7 +440,11 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     w->settings.on = seed_has_settings(number);
     w->settings.retention = (uint32_t)(number % 3);
     w->settings.letters = ledger_target(w, "LETTERS");
+    edge_plan(w, number);
     servers_begin(w, number);
+    if (w->edge.link != EDGE_NONE) {
+        edge_begin(w);
+    }
     run(w, number);
     *ret_digest = w->seed.digest;
     if (w->seed.failed) {

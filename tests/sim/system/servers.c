@@ -90,6 +90,9 @@ static void start(struct world *w, struct server *server)
         "system_account: SYS\n"
         "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, routes [%s ] }\n",
         server->name, keys, w->account, ROUTE_PORT, routes);
+    if (w->edge.link != EDGE_NONE) {
+        edge_configure(w, server, config, sizeof(config));
+    }
     if (server->unreachable) {
         set_reachable(w, server->node.index, true, true);
     }

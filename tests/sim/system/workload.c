@@ -22,7 +22,7 @@ uint32_t workload_host(struct world *w)
 {
     uint32_t host = 0;
     for (uint32_t tries = 0; tries < 8; tries++) {
-        host = seed_below(&w->seed, w->server_count + 1);
+        host = seed_below(&w->seed, w->server_count + (w->edge.link == EDGE_NONE));
         if (w->servers[host].client.peer != NULL) {
             break;
         }
@@ -226,6 +226,9 @@ void workload_step(struct world *w)
     if (w->settings.on) {
         jobs_step(w);
         values_step(w);
+    }
+    if (w->edge.link != EDGE_NONE) {
+        copies_step(w);
     }
     if (w->load.creates && seed_chance(&w->seed, 8)) {
         create(w, seed_chance(&w->seed, 400) ? 1 : 3, LIVE_MAX);

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "cluster/node.h"
+#include "edge.h"
 #include "ledger.h"
 
 #define SERVERS_MAX 5
@@ -175,6 +176,7 @@ struct world {
     struct load load;
     struct settings settings;
     struct ledger ledger;
+    struct edge edge;
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;
@@ -245,6 +247,7 @@ enum request {
     REQUEST_GET = 'g',
     REQUEST_JOB = 'j',   /* of jobs.c */
     REQUEST_VALUE = 'v', /* of values.c */
+    REQUEST_COPY = 'o',  /* of copies.c */
     REQUEST_ADMIN = 'r', /* of the system account; any answer will do */
 };
 void workload_step(struct world *w);
