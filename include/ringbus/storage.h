@@ -33,7 +33,7 @@
 #include "ringbus/slice.h"
 #include "ringbus/space.h"
 
-/** Longest body of a record; a log may be opened with less. */
+/** Longest body of a record. */
 #define RB_WAL_BODY_MAX (32u << 20)
 /** Events given by one poll. */
 #define RB_WAL_EVENTS_MAX 512
@@ -153,7 +153,7 @@ struct rb_wal_stats {
     uint64_t entry_count, state_bytes, index_bytes;
     uint64_t file_bytes; /* of all files that are used or ready */
     uint32_t file_count, files_max, damaged_files;
-    uint32_t body_max;   /* longest body that this log takes */
+    uint32_t body_max;   /* longest body for which this log needs no extra memory */
     enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */
     bool stopped, full;
 };

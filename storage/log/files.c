@@ -25,6 +25,8 @@
  * 8. With FILES_NEEDED files a log can go on by reusing them. It claims any further one (space.h),
  *    because the checkpoints that free its files need room, too; but not the one without which records
  *    that free space could not be written.
+ * 9. A record above half a file gets a larger file, which takes the place of `next`. The other files
+ *    stay, so a disk without room for that one refuses only such records.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -218,6 +220,9 @@ static void refuse_space(struct wal *w)
 {
     w->full = true;
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
+    if (w->making_bytes > w->options.file_bytes) {
+        w->long_retry_ns = w->retry_due_ns;
+    }
 }
 
 /* Repeats an operation that had no room, or failed; files_op still has its kind and names. */
@@ -231,14 +236,41 @@ static void start_again(struct wal *w)
     }
 }
 
+static void create_file(struct wal *w, uint16_t slot)
+{
+    snprintf(w->files_from, sizeof(w->files_from), "%s/new.tmp", w->options.directory);
+    began(w, FILES_CREATE, slot,
+          rb_disk_open(w->options.disk, &w->files_op, w->files_from,
+                       RB_DISK_CREATE | RB_DISK_DURABLE));
+}
+
+/* Invariant 9. */
+static void make_long_file(struct wal *w)
+{
+    if (w->long_bytes == 0 || w->long_retry_ns != 0 || w->spare_count > SPARES_BUSY_MAX) {
+        return;
+    }
+    const uint16_t slot = rb_wal_slot_take(w);
+    w->making_bytes = w->long_bytes;
+    w->making_spare = false;
+    if (w->order_count + 2 > w->options.files_max || slot == SLOT_NONE ||
+        !rb_space_claim(w->space, w->long_bytes, w->options.file_bytes)) {
+        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
+    } else {
+        create_file(w, slot);
+    }
+}
+
 /* Creates files until one is ready and one is spare, which is the reserve that entries may not use
  * up. */
 static void make_files(struct wal *w)
 {
     if (w->next != SLOT_NONE && w->spare_count > 0) {
         w->full = w->limited = false;
+        make_long_file(w);
         return;
     }
+    w->making_bytes = w->options.file_bytes;
     if (w->next == SLOT_NONE && w->spare_count > 0) {
         uint16_t slot = w->spares[w->spare_count - 1];
         rb_wal_name(w, w->files_from, w->files[slot].serial, ".wal");
@@ -275,16 +307,16 @@ static void make_files(struct wal *w)
     }
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
     w->making_spare = w->next != SLOT_NONE;
-    snprintf(w->files_from, sizeof(w->files_from), "%s/new.tmp", w->options.directory);
-    began(w, FILES_CREATE, slot,
-          rb_disk_open(w->options.disk, &w->files_op, w->files_from,
-                       RB_DISK_CREATE | RB_DISK_DURABLE));
+    create_file(w, slot);
 }
 
 void rb_wal_files_step(struct wal *w)
 {
     if (w->stopped || (w->close_wanted && w->phase == WAL_OPEN)) {
         return;
+    }
+    if (w->long_retry_ns != 0 && rb_wal_now(w) >= w->long_retry_ns) {
+        w->long_bytes = w->long_retry_ns = 0; /* its writer asks again */
     }
     start_again(w);
     reuse_oldest(w);
@@ -302,7 +334,8 @@ void rb_wal_files_step(struct wal *w)
         remove_file(w, FILES_REMOVE_SPARE, w->spares[w->spare_count - 1]);
         w->spare_count -= w->files_step == FILES_REMOVE_SPARE;
     }
-    if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0) {
+    if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0 &&
+        w->long_bytes == 0) {
         w->refused = false;
         w->tell_room = true;
     }
@@ -315,9 +348,20 @@ static void name_next(struct wal *w)
           rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
 }
 
+static void spare_next(struct wal *w)
+{
+    w->spares[w->spare_count++] = w->next;
+    w->next = SLOT_NONE;
+    w->next_ready = false;
+}
+
 static void sync_name(struct wal *w, uint64_t size)
 {
     struct rb_disk_file *handle = w->files[w->files_slot].file;
+    if (w->next != SLOT_NONE) {
+        spare_next(w);
+    }
+    w->long_bytes = size >= w->long_bytes ? 0 : w->long_bytes;
     w->next = w->files_slot;
     rb_wal_file_init(w, w->next, w->next_serial++, size, handle);
     began(w, FILES_SYNC_NAME, w->next,
@@ -379,9 +423,9 @@ void rb_wal_files_complete(struct wal *w)
     }
     if (step == FILES_CREATE && err == RB_OK) {
         rb_wal_file_init(w, w->files_slot, UINT64_MAX, 0, w->files_op.file);
-        began(w, FILES_ALLOCATE, w->files_slot,
-              rb_disk_preallocate(w->options.disk, &w->files_op, w->files_op.file,
-                                  w->options.file_bytes));
+        began(
+            w, FILES_ALLOCATE, w->files_slot,
+            rb_disk_preallocate(w->options.disk, &w->files_op, w->files_op.file, w->making_bytes));
     } else if (step == FILES_ALLOCATE && (repeated || is_space(err))) {
         drop_failed(w);
     } else if (err != RB_OK) {
@@ -395,9 +439,9 @@ void rb_wal_files_complete(struct wal *w)
         add_spare(w);
         return;
     } else if (step == FILES_NAME_NEW) {
-        sync_name(w, w->options.file_bytes);
+        sync_name(w, w->making_bytes);
     } else if (step == FILES_RENAME_SPARE) {
-        sync_name(w, w->options.file_bytes);
+        sync_name(w, w->files[w->files_slot].size);
     } else if (step == FILES_SYNC_NAME) {
         w->next_ready = true;
         return;

@@ -235,7 +235,7 @@ static void report_missing(struct wal *w)
 }
 
 /* True if a file outside the chain has, or had, unknown records. Files get their names when they
- * have their whole size, so a shorter one was truncated. */
+ * have their whole size, so a shorter one was truncated, unless it begins like one that was never used. */
 static bool is_lost(struct wal *w, const struct found *f)
 {
     const struct wal_recover *r = w->recover;
@@ -243,7 +243,7 @@ static bool is_lost(struct wal *w, const struct found *f)
     if (f->use != FOUND_UNKNOWN || f->has_header) {
         return f->use == FOUND_FOREIGN;
     }
-    bool whole = f->true_size >= w->options.file_bytes ||
+    bool whole = f->unused || f->true_size >= w->options.file_bytes ||
                  (newest != NULL && f->true_size == newest->header.file_bytes);
     return f->marked || (!whole && (newest == NULL || f->serial > newest->serial));
 }

@@ -82,6 +82,15 @@ void rb_wal_damage(struct wal *w, const struct rb_wal_damage *damage)
     }
 }
 
+static void drop_long_memory(struct wal *w, struct wal_batch *batch)
+{
+    if (batch->bytes != batch->own_bytes) {
+        rb_disk_free(w->options.disk, batch->bytes, batch->cap);
+    }
+    batch->bytes = batch->own_bytes;
+    batch->cap = w->options.batch_bytes;
+}
+
 static void release(struct wal *w)
 {
     while (w->flying_count > 0) {
@@ -92,6 +101,7 @@ static void release(struct wal *w)
         w->flying_head = (w->flying_head + 1) % RB_WAL_WRITES_MAX;
         w->flying_count--;
         batch->state = BATCH_FREE;
+        drop_long_memory(w, batch);
         if (w->stopped) {
             continue; /* invariant 5 */
         }
@@ -209,6 +219,7 @@ static void open_batch(struct wal *w)
 {
     struct wal_batch *batch = free_batch(w);
     rb_assert(w->open == NULL && batch != NULL);
+    drop_long_memory(w, batch);
     batch->state = BATCH_OPEN;
     batch->failure = RB_OK;
     batch->used = WAL_HEADER_BYTES;
@@ -344,19 +355,55 @@ static bool may_rotate(const struct wal *w, enum rb_wal_record_kind kind)
     return kind != RB_WAL_STATE || w->order_count < w->options.files_max + FILES_BEYOND / 2;
 }
 
+/* A record above half a file needs a larger file (files.c, invariant 9). True: it has to wait for one. */
+static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
+{
+    if (2 * need <= w->options.file_bytes) {
+        return false;
+    }
+    const uint64_t open_bytes = w->open == NULL ? 0 : wal_pad(w->open->used);
+    const uint64_t next_bytes = w->next_ready ? w->files[w->next].size : 0;
+    if ((room_in_file(w) - open_bytes >= need || next_bytes >= need) &&
+        room_known(w) >= need + keep) {
+        return false;
+    }
+    const uint64_t bytes = need + w->options.file_bytes;
+    if (w->next == SLOT_NONE || w->files[w->next].size < bytes) {
+        w->long_bytes = bytes > w->long_bytes ? bytes : w->long_bytes;
+    }
+    return true;
+}
+
+/* Gives the open batch, which is empty, memory for a record above batch_bytes. */
+static enum rb_err take_long_memory(struct wal *w, uint64_t need)
+{
+    uint8_t *const bytes = rb_disk_alloc(w->options.disk, need);
+    if (bytes == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    w->open->bytes = bytes;
+    w->open->cap = (uint32_t)need;
+    return RB_OK;
+}
+
 /* Provides an open batch with room for `bytes` more. If it is refused, nothing has changed, but
  * batches may have been written. */
 static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_record *record)
 {
     enum rb_wal_record_kind kind = record->kind;
     uint64_t keep = RB_DISK_ALIGN + reserve_from(w, kind);
+    const uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes);
     if (rb_wal_lacks_room(w) && kind == RB_WAL_ENTRY && !record->urgent) {
         return refuse(w);
+    }
+    if (need > w->options.batch_bytes && lacks_long_file(w, need, keep)) {
+        const enum rb_err err = refuse(w);
+        return w->long_retry_ns != 0 ? RB_ERR_SPACE : err;
     }
     if (for_urgent(w, bytes, record)) {
         return refuse(w);
     }
-    if (room_known(w) < wal_pad(WAL_HEADER_BYTES + bytes) + keep) {
+    if (room_known(w) < need + keep) {
         return refuse(w);
     }
     if (w->open != NULL) {
@@ -372,14 +419,14 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
             return RB_ERR_FULL;
         }
     }
-    if (wal_pad(WAL_HEADER_BYTES + bytes) > room_in_file(w)) {
+    if (need > room_in_file(w)) {
         if (!w->next_ready || !may_rotate(w, kind)) {
             return refuse(w);
         }
         rb_wal_rotate(w);
     }
     open_batch(w);
-    return RB_OK;
+    return need > w->options.batch_bytes ? take_long_memory(w, need) : RB_OK;
 }
 
 static enum rb_err check_write(struct wal *w, const struct rb_wal_record *r)
@@ -387,8 +434,7 @@ static enum rb_err check_write(struct wal *w, const struct rb_wal_record *r)
     struct wal_group *g = rb_wal_group_find(w, r->group);
     uint64_t base = g == NULL ? 0 : g->base;
     uint64_t last = g == NULL ? 0 : g->last;
-    if (r->body.len > RB_WAL_BODY_MAX ||
-        WAL_HEADER_BYTES + wal_record_bytes(r->body.len) > w->options.batch_bytes) {
+    if (r->body.len > RB_WAL_BODY_MAX) {
         return RB_ERR_INVALID;
     }
     switch (r->kind) {
@@ -653,6 +699,9 @@ static uint64_t wal_due(struct rb_wal *log)
         w->busy_until_ns < due) {
         due = w->busy_until_ns;
     }
+    if (w->long_retry_ns != 0 && w->long_retry_ns < due && !w->close_wanted) {
+        due = w->long_retry_ns;
+    }
     if (w->stuck_count > 0 && w->stuck_due_ns < due) {
         due = w->stuck_due_ns;
     }
@@ -673,7 +722,8 @@ static void wal_destroy(struct rb_wal *log)
     rb_assert(!w->files_op.in_flight && !w->carry_read.op.in_flight);
     for (uint32_t i = 0; i < w->batch_count; i++) {
         rb_assert(!w->batches[i].op.in_flight);
-        rb_disk_free(disk, w->batches[i].bytes, w->options.batch_bytes);
+        drop_long_memory(w, &w->batches[i]);
+        rb_disk_free(disk, w->batches[i].own_bytes, w->options.batch_bytes);
     }
     rb_disk_free(disk, w->carry_read.bytes, w->carry_read.len);
     rb_wal_recover_free(w);
@@ -731,7 +781,8 @@ enum rb_err rb_wal_create(const struct rb_wal_options *options, struct rb_wal **
     own(w, &w->files_op, TAG_FILES);
     enum rb_err err = RB_OK;
     for (uint32_t i = 0; i <= filled.writes_max && err == RB_OK; i++) {
-        w->batches[i].bytes = rb_disk_alloc(filled.disk, filled.batch_bytes);
+        w->batches[i].bytes = w->batches[i].own_bytes =
+            rb_disk_alloc(filled.disk, filled.batch_bytes);
         w->batch_count++;
         own(w, &w->batches[i].op, TAG_BATCH);
         if (w->batches[i].bytes == NULL) {

@@ -27,7 +27,7 @@ struct rb_wal_options {
     /* in the disk's directory; created if missing, its parent must exist; borrowed */
     const char *directory;
     uint64_t file_bytes; /* a multiple of RB_DISK_ALIGN, at least twice batch_bytes; 0: 64 MiB */
-    /* longest write, a multiple of RB_DISK_ALIGN, at least 2 of them; 0: 1 MiB */
+    /* longest write, but for a longer record; a multiple of RB_DISK_ALIGN, at least 2 of them; 0: 1 MiB */
     uint32_t batch_bytes;
     uint32_t writes_max; /* in flight at once, at most RB_WAL_WRITES_MAX; 0: 4 */
     uint32_t files_max;  /* at least 4, at most RB_WAL_FILES_MAX; 0: 64 */

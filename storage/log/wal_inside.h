@@ -111,6 +111,8 @@ enum wal_batch_state { BATCH_FREE, BATCH_OPEN, BATCH_FLYING, BATCH_STUCK, BATCH_
 struct wal_batch {
     enum wal_batch_state state;
     uint8_t *bytes;
+    uint8_t *own_bytes; /* batch_bytes; `bytes` is other memory while the batch has a long record */
+    uint32_t cap;       /* of `bytes` */
     uint32_t used, record_count, flags;
     uint16_t slot;
     enum rb_err failure; /* of its last write, which is repeated; not for lack of room */
@@ -166,6 +168,9 @@ struct wal {
     bool full, limited; /* the disk is full; files_max is reached */
     bool refused;       /* a write was refused for want of room */
     bool making_spare;
+    uint64_t making_bytes;  /* size of the file that is being created */
+    uint64_t long_bytes;    /* size of the file that a long record waits for; 0: none does */
+    uint64_t long_retry_ns; /* the disk had no room for that: the next attempt; 0: none failed */
     uint64_t rotated_ns, busy_until_ns;
     uint64_t oldest_limit; /* lowest serial of missing files not handled yet; UINT64_MAX: none */
     uint64_t lost[RB_WAL_DAMAGES_MAX]; /* files outside the chain, reported until handled */

@@ -46,7 +46,7 @@ static enum rb_err submit(struct rb_js_group *group, struct rb_js_entry *entry)
         group_want_turn(group);
         return RB_OK;
     }
-    return err == RB_ERR_INVALID ? RB_ERR_LIMIT : err; /* the log was opened with less */
+    return err;
 }
 
 /* True: some entries were sent, or ended. */

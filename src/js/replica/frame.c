@@ -7,7 +7,7 @@
  *   14  1  flags: 1 full, 2 anew, 4 parts,     4   4  number of entries
  *          8 lame duck, 16 trusts its link,
  *          32 the payload has no checksum,
- *          64 cut off
+ *          64 cut off, 128 newer than 0.3.0
  *   15  1  clock: 1/256 s
  *   16  8  checksum of the payload             8   8  group
  *   24  8  cluster                             16  8  incarnation of the sender
@@ -42,7 +42,8 @@ enum frame_flags {
     FRAME_LAME_DUCK = 8,
     FRAME_TRUSTS = 16,
     FRAME_UNCHECKED = 32,
-    FRAME_CUT_OFF = 64
+    FRAME_CUT_OFF = 64,
+    FRAME_RECENT = 128
 };
 enum message_flags { MESSAGE_GRANTED = 1, MESSAGE_TRANSFER = 2, MESSAGE_QUIET = 4 };
 
@@ -56,7 +57,8 @@ void rb_js_frame_write(const struct rb_js_frame *frame, uint8_t out[RB_JS_FRAME_
                           (frame->parts ? FRAME_PARTS : 0) | (frame->trusts ? FRAME_TRUSTS : 0) |
                           (frame->unchecked ? FRAME_UNCHECKED : 0) |
                           (frame->lame_duck ? FRAME_LAME_DUCK : 0) |
-                          (frame->cut_off ? FRAME_CUT_OFF : 0)));
+                          (frame->cut_off ? FRAME_CUT_OFF : 0) |
+                          (frame->recent ? FRAME_RECENT : 0)));
     rb_write_u8(&writer, (uint8_t)(frame->wall_ns / TICK_NS));
     rb_write_u64(&writer, frame->unchecked ? 0 : rb_slice_hash(frame->payload));
     rb_write_u64(&writer, frame->cluster);
@@ -113,6 +115,7 @@ enum rb_err rb_js_frame_read(struct rb_slice bytes, struct rb_js_frame *ret_fram
     frame.lame_duck = (flags & FRAME_LAME_DUCK) != 0;
     frame.cut_off = (flags & FRAME_CUT_OFF) != 0;
     frame.parts = (flags & FRAME_PARTS) != 0;
+    frame.recent = (flags & FRAME_RECENT) != 0;
     frame.trusts = (flags & FRAME_TRUSTS) != 0;
     frame.unchecked = (flags & FRAME_UNCHECKED) != 0;
     frame.payload = rb_slice_of(bytes.ptr + RB_JS_FRAME_HEAD_BYTES, len);

@@ -142,6 +142,7 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->anew = frame->anew;
     remote->trusts = frame->trusts;
     remote->lacks_parts = !frame->parts;
+    remote->outdated = !frame->recent;
     if (restarted || renewed || remote->silent) {
         rb_js_peers_wake(p, remote->end.node);
     }

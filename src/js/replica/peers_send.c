@@ -91,7 +91,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     frame.lame_duck = p->lame_duck;
     frame.cut_off = p->cut_off;
     frame.anew = p->went_back;
-    frame.parts = frame.trusts = true;
+    frame.parts = frame.trusts = frame.recent = true;
     frame.unchecked = remote->trusts && frame.payload.len >= UNCHECKED_BYTES;
     rb_js_frame_write(&frame, head);
     struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
@@ -164,7 +164,7 @@ static size_t space_in(const struct rb_writer *writer)
 
 /* The entries that are at hand and fit; those after them stay in the message. */
 static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *message,
-                            struct rb_writer *writer, bool first)
+                            struct rb_writer *writer, bool first, bool outdated)
 {
     struct rb_raft_message part = *message;
     struct rb_writer head = { writer->at, writer->at, writer->at + RB_JS_MESSAGE_BYTES, true };
@@ -173,8 +173,9 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
     part.entry_count = 0;
     while (part.entry_count < message->entry_count) {
         struct rb_js_item item;
-        enum rb_err err = rb_js_tail_item(r, message->index + 1 + part.entry_count, &item);
-        if (err != RB_OK) {
+        const uint64_t index = message->index + 1 + part.entry_count;
+        enum rb_err err = rb_js_tail_item(r, index, &item);
+        if (err != RB_OK || (outdated && rb_js_replica_withholds(r, index, &item))) {
             result = err == RB_ERR_BUSY ? PUT_WAITS : PUT_GONE;
             break;
         }
@@ -197,7 +198,8 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
     return result;
 }
 
-static enum put put_append(struct rb_js_append *append, struct rb_writer *writer)
+static enum put put_append(const struct rb_js_remote *remote, struct rb_js_append *append,
+                           struct rb_writer *writer)
 {
     struct rb_js_replica *r = append->replica;
     if (!replica_runs(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
@@ -206,7 +208,7 @@ static enum put put_append(struct rb_js_append *append, struct rb_writer *writer
     if (space_in(writer) < RB_JS_MESSAGE_BYTES) {
         return PUT_FULL;
     }
-    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0);
+    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0, remote->outdated);
 }
 
 /* Invariant 4. False: no memory. */
@@ -226,7 +228,7 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->out_bytes = bytes;
     remote->out_at = 0;
     struct rb_writer writer = rb_writer_over(remote->out, bytes);
-    (void)put_entries(append->replica, &append->message, &writer, false);
+    (void)put_entries(append->replica, &append->message, &writer, false, false);
     rb_assert(writer.at == writer.end);
     return true;
 }
@@ -254,7 +256,7 @@ static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
         if (append->replica->blocked_pass == p->pass) {
             continue; /* invariant 3 */
         }
-        enum put put = put_append(append, &writer);
+        enum put put = put_append(remote, append, &writer);
         if (put == PUT_WAITS) {
             append->replica->blocked_pass = p->pass;
         } else if (put == PUT_FULL) {

@@ -115,7 +115,12 @@ static enum rb_err refuse(struct rb_js_group *group, uint8_t type, size_t bytes)
     if (!replica_leads(r)) {
         return RB_ERR_LEADER;
     }
-    if (bytes > r->peers->body_max) {
+    if (bytes > r->peers->body_max && rb_js_replica_has_outdated(r)) {
+        rb_js_peers_complain(
+            r->peers,
+            "group %llu takes no message above the max_payload of this server's start "
+            "until all its servers are newer than 0.3.0",
+            (unsigned long long)r->number);
         return RB_ERR_LIMIT;
     }
     if (type == RB_COMMAND_BATCH_PART && rb_js_replica_has_old_member(group)) {

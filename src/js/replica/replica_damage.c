@@ -92,6 +92,28 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- snapshots */
 
+bool rb_js_replica_has_outdated(const struct rb_js_replica *r)
+{
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        const struct rb_js_remote *remote = rb_js_replica_remote(r, member.member.id.node);
+        if (remote != NULL && remote->outdated) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Leaders propose such entries only while that member is away. */
+bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item)
+{
+    if (index > r->group->applied || item->body.len <= r->peers->body_max) {
+        return false;
+    }
+    r->tail.lost = index;
+    return true;
+}
+
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r)
 {
     struct rb_js_group *group = r->group;

@@ -44,7 +44,7 @@ struct rb_js_tail {
     uint64_t bytes;
     uint32_t largest_bytes; /* of the leader's entries since the last turn */
     uint64_t given; /* entries up to here went to the log, which may still be writing them */
-    uint64_t lost;  /* the newest applied entry that the log cannot read; 0: none */
+    uint64_t lost;  /* the newest applied entry that is unreadable, or withheld; 0: none */
 
     /* Records that go to the log before the next entry. */
     uint64_t install_index, install_term; /* a snapshot took the place of all up to here; 0: no */
@@ -277,6 +277,11 @@ bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 void rb_js_replica_find_hole(struct rb_js_replica *r);
 /** If it is damaged, it offers its lead to the others, one after the other. */
 void rb_js_replica_give_way(struct rb_js_replica *r);
+/** True if a connected member runs release 0.3.0 or an earlier one. */
+bool rb_js_replica_has_outdated(const struct rb_js_replica *r);
+/** True if such a member cannot take the entry at `index`. Once that is applied, it gets a snapshot. */
+bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index,
+                             const struct rb_js_item *item);
 /** Asks the owner for a snapshot, if it needs one and knows a leader. */
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
 /** rb_js_group_trim() */
@@ -329,6 +334,7 @@ struct rb_js_remote {
     bool anew;                     /* rb_js_frame.anew */
     bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
+    bool outdated;                 /* rb_js_frame.recent */
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
     uint8_t *votes;

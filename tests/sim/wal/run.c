@@ -19,7 +19,8 @@
 
 #define WRITES_MAX 512
 #define SESSIONS_MAX 7
-#define BODY_MAX 12000
+#define BODY_MAX 50000
+#define ORDINARY_BODY_MAX 11984
 
 struct pending { /* a write in flight */
     struct rb_wal_write write;
@@ -580,7 +581,7 @@ static void draw_plan(struct run *r)
     o->seal_ns = 1 + seed_below(&r->seed, 50000000);
     o->retry_ns = 1000000 + seed_below(&r->seed, 100000000);
     r->body_max = o->batch_bytes - 128 - 40 - MODEL_BODY_MIN;
-    r->body_max = r->body_max > BODY_MAX - 16 ? BODY_MAX - 16 : r->body_max;
+    r->body_max = r->body_max > ORDINARY_BODY_MAX ? ORDINARY_BODY_MAX : r->body_max;
     r->group_count = 1 + seed_below(&r->seed, MODEL_GROUPS);
     r->busy_permille = seed_below(&r->seed, 1000);
     r->disk = (struct rb_sim_disk_options){ .delay_min_ns = 1 + seed_below(&r->seed, 100000) };
@@ -629,6 +630,9 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.ctx = r;
     r->rig.on_written = on_written;
     draw_plan(r);
+    if (seed % 3 == 0) { /* records above a batch, and above a file */
+        r->body_max = BODY_MAX - MODEL_BODY_MIN;
+    }
     if (seed_has_keys(seed)) {
         rig_encrypt(&r->rig, seed % 2 == 0 ? RB_SEAL_AES : RB_SEAL_CHACHA);
         r->disk.capacity_bytes = r->disk.capacity_bytes * 9 / 4; /* for as many files */

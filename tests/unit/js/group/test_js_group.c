@@ -201,7 +201,7 @@ static void bounds(void **state)
     static uint8_t big[RB_WAL_BODY_MAX];
     f->group.options.pending_max = 3;
     assert_int_equal(propose(f, 1, rb_slice_of(big, sizeof(big))), RB_ERR_LIMIT);
-    assert_int_equal(propose(f, 1, rb_slice_of(big, 1 << 20)), RB_ERR_LIMIT); /* small batches */
+
     for (uint32_t i = 1; i <= 3; i++) {
         assert_int_equal(propose(f, i, RB_S("x")), RB_OK);
     }

@@ -137,7 +137,7 @@ static void a_long_command_arrives(void **state)
                                   .seq = 60001,
                                   .text = rb_slice_of(world->body, 1900000) };
     assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_OK);
-    command.text.len = 2 << 20;
+    command.text.len = RB_WAL_BODY_MAX;
     assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_ERR_LIMIT);
     group_propose(leader);
     run_for(world, 300);

@@ -88,7 +88,9 @@ static void wrong_calls_are_refused(void **state)
     assert_int_equal(append(f, 1, 1, 5, 10), RB_ERR_INVALID);
     assert_int_equal(append(f, 1, 1, 7, 10), RB_ERR_INVALID);
     assert_int_equal(append(f, 9, 1, 2, 10), RB_ERR_INVALID);
-    assert_int_equal(append(f, 1, 1, 6, 16384 - 128 - 40 + 1), RB_ERR_INVALID);
+    assert_int_equal(
+        rb_wal_append(log, &write, 1, 1, 6, 3, rb_slice_of(f->body, RB_WAL_BODY_MAX + 1)),
+        RB_ERR_INVALID);
     assert_int_equal(rb_wal_truncate(log, &write, 1, 6), RB_ERR_INVALID);
     assert_int_equal(rb_wal_truncate(log, &write, 1, 0), RB_ERR_INVALID);
     assert_int_equal(rb_wal_drop_prefix(log, &write, 1, 0, 1), RB_ERR_INVALID);

@@ -3,6 +3,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -316,6 +317,58 @@ static void makes_no_file_before_a_write(void **state)
     expect_entry(f, 1, 1, 10);
 }
 
+#define LONG_BYTES 200000u /* three files */
+
+static enum rb_err append_long(struct fixture *f, uint64_t index)
+{
+    static uint8_t body[LONG_BYTES];
+    memset(body, 'L', sizeof(body));
+    enum rb_err err = RB_ERR_FULL;
+    for (uint32_t i = 0; i < 1000 && err == RB_ERR_FULL; i++) {
+        err = rb_wal_append(f->rig.log, next_write(f), 1, 1, index, 3,
+                            rb_slice_of(body, sizeof(body)));
+        rig_turn(&f->rig);
+    }
+    return err;
+}
+
+/* The next opening has larger files, as after max_payload was raised. */
+static void a_record_may_be_longer_than_a_file(void **state)
+{
+    struct fixture *f = *state;
+    static uint8_t found[LONG_BYTES];
+    size_t len = 0;
+    append_some(f, 1, 1, 3, 100);
+    assert_int_equal(append_long(f, 4), RB_OK);
+    append_some(f, 1, 5, 5, 100);
+    while (rig_turn(&f->rig)) {
+    }
+    f->rig.options.file_bytes *= 8;
+    reopen(f);
+    assert_int_equal(f->rig.damage_count, 0);
+    assert_int_equal(rig_read(&f->rig, RB_WAL_ENTRY, 1, 0, 4, found, sizeof(found), &len, NULL),
+                     RB_OK);
+    assert_true(len == LONG_BYTES && found[0] == 'L' && found[len - 1] == 'L');
+    expect_entry(f, 1, 5, 100);
+}
+
+static void a_disk_without_room_for_a_long_record_takes_others(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_sim_disk_options disk = { .delay_min_ns = 10000,
+                                        .delay_max_ns = 100000,
+                                        .capacity_bytes = 6 * f->rig.options.file_bytes };
+    rb_sim_disk_set(f->rig.disk, &disk);
+    append_some(f, 1, 1, 1, 100);
+    assert_int_equal(append_long(f, 2), RB_ERR_SPACE);
+    append_some(f, 1, 2, 20, 3000);
+    disk.capacity_bytes = 0;
+    rb_sim_disk_set(f->rig.disk, &disk);
+    f->rig.room = false;
+    assert_true(rig_until(&f->rig, &f->rig.room, 1000));
+    assert_int_equal(append_long(f, 21), RB_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -328,6 +381,8 @@ int main(void)
         WITH(a_name_without_room_waits),
         WITH(who_is_refused_gets_a_turn),
         WITH(makes_no_file_before_a_write),
+        WITH(a_record_may_be_longer_than_a_file),
+        WITH(a_disk_without_room_for_a_long_record_takes_others),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
