@@ -193,6 +193,8 @@ void rb_msgstore_want_subjects(struct rb_msgstore *store, bool subjects);
 /** Whether new blocks of a file store are compressed; may change at any time. Existing blocks stay
  * as they are. */
 void rb_msgstore_compress(struct rb_msgstore *store, bool on);
+/** Whether new messages of a file store count as in a memory store; may change at any time. */
+void rb_msgstore_count_as_memory(struct rb_msgstore *store, bool on);
 /** Closes the store; its files stay. Waiting gets are dropped. CLOSED follows. */
 void rb_msgstore_close(struct rb_msgstore *store);
 /** As close, and its files are removed. */

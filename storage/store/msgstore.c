@@ -17,7 +17,8 @@
 uint64_t rb_store_counted(const struct rb_msgstore *store, const struct rb_message *message)
 {
     uint64_t bytes = message->subject.len + message->payload.len;
-    return store->memory ? bytes + 16 : bytes + 30 + (message->header_len > 0 ? 4 : 0);
+    return store->memory || store->as_memory ? bytes + 16
+                                             : bytes + 30 + (message->header_len > 0 ? 4 : 0);
 }
 
 /* ---- appending and removing ---- */

@@ -239,9 +239,10 @@ struct rb_msgstore {
     void *owner;
     void (*removed)(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
     bool subjects, memory;
-    bool packs;  /* new blocks are compressed */
-    bool lacks;  /* rb_msgstore_lacks() */
-    bool stages; /* rb_msgstage_want() */
+    bool packs;     /* new blocks are compressed */
+    bool as_memory; /* rb_msgstore_count_as_memory() */
+    bool lacks;     /* rb_msgstore_lacks() */
+    bool stages;    /* rb_msgstage_want() */
     /* slots that are known to have a checkpoint with the flag of msgstage.h; known to have none */
     uint8_t staged_slots, unstaged_slots;
     bool keeps_places; /* rb_msgstage_keep() */
@@ -438,7 +439,10 @@ void rb_store_segment_more(struct store_segment *segment, uint32_t cost);
 /** Both of these. */
 void rb_store_put_done(struct store_segment *segment, uint32_t offset, uint32_t bytes,
                        uint32_t cost);
-/** Estimated size of a message in its segment, if the index counts it as `bytes`. */
+/**
+ * Estimated size of a message in its segment, if the index counts it as `bytes`. For one in a file that
+ * counts as in memory, that is up to 16 bytes too little.
+ */
 static inline uint32_t rb_store_cost(const struct rb_msgstore *store, uint64_t bytes)
 {
     return (uint32_t)((bytes + (store->memory ? 24 : 10) + 7) / 8 * 8);

@@ -90,6 +90,11 @@ void rb_msgstore_compress(struct rb_msgstore *store, bool on)
     store->packs = on && !store->memory;
 }
 
+void rb_msgstore_count_as_memory(struct rb_msgstore *store, bool on)
+{
+    store->as_memory = on;
+}
+
 bool rb_msgstore_lost(const struct rb_msgstore *store)
 {
     return rb_index_lost(store->index);

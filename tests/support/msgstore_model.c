@@ -547,6 +547,11 @@ uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store)
     return store->shelf == NULL ? 0 : store->now.count * sizeof(struct message);
 }
 
+void rb_msgstore_count_as_memory(struct rb_msgstore *store, bool on)
+{
+    store->as_memory = on;
+}
+
 void rb_msgstore_compact_open(struct rb_msgstore *store)
 {
     /* The model has no segments. */

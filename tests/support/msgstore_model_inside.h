@@ -46,7 +46,7 @@ struct rb_msgstore {
     struct rb_msgstore *next;
     void *owner;
     void (*removed)(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
-    bool subjects, cold, closing, checkpointing;
+    bool as_memory, subjects, cold, closing, checkpointing;
     enum rb_err checkpoint_err;
     struct shelf *shelf; /* NULL: memory */
     struct image now, taken;

@@ -22,8 +22,9 @@ enum rb_err rb_msgstore_append(struct rb_msgstore *store, const struct rb_messag
     rb_assert(message->seq > store->now.last_seq && message->header_len <= message->payload.len);
     rb_assert(message->subject.len > 0 && message->subject.len <= RB_MSGSTORE_SUBJECT_MAX);
     rb_assert(message->subject.len + message->payload.len <= RB_MSGSTORE_BYTES_MAX);
-    uint64_t bytes = message->subject.len + message->payload.len +
-                     (store->shelf == NULL ? 16 : 30 + (message->header_len > 0 ? 4 : 0));
+    uint64_t bytes =
+        message->subject.len + message->payload.len +
+        (store->shelf == NULL || store->as_memory ? 16 : 30 + (message->header_len > 0 ? 4 : 0));
     if (!rb_budget_take(store->home->options.budget, bytes)) {
         return RB_ERR_MEMORY;
     }

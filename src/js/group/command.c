@@ -2,7 +2,7 @@
  *
  *   offset, bytes
  *   0   1  flags                     8   8  time_ns
- *   1   1  reserved, 0              16   8  seq
+ *   1   1  1: as_memory              16   8  seq
  *   2   1  bytes of `name`          24   8  value
  *   3   1  reserved, 0              32   4  bytes of `text`
  *   4   4  header bytes of `text`   36      name, subject, text
@@ -26,7 +26,7 @@ uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out)
               command->header_len <= command->text.len);
     struct rb_writer writer = rb_writer_over(out, rb_command_bytes(command));
     rb_write_u8(&writer, command->flags);
-    rb_write_u8(&writer, 0);
+    rb_write_u8(&writer, command->as_memory);
     rb_write_u8(&writer, (uint8_t)command->name.len);
     rb_write_u8(&writer, 0);
     rb_write_u32(&writer, command->header_len);
@@ -57,6 +57,8 @@ enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_comm
     struct rb_reader reader = rb_reader_over(body);
     command.flags = rb_read_u8(&reader);
     uint8_t reserved = rb_read_u8(&reader);
+    command.as_memory = (reserved & 1) != 0;
+    reserved >>= 1;
     size_t name_len = rb_read_u8(&reader);
     reserved |= rb_read_u8(&reader);
     command.header_len = rb_read_u32(&reader);

@@ -75,6 +75,7 @@ enum rb_command_flags {
 #define RB_COMMAND_PAYLOAD_SHIFT 32
 
 #define RB_COMMAND_HEAD_BYTES 36u
+#define RB_COMMAND_AS_MEMORY_AT 1u /* offset of that field, a byte */
 
 /** Entries that a group writes for itself. To an older server they are unknown commands. */
 enum rb_js_own_entry {
@@ -84,6 +85,8 @@ enum rb_js_own_entry {
 };
 struct rb_command {
     uint8_t type, flags;
+    /* Its messages count as in a store in memory, also in files. The group sets it; release 0.3.0 refuses it. */
+    bool as_memory;
     uint64_t time_ns, seq, value;
     struct rb_slice name, subject, text;
     uint32_t header_len; /* of text when type is PUBLISH */

@@ -169,6 +169,7 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
         return NULL;
     }
     rb_command_encode(command, entry->body);
+    entry->body[RB_COMMAND_AS_MEMORY_AT] = group->options.as_memory;
     if (reply.len > 0) {
         memcpy(entry->body + body_bytes, reply.ptr, reply.len);
     }

@@ -147,12 +147,16 @@ static uint32_t collect(struct rb_js_replica *r)
     struct rb_js_peers *p = r->peers;
     uint32_t count = 0;
     uint64_t bytes = 0;
+    const bool as_files = group->options.as_memory && rb_js_replica_has_outdated(r);
     for (struct rb_js_entry *entry = group->unsent;
          entry != NULL && count < RB_JS_MESSAGE_ENTRIES_MAX; entry = group_next(group, entry)) {
         if (count == 0 ? group_queue_waits(group)
                        : group_grows(entry->type) && group->options.pace != NULL &&
                              !rb_js_pace_allows(group->options.pace, bytes + entry->body_bytes)) {
             break;
+        }
+        if (as_files) {
+            entry->body[RB_COMMAND_AS_MEMORY_AT] = false;
         }
         bytes += entry->body_bytes;
         p->made[count] = entry;

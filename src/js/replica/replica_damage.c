@@ -107,11 +107,15 @@ bool rb_js_replica_has_outdated(const struct rb_js_replica *r)
 /* Leaders propose such entries only while that member is away. */
 bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item)
 {
-    if (index > r->group->applied || item->body.len <= r->peers->body_max) {
-        return false;
+    const bool as_memory =
+        item->type < RB_JS_ENTRY_TERM && item->body.ptr[RB_COMMAND_AS_MEMORY_AT] != 0;
+    if (index > r->group->applied) {
+        return as_memory; /* a long one may fit its log, and may need its vote */
     }
-    r->tail.lost = index;
-    return true;
+    if (as_memory || item->body.len > r->peers->body_max) {
+        r->tail.lost = index;
+    }
+    return r->tail.lost == index;
 }
 
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r)

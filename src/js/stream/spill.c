@@ -63,6 +63,7 @@ static enum rb_err copy_some(const struct rb_js_stream *stream)
         return RB_ERR_MEMORY;
     }
     lose_removed(stream, state.first_seq);
+    rb_msgstore_count_as_memory(spill->copy.store, true);
     for (uint32_t i = 0;; i++) {
         struct rb_message message;
         uint64_t seq = rb_msgstore_next(stream->store, spill->copied_seq + 1);

@@ -399,6 +399,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
         .pace = memory ? NULL : &js->pace,
         .lazy = !memory && !account->hidden &&
                 (js->settings->lazy || config->persist_mode == RB_JS_PERSIST_ASYNC),
+        .as_memory = memory,
         .id = group,
         .owner = stream,
         .apply = rb_js_stream_apply,
@@ -510,6 +511,9 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
     }
     if (stream->inside->parts.count > 0 && command->type != RB_COMMAND_BATCH_PART) {
         rb_js_parts_drop(stream);
+    }
+    if (stream->group.options.as_memory) {
+        rb_msgstore_count_as_memory(stream->store, command->as_memory);
     }
     switch ((enum rb_command_type)command->type) {
     case RB_COMMAND_PUBLISH:
