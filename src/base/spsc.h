@@ -77,6 +77,13 @@ static inline uint32_t rb_spsc_count(struct rb_spsc *ring)
     return ring->tail_seen - head;
 }
 
+/** Consumer: the item behind `n` others, of those that rb_spsc_count() has counted. */
+static inline void *rb_spsc_peek(const struct rb_spsc *ring, uint32_t n)
+{
+    return ring
+        ->items[(atomic_load_explicit(&ring->head, memory_order_relaxed) + n) & (ring->cap - 1)];
+}
+
 /** Consumer: true when an item waits (sequentially consistent, for the sleep protocol). */
 static inline bool rb_spsc_ready(struct rb_spsc *ring)
 {

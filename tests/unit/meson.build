@@ -107,6 +107,7 @@ unit_tests = {
     'dedicated': [lib_cluster, []],
     'members': [lib_cluster, []],
     'discovery': [lib_cluster, []],
+    'renewal': [simulated_nodes, []],
     'replication_frame': [lib_cluster, []],
     'replication_login': [lib_server, files('../support/replication_rig.c')],
     'replication': [lib_server, files('../support/replication_rig.c', '../support/tls_pair.c')],

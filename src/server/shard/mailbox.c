@@ -144,7 +144,8 @@ static bool hand_over(struct rb_mail_pair *pair, struct rb_mail_backlog *backlog
     return true;
 }
 
-uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len)
+uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len,
+                        uint64_t turn_ns)
 {
     struct rb_mail_pair *pair = pair_of(mail, from, to);
     struct rb_mail_block *block = pair->current;
@@ -178,6 +179,7 @@ uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32
     uint8_t *out = block->data + block->len;
     block->len += len;
     block->record_count++;
+    block->turn_ns = turn_ns;
     pair->record_count++;
     return out;
 }
@@ -213,9 +215,55 @@ bool rb_mail_publish(struct rb_mail *mail, uint32_t from, uint32_t to)
     return ring_bell(&mail->bells[to]);
 }
 
-uint32_t rb_mail_count(struct rb_mail *mail, uint32_t from, uint32_t to)
+/* Of the block that waits behind `n` others. */
+static uint64_t turn_ns_of(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t n)
 {
-    return rb_spsc_count(&pair_of(mail, from, to)->mail);
+    const struct rb_mail_block *block = rb_spsc_peek(&pair_of(mail, from, to)->mail, n);
+    return block->turn_ns;
+}
+
+static void count_blocks(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round)
+{
+    for (uint32_t from = 0; from < mail->count; from++) {
+        round->left[from] = from == to ? 0 : rb_spsc_count(&pair_of(mail, from, to)->mail);
+        round->senders |= (uint64_t)(round->left[from] > 0) << from;
+    }
+}
+
+void rb_mail_begin_round(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round)
+{
+    round->senders = round->until_ns = 0;
+    count_blocks(mail, to, round);
+    for (uint64_t rest = round->senders; rest != 0; rest &= rest - 1) {
+        const uint32_t from = (uint32_t)__builtin_ctzll(rest);
+        const uint64_t turn_ns = turn_ns_of(mail, from, to, round->left[from] - 1);
+        round->until_ns = turn_ns > round->until_ns ? turn_ns : round->until_ns;
+    }
+    /* What has caused those blocks may have come after the count had passed its producer. */
+    if (round->senders != 0 && mail->count > 2) {
+        count_blocks(mail, to, round);
+    }
+}
+
+bool rb_mail_next(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round,
+                  uint32_t *ret_from)
+{
+    uint64_t first_ns = UINT64_MAX;
+    uint32_t first = 0;
+    for (uint64_t rest = round->senders; rest != 0; rest &= rest - 1) {
+        const uint32_t from = (uint32_t)__builtin_ctzll(rest);
+        const uint64_t turn_ns = turn_ns_of(mail, from, to, 0);
+        if (turn_ns < first_ns) {
+            first_ns = turn_ns;
+            first = from;
+        }
+    }
+    if (first_ns > round->until_ns) {
+        return false;
+    }
+    round->senders &= ~((uint64_t)(--round->left[first] == 0) << first);
+    *ret_from = first;
+    return true;
 }
 
 struct rb_mail_block *rb_mail_take(struct rb_mail *mail, uint32_t from, uint32_t to)

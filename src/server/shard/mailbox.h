@@ -13,6 +13,8 @@
  * 5. A consumer takes all its mail in one turn, and a block holds thousands of small records. So a
  *    producer also has no room while RB_MAIL_RECORDS_MAX records wait for the consumer and at least
  *    `record_share` of its own are out. The consumer wakes it when it returns those blocks.
+ * 6. A consumer takes the blocks of all producers in the order in which their turns began. What one turn
+ *    has caused in a later one, also by way of the network, therefore comes behind that turn's mail.
  */
 #pragma once
 
@@ -28,6 +30,7 @@
 
 struct rb_mail_block {
     uint32_t cap, len, record_count;
+    uint64_t turn_ns; /* when the turn began that wrote the last record */
     uint64_t attached_bytes;
     struct rb_buf *attached, *attached_tail; /* exported blocks that records speak of, in order */
     uint8_t data[];
@@ -80,7 +83,8 @@ bool rb_mail_room(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t blo
  * Producer: returns room for `len` bytes, to be written at once; the consumer sees them after
  * rb_mail_publish. NULL when memory is refused or four times the agreed number of blocks is out.
  */
-uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len);
+uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len,
+                        uint64_t turn_ns);
 /**
  * Producer: `buf` (exported) goes with the record just made; the consumer or the mail owns it now.
  */
@@ -92,8 +96,18 @@ struct rb_buf *rb_mail_detach(struct rb_mail_block *block);
  * woken.
  */
 bool rb_mail_publish(struct rb_mail *mail, uint32_t from, uint32_t to);
-/** Consumer: number of waiting blocks from `from`. */
-uint32_t rb_mail_count(struct rb_mail *mail, uint32_t from, uint32_t to);
+
+/** The blocks that a consumer takes in one turn. */
+struct rb_mail_round {
+    uint64_t senders;  /* as bits: those with `left` */
+    uint64_t until_ns; /* blocks of later turns wait for the next round */
+    uint32_t left[RB_SHARDS_MAX];
+};
+/** Consumer: begins a round with all blocks that are published now. */
+void rb_mail_begin_round(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round);
+/** Consumer: finds the producer whose block it takes next (invariant 6). False: the round has ended. */
+bool rb_mail_next(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round,
+                  uint32_t *ret_from);
 /** Consumer: next block from `from`, NULL when none. Give it back with rb_mail_return. */
 struct rb_mail_block *rb_mail_take(struct rb_mail *mail, uint32_t from, uint32_t to);
 /** True when the producer sleeps and waits for room: wake it. */

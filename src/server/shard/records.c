@@ -102,8 +102,9 @@ static uint8_t *begin_record(struct rb_shard *shard, uint32_t to, struct record_
 {
     struct rb_mail *mail = shard->options.shared->mail;
     bytes = (bytes + 7) & ~(size_t)7;
-    uint8_t *out =
-        bytes > UINT32_MAX ? NULL : rb_mail_record(mail, shard->index, to, (uint32_t)bytes);
+    uint8_t *out = bytes > UINT32_MAX ? NULL
+                                      : rb_mail_record(mail, shard->index, to, (uint32_t)bytes,
+                                                       shard->core.now_ns);
     if (!rb_mail_room(mail, shard->index, to, TIGHT_BLOCKS)) {
         shard->core.mail_tight = true;
     }
@@ -556,23 +557,19 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
 bool rb_shard_take_mail(struct rb_shard *shard)
 {
     struct rb_mail *mail = shard->options.shared->mail;
-    bool worked = false;
-    for (uint32_t from = 0; from < shard->count; from++) {
-        if (from == shard->index) {
-            continue;
-        }
+    struct rb_mail_round round;
+    /* Later blocks were published after the poll: they may wait for the next turn. */
+    rb_mail_begin_round(mail, shard->index, &round);
+    const bool worked = round.senders != 0;
+    for (uint32_t from; rb_mail_next(mail, shard->index, &round, &from);) {
+        struct rb_mail_block *block = rb_mail_take(mail, from, shard->index);
         shard->core.mail_from = from;
-        /* Later blocks were published after the poll: they may wait for the next turn. */
-        for (uint32_t rest = rb_mail_count(mail, from, shard->index); rest > 0; rest--) {
-            struct rb_mail_block *block = rb_mail_take(mail, from, shard->index);
-            for (uint32_t offset = 0; offset < block->len;) {
-                rb_steps_take(1);
-                offset += step_record(shard, from, block, block->data + offset);
-            }
-            if (rb_mail_return(mail, from, shard->index, block)) {
-                rb_transport_wake(shard->core.transport, from);
-            }
-            worked = true;
+        for (uint32_t offset = 0; offset < block->len;) {
+            rb_steps_take(1);
+            offset += step_record(shard, from, block, block->data + offset);
+        }
+        if (rb_mail_return(mail, from, shard->index, block)) {
+            rb_transport_wake(shard->core.transport, from);
         }
     }
     shard->core.mail_from = shard->index;

@@ -372,6 +372,9 @@ bool node_turn(struct node *node)
     uint32_t first = seed_below(node->seed, node->shard_count);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         uint32_t at = (first + i) % node->shard_count;
+        if (*node->seed->now_ns < node->stalled_until_ns[at]) {
+            continue;
+        }
         (void)rb_sim_transport_woken(node->transports[at]);
         work |= rb_shard_turn(node->shards[at], 0);
     }

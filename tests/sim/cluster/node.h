@@ -36,8 +36,9 @@ struct node {
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
-    struct rb_disk *disks[SHARDS_MAX];  /* simulated, one for each home, if JetStream is on */
-    uint64_t paused_until_ns, start_ns; /* while it is up, down */
+    struct rb_disk *disks[SHARDS_MAX];     /* simulated, one for each home, if JetStream is on */
+    uint64_t paused_until_ns, start_ns;    /* while it is up, down */
+    uint64_t stalled_until_ns[SHARDS_MAX]; /* a single shard gets no turn */
 
     uint32_t start_count;
     enum node_state state;

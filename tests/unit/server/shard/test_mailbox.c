@@ -30,7 +30,7 @@ static int tear_down(void **state)
 
 static void put_number(struct rb_mail *mail, uint32_t from, uint32_t to, uint64_t number)
 {
-    uint8_t *out = rb_mail_record(mail, from, to, sizeof(number));
+    uint8_t *out = rb_mail_record(mail, from, to, sizeof(number), 0);
     assert_non_null(out);
     memcpy(out, &number, sizeof(number));
 }
@@ -61,7 +61,7 @@ static void large_record_keeps_its_place(void **state)
     struct fixture *f = *state;
     uint32_t large = 3 * RB_MAIL_BLOCK_BYTES;
     put_number(&f->mail, 2, 0, 1);
-    uint8_t *out = rb_mail_record(&f->mail, 2, 0, large);
+    uint8_t *out = rb_mail_record(&f->mail, 2, 0, large, 0);
     assert_non_null(out);
     memset(out, 0xab, large);
     put_number(&f->mail, 2, 0, 3);
@@ -100,7 +100,7 @@ static uint32_t flood(struct rb_mail *mail, uint32_t from)
 {
     uint32_t count = 0;
     for (; rb_mail_room(mail, from, 0, 1); count++) {
-        assert_non_null(rb_mail_record(mail, from, 0, SMALL_BYTES));
+        assert_non_null(rb_mail_record(mail, from, 0, SMALL_BYTES, 0));
     }
     (void)rb_mail_publish(mail, from, 0);
     return count;
@@ -153,7 +153,7 @@ static void record_refuses_without_bound(void **state)
 {
     struct fixture *f = *state;
     uint32_t accepted = 0;
-    while (rb_mail_record(&f->mail, 0, 1, RB_MAIL_BLOCK_BYTES) != NULL) {
+    while (rb_mail_record(&f->mail, 0, 1, RB_MAIL_BLOCK_BYTES, 0) != NULL) {
         accepted++;
         assert_true(accepted <= 4 * RB_MAIL_BLOCKS_MAX);
     }
@@ -195,7 +195,7 @@ static void *produce(void *arg)
             continue;
         }
         for (uint32_t k = 0; k < 37 && i < NUMBERS; k++) {
-            uint8_t *out = rb_mail_record(mail, 0, 1, sizeof(i));
+            uint8_t *out = rb_mail_record(mail, 0, 1, sizeof(i), 0);
             if (out == NULL) {
                 break;
             }
