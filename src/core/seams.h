@@ -102,6 +102,7 @@ struct rb_peer_about {
 struct rb_core_cluster {
     /** Connected peers: others get nothing, even if the sublists still have their interest. */
     uint64_t live;
+    uint64_t lower;    /* those with a lower server id than this server */
     char node_hash[9]; /* of this server (proto/node_hash.h) */
     uint64_t told;     /* `live` when hooks.peers was called last */
     /**

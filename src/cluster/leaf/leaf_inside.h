@@ -62,6 +62,9 @@ struct rb_leaf {
     struct rb_list in_audience, in_origin;
     uint64_t told;                 /* changes of the audience that were sent */
     struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
+    /* imports.c */
+    struct rb_internal_sub link_notice;
+    bool tells_link;
 };
 
 struct rb_leafs {
@@ -185,6 +188,11 @@ void rb_leaf_catch_up(struct rb_leaf *leaf);
 void rb_leaf_resume_replay(struct rb_leaf *leaf);
 /** Announces the account's mappings as they are after a reload; once for each reload. */
 void rb_leaf_announce_mappings(struct rb_leaf *leaf);
+
+/* imports.c */
+/** Tells the cluster of a link to a hub, if the account has service imports. Call when those may have changed. */
+void rb_leaf_tell_link(struct rb_leaf *leaf);
+void rb_leaf_withdraw_link(struct rb_leaf *leaf);
 /** The hook `interest`. */
 void rb_leafs_announce(void *ctx, struct rb_account *account, const struct rb_interest_news *news);
 /** Returns the subject by which the account notices a loop; valid while the connection is up. */

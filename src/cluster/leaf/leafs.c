@@ -73,6 +73,7 @@ static void apply_reload(struct rb_leaf *leaf)
     } else if (rb_link_check_certificate(link) && check_limit(leaf)) {
         leaf->configured = mode;
         rb_leaf_announce_mappings(leaf);
+        rb_leaf_tell_link(leaf);
         rb_leaf_revalidate(leaf);
     }
 }
@@ -140,6 +141,7 @@ static void renew(struct rb_conn *conn)
     struct rb_leaf *leaf = rb_leaf_of(conn);
     if (check_limit(leaf)) {
         rb_leaf_announce_mappings(leaf);
+        rb_leaf_tell_link(leaf);
         rb_leaf_renew_rights(leaf);
     }
 }

@@ -277,6 +277,9 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
                           .origin = rb_leaf_origin_name(leaf->end.origin),
                           .hint = &conn->hint };
     uint8_t mapped[MAPPED_MAX];
+    if (leaf->tells_link) {
+        way.link_subject = rb_sublist_subject(&leaf->link_notice.sub.ref);
+    }
     rb_link_read_msg(&leaf->link, conn->account, op, &msg);
     msg.from = conn;
     if (!check_msg(leaf, op, &msg) ||

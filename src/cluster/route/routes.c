@@ -138,6 +138,19 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
 
 /* Changes by other shards */
 
+static uint64_t find_lower(const struct rb_routes *routes, uint64_t peers)
+{
+    uint64_t lower = 0;
+    for (; peers != 0; peers &= peers - 1) {
+        const uint32_t peer = (uint32_t)__builtin_ctzll(peers);
+        const struct rb_member member = rb_members_get(routes->members, peer);
+        if (rb_slice_order(rb_slice_text(member.id), routes->core->options.info.server_id) < 0) {
+            lower |= UINT64_C(1) << peer;
+        }
+    }
+    return lower;
+}
+
 static void update_peers(struct rb_routes *routes)
 {
     struct rb_core *core = routes->core;
@@ -145,6 +158,7 @@ static void update_peers(struct rb_routes *routes)
     uint64_t left = rb_members_leaving(routes->members, core->options.shard_index);
     if (core->cluster.live != live || core->cluster.told != live) {
         core->cluster.live = core->cluster.told = live;
+        core->cluster.lower = find_lower(routes, live);
         if (core->hooks.peers != NULL) {
             core->hooks.peers(core->hooks.ctx);
         }

@@ -663,7 +663,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
         if (way->from == RB_FROM_HUB && rb_slice_equal(group->queue, RB_LOCAL_QUEUE)) {
-            note_local(d, group);
+            rb_delivery_note_from_hub(d, group);
         } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
                    is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
             note_served(way->in_cluster, group);

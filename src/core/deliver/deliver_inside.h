@@ -178,6 +178,8 @@ bool rb_delivery_match_on_way(struct rb_account *account, const struct rb_msg *m
  * and `to_peers`. `served` must live as long as the way is used. False: sent to none.
  */
 bool rb_delivery_to_leafs(struct rb_delivery *d, struct rb_served *served, struct routed *to_peers);
+/** note_local() for a hub's message, without the service imports if another server applies those. */
+void rb_delivery_note_from_hub(struct rb_delivery *d, const struct rb_match_group *group);
 /** Gives a message from another shard to the leaf nodes of this one. */
 void rb_delivery_mail_to_leafs(struct rb_account *account, const struct rb_msg *msg,
                                struct rb_way *way);

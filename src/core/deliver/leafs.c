@@ -327,3 +327,29 @@ void rb_delivery_mail_to_leafs(struct rb_account *account, const struct rb_msg *
     way->by_leafs = NULL;
     rb_delivery_end_message(&d);
 }
+
+/* True if a peer with a lower id has a link to the same hub, and so gets the message, too. */
+static bool peer_imports(const struct rb_delivery *d)
+{
+    const struct rb_slice subject = d->way->link_subject;
+    uint64_t peers = subject.len == 0 ? 0 : d->core->cluster.lower & d->core->cluster.live;
+    for (; peers != 0; peers &= peers - 1) {
+        if (rb_sublist_dest_weight(d->account->sublist, subject, RB_LEADING_QUEUE,
+                                   RB_DEST_PEERS + (uint32_t)__builtin_ctzll(peers)) > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void rb_delivery_note_from_hub(struct rb_delivery *d, const struct rb_match_group *group)
+{
+    const bool imports = !peer_imports(d);
+    for (uint32_t i = 0; i < group->sub_count; i++) {
+        struct rb_sub *sub = sub_of(group->subs[i]);
+        if (imports ||
+            RB_CONTAINER(sub, struct rb_internal_sub, sub)->take != d->core->take_request) {
+            rb_delivery_note_internal(d, sub);
+        }
+    }
+}

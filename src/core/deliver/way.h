@@ -7,7 +7,7 @@
  *   ROUTE        x                                 x
  *   GATEWAY      x                        x        x        x
  *
- * A queue group is served once: by a client of the cluster, else behind a leaf node, else in another
+ * Of the servers of a cluster that get a hub's message, one applies the service imports. A queue group is served once: by a client of the cluster, else behind a leaf node, else in another
  * cluster.
  */
 #pragma once
@@ -30,6 +30,8 @@ struct rb_way {
     struct rb_slice origin;     /* the leaf nodes' cluster that it has come from; empty: none */
     struct rb_match_hint *hint; /* of the connection; NULL: none */
     struct rb_slice unmapped; /* the subject before a mapping of the account; empty: none applied */
+    /* From a hub: the subject of this server's link to it (cluster/leaf/imports.c); empty: there is none. */
+    struct rb_slice link_subject;
     /* The delivery's own: */
     struct rb_slice mapped_reply; /* for other servers (account/replies.h); empty: the message's */
     struct rb_served *in_cluster, *by_leafs; /* NULL: nobody was asked */

@@ -199,6 +199,36 @@ def check_shares(binaries):
         expect(found == ([[("b.news.x", "", "once")]] * 3, [("new.1", "", "mapped")]), "deliveries: %r" % (found,))
 
 
+def check_imports_once(binaries):
+    """Each server of the edge gets the hub's request, and one of them passes it to the exporter's workers, wherever those are."""
+    accounts = """accounts { A { users: [{ user: a, password: a }], imports: [{ service: { account: B, subject: pay } }] }
+                             B { users: [{ user: b, password: b }], exports: [{ service: pay }] } }\n"""
+    with Site(4) as site:
+        hub = site.node(binaries[0], "hub", block(site.ports[3]))
+        edges = [site.node(binaries[1], "edge%d" % at, cluster("EDGE", site.ports[:3], at) + block(remotes=[remote(site.ports[3])]), accounts)
+                 for at in range(3)]
+        while edges:
+            hub.wait_leafs(len(edges))
+            asker, watchers, workers = site.client(hub), [site.client(edge) for edge in edges], [site.client(edge, "b") for edge in edges]
+            for worker in workers:
+                worker.sub("job", "pay", "workers")
+            workers[-1].sub("all", "pay")
+            for clients in (workers, [asker, *watchers]) * 2:
+                sync(clients)
+            for number in range(10):
+                asker.pub("pay", b"%d" % number)
+            for clients in ([asker, *watchers], workers):
+                sync(clients)
+            for got in (bodies(workers[-1], "all"), [body for worker in workers for body in bodies(worker, "job")]):
+                expect(sorted(body[-1] for body in got) == list("0123456789"), "%d servers: %r" % (len(edges), got))
+            for worker in workers:
+                worker.send(b"UNSUB job\r\n")
+            sync(workers)
+            edges.sort(key=lambda edge: edge.page("/varz")["server_id"])
+            edges.pop(0).stop()  # the one that has applied the import
+            expect(timing.until(lambda: all(edge.page("/varz")["remotes"] == len(edges) - 1 for edge in edges)), "routes stay")
+
+
 def check_failover(binaries):
     """A leaf node that knows one hub learns of the other, and moves there."""
     with Site(4) as site:
@@ -263,6 +293,7 @@ def cases(ringbus, oracle, certs):
     yield from mixed("isolation by the hub", check_isolation, "rr rn nr", "isolate_leafnode_interest: true", "")
     yield from mixed("isolation on request", check_isolation, "rr rn nr", "", "request_isolation: true")
     yield from mixed("imports and mappings", check_shares, "rr rn nr")
+    yield from mixed("imports of a cluster", check_imports_once, "rr nr")
     yield from mixed("another hub", check_failover, "rr rn nr")
     yield from mixed("loop", check_loop, "rr rn rrr rnr", True)
     yield from mixed("loop without names", check_loop, "rr rn rrr", False)
