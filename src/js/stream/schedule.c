@@ -489,7 +489,7 @@ void rb_js_schedule_delay(struct rb_js_stream *stream, struct rb_slice subject, 
     }
 }
 
-/* Any later message on its subject ends a schedule. The schedule stays known while its message is
+/* A later message on its subject ends a schedule, unless it names another schedule. The schedule stays known while its message is
  * there: what a leader of 0.2.0 produces from it must be stored by each replica alike. */
 static void replace(struct rb_js_stream *stream, struct rb_slice subject)
 {
@@ -516,7 +516,9 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
                 rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
             }
         } else {
-            replace(stream, command->subject);
+            if (!rb_js_headers_has(&headers, RB_JS_H_SCHEDULER)) {
+                replace(stream, command->subject);
+            }
             if (!kept) {
                 rb_js_schedule_follow(stream, &headers);
             }

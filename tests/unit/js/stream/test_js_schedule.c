@@ -194,13 +194,13 @@ static void repeats(void **state)
 }
 
 /* A client's message on its subject ends a schedule, and so does one that another schedule produced. */
-static void replaced_by_any_message(void **state)
+static void replaced_only_by_a_clients_message(void **state)
 {
     struct js_rig *rig = *state;
     make(rig);
     js_rig_expect(rig, "c.a", "Nats-Schedule: @every 20s\r\nNats-Schedule-Target: c.t\r\n", "",
                   "\"seq\":1}");
-    js_rig_expect(rig, "c.b", "Nats-Schedule: @every 20s\r\nNats-Schedule-Target: c.t\r\n", "",
+    js_rig_expect(rig, "c.b", "Nats-Schedule: @every 25s\r\nNats-Schedule-Target: c.u\r\n", "",
                   "\"seq\":2}");
     js_rig_expect(rig, "c.c", "Nats-Schedule: @every 5s\r\nNats-Schedule-Target: c.b\r\n", "",
                   "\"seq\":3}");
@@ -211,6 +211,7 @@ static void replaced_by_any_message(void **state)
     js_rig_open(rig);
     js_rig_advance(rig, 30 * SECOND_NS);
     assert_true(count_of(rig, "c.b") > 5);
+    assert_int_equal(count_of(rig, "c.u"), 2);
     assert_int_equal(count_of(rig, "c.t"), 0);
 }
 
@@ -314,7 +315,7 @@ int main(void)
         cmocka_unit_test(cron_times),
         cmocka_unit_test_setup_teardown(once, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(repeats, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(replaced_by_any_message, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(replaced_only_by_a_clients_message, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(sources_of_bodies, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(many, setup, js_rig_free),
