@@ -37,6 +37,8 @@ struct rb_js_homes {
     _Atomic uint64_t found_incarnations[RB_SHARDS_MAX], incarnations[RB_SHARDS_MAX];
     _Atomic bool raised; /* the cluster's version (meta/version.c) */
     _Atomic bool forgot; /* damage or an old backup may have made some home forget a replica */
+    _Atomic uint64_t
+        forgot_through;  /* the same of streams up to this number, in any run (meta/group.c) */
     _Atomic bool pinned; /* at the start, the cluster's version was not raised */
     _Atomic bool told_of_loss;       /* home/siblings.c */
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */

@@ -38,8 +38,11 @@ enum rb_err rb_js_others_begin(struct rb_js *js)
     js->node = options.node;
     options.home = js->options.home;
     options.server = js->homes->options.shard_count > 1 ? &js->homes->logs : NULL;
+    js->homes->logs.unrenewed |= (uint64_t)!rb_js_home_retires(js->homes, options.home)
+                                 << options.home;
     options.log = js->log;
     options.state_group = RB_JS_HOME_GROUP;
+    options.all_open = &js->ready_to_serve;
     options.disk = js->disk;
     options.budget = js->budget;
     options.pools = &js->pools;

@@ -252,7 +252,8 @@ static bool is_first(const struct rb_js_duty *duty)
     bool is_new =
         doc->answer != NULL && rb_js_duty_number(duty->assignment) == duty->assignment->version;
     return rb_js_first_read(doc->first, &first) && own_incarnation(&first, duty->js) != 0 &&
-           (!rb_js_assign_forgot(duty->js) || is_new);
+           (is_new || (!rb_js_assign_forgot(duty->js) &&
+                       rb_js_duty_number(duty->assignment) > duty->js->homes->forgot_through));
 }
 
 static uint64_t make(struct rb_js_duty *duty)

@@ -17,8 +17,9 @@
  *    other servers, and those that give way, replace theirs, and post nothing of the new one until it has all records.
  * 6. A founder that may have had a replica and forgotten it joins like any other server. As a voter it
  *    could help to elect a leader that lacks records.
- * 7. The others tell a server only once that it is an old backup. If it ends before it has the records, the next start
- *    sees that its replica has not got its vote back: it may still have forgotten streams. */
+ * 7. The others tell a server only once that it is an old backup, but its replica then has a new incarnation for good.
+ *    When that has all records, the log notes their number: the server may have forgotten those streams, but no later
+ *    ones. The note's key is the sum of both numbers. */
 #include <stdlib.h>
 
 #include "js/meta/assign_inside.h"
@@ -259,6 +260,31 @@ static bool may_post(struct rb_js_meta *meta, const struct rb_js_stream *stream)
     return !meta->group.rejoins;
 }
 
+/* Invariant 7. */
+static void note_renewal(struct rb_js_meta *meta, const struct rb_js_stream *stream)
+{
+    struct rb_js *js = meta->js;
+    const uint64_t incarnation = rb_js_replica_renewed_as(&stream->group);
+    if (incarnation == meta->group.noted_as) {
+        return;
+    }
+    struct rb_wal_state_at at = { 0 };
+    const struct rb_js_group_status status = rb_js_group_status(&stream->group);
+    while (rb_wal_state_next(js->log, RB_JS_HOME_GROUP, &at)) {
+        if (at.type == RB_JS_STATE_RENEWED && at.key - incarnation <= meta->group.posted) {
+            js->homes->forgot_through = at.key - incarnation;
+            meta->group.noted_as = incarnation;
+            return;
+        }
+    }
+    js->homes->forgot_through = meta->group.posted;
+    if ((status.leads || has_all(meta, status.term, meta->group.posted)) &&
+        rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_RENEWED,
+                               incarnation + meta->group.posted, RB_S("r")) == RB_OK) {
+        meta->group.noted_as = incarnation;
+    }
+}
+
 static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     if (meta->group.current || meta->doubted) {
@@ -270,9 +296,6 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
                                    .number = meta->group.posted,
                                    .restored = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
-        if (rb_js_replica_was_returning(&stream->group)) { /* invariant 7 */
-            meta->js->homes->forgot = true;
-        }
         meta->group.current = post_doubt(meta, stream) && rb_js_feed_post(meta->feed, &posted);
     }
 }
@@ -473,6 +496,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     bool all_posted =
         stream != NULL && may_post(meta, stream) && post_records(meta, stream, &worked);
     if (all_posted) {
+        note_renewal(meta, stream);
         tell_current(meta, stream);
     }
     group->due_ns = stream == NULL || all_posted ? UINT64_MAX

@@ -223,6 +223,7 @@ struct rb_js_meta_group {
     uint64_t status_ns;                  /* from when in the feed gets the status again */
     uint64_t status_leader, status_term; /* as the feed has them */
     uint64_t posted;                     /* sequence up to which records are in the feed */
+    uint64_t noted_as;                   /* the incarnation whose renewal the log has noted */
     uint64_t told_term;                  /* as the feed has it; 0: this server does not lead */
     struct rb_list proposed;             /* struct rb_js_proposed: not given to the stream yet */
     struct rb_list waiting;              /* the same: given, and not answered */

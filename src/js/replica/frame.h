@@ -21,7 +21,7 @@
  *   its disk is restored to position 40
  *   session 2     -- log 7, session 2, found 40 -------->  40 < 90: keeps its note
  *   90 > 40       <-- known_log 7, known_session 1, known 90 --
- *   draws new incarnations
+ *   notes that on its disk, draws new incarnations
  *                 -- anew, session 2, durable 45 ------->  notes (7, 2, 45)
  *
  * A home that lost its disk has another `log`, so nobody's note applies to it.

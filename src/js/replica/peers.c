@@ -65,7 +65,7 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     p->body_max = stats.body_max;
     p->durable = stats.durable;
     p->found = stats.found;
-    p->known.is_read = options->state_group == 0;
+    rb_js_known_begin(p);
     *ret_peers = p;
     return RB_OK;
 }
@@ -280,6 +280,9 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         rb_js_replica_lose(r);
         group_want_turn(r->group);
+    }
+    if (p->known.loss == RB_JS_LOSS_UNNOTED) {
+        rb_js_known_note_loss(p);
     }
 }
 

@@ -30,9 +30,10 @@ struct rb_js_peers;
 
 /** What the homes of one server tell each other of their logs (peers_known.c). Zeroed at first. */
 struct rb_js_server_logs {
-    _Atomic bool wrote;     /* some home gave entries to its log since home 0 looked */
-    _Atomic bool went_back; /* the log of home 0 has less than it once confirmed */
-    _Atomic bool asked;     /* a home waits for home 0 to hear some server */
+    _Atomic bool wrote;         /* some home gave entries to its log since home 0 looked */
+    _Atomic bool went_back;     /* the log of home 0 has less than it once confirmed */
+    _Atomic uint64_t unrenewed; /* homes, as bits, whose replicas have not drawn new incarnations */
+    _Atomic bool asked;         /* a home waits for home 0 to hear some server */
     _Atomic uint64_t
         heard[RB_PEERS_MAX]; /* servers whose home 0 has said what it knows of that log */
 };
@@ -57,6 +58,8 @@ struct rb_js_peers_options {
     struct rb_js_server_logs *server; /* NULL: the server has no other homes */
     /** The group of the log that keeps how far the logs of other homes went; 0: none does. */
     uint64_t state_group;
+    const bool *
+        all_open; /* the owner has opened all groups of the log; NULL: it does so before any turn */
     uint64_t heartbeat_ns, election_ns; /* 0: 100 ms, 1 s */
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
     /** Whoever carries snapshots gets the frames and the space of that channel, and what changes. */

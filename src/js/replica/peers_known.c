@@ -8,7 +8,10 @@
  *    written in any case: the old one would accuse that home once more.
  * 4. Followers of a group may never meet, and replicas move between homes. But the homes 0 of all servers meet. So
  *    home 0 writes its record when any home of its server writes entries, and all homes go back when it does. The
- *    replicas that they had at the start ignore a server until home 0 has heard it. */
+ *    replicas that they had at the start ignore a server until home 0 has heard it.
+ * 5. The others forget a loss when this home says `anew`. So it first notes the loss in its log, under key 1, and
+ *    keeps that note until all its replicas have new incarnations on disk; home 0 until those of all homes have. A
+ *    start that finds the note goes back again. */
 #include "js/replica/replica_inside.h"
 
 #define VERSION 1u
@@ -16,6 +19,7 @@
 #define REMOTES_MAX 400u
 #define BODY_MAX (8 + REMOTES_MAX * REMOTE_BYTES)
 #define READ_BYTES 32768u
+#define LOSS_KEY 1u
 #define INTERVAL_NS UINT64_C(1000000000)
 
 static void decode_record(struct rb_js_peers *p, struct rb_slice body)
@@ -157,6 +161,54 @@ static void look_at_server(struct rb_js_peers *p)
     }
 }
 
+/* ---- the note of a loss: invariant 5 ---- */
+
+void rb_js_known_begin(struct rb_js_peers *p)
+{
+    struct rb_wal_state_at at = { 0 };
+    p->known.is_read = p->options.state_group == 0;
+    p->known.loss = p->known.is_read ? RB_JS_LOSS_RENEWED : RB_JS_LOSS_UNNOTED;
+    while (!p->known.is_read && rb_wal_state_next(p->options.log, p->options.state_group, &at)) {
+        if (at.type == RB_JS_STATE_KNOWN && at.key == LOSS_KEY) {
+            p->known.loss = RB_JS_LOSS_NOTED;
+            rb_js_peers_went_back(p);
+        }
+    }
+}
+
+static bool is_renewed(struct rb_js_peers *p)
+{
+    struct rb_js_server_logs *server = p->options.server;
+    if ((p->options.all_open != NULL && !*p->options.all_open) || !rb_js_peers_settled(p)) {
+        return false;
+    }
+    return server == NULL || (server->unrenewed &= ~(UINT64_C(1) << p->options.home)) == 0 ||
+           p->options.home != 0;
+}
+
+void rb_js_known_note_loss(struct rb_js_peers *p)
+{
+    struct rb_js_known *known = &p->known;
+    struct rb_wal_write *write = &known->loss_write;
+    const uint64_t group = p->options.state_group;
+    if (!p->went_back || write->in_flight || known->closed) {
+        return;
+    }
+    if (known->loss == RB_JS_LOSS_WRITING) {
+        known->loss = write->err == RB_OK ? RB_JS_LOSS_NOTED : RB_JS_LOSS_UNNOTED;
+    }
+    *write = (struct rb_wal_write){ .owner = p, .tag = RB_JS_WRITE_PEERS };
+    if (known->loss == RB_JS_LOSS_UNNOTED &&
+        rb_wal_put_state(p->options.log, write, group, RB_JS_STATE_KNOWN, LOSS_KEY, RB_S("l")) ==
+            RB_OK) {
+        known->loss = RB_JS_LOSS_WRITING;
+    } else if (known->loss == RB_JS_LOSS_NOTED && is_renewed(p) &&
+               rb_wal_remove_state(p->options.log, write, group, RB_JS_STATE_KNOWN, LOSS_KEY) ==
+                   RB_OK) {
+        known->loss = RB_JS_LOSS_RENEWED;
+    }
+}
+
 /* ---- the heartbeat, and the end ---- */
 
 void rb_js_known_beat(struct rb_js_peers *p)
@@ -165,6 +217,7 @@ void rb_js_known_beat(struct rb_js_peers *p)
     if (p->options.server != NULL) {
         look_at_server(p);
     }
+    rb_js_known_note_loss(p);
     bool works = known->entry_ns != 0 && known->entry_ns + 2 * INTERVAL_NS > p->now_ns;
     if (may_write(p) && (known->replaced || (works && known->next_ns <= p->now_ns))) {
         write_known(p);
@@ -178,7 +231,7 @@ bool rb_js_peers_close(struct rb_js_peers *p)
         write_known(p);
         known->closed = true;
     }
-    return !known->write.in_flight && !known->read.in_flight;
+    return !known->write.in_flight && !known->loss_write.in_flight && !known->read.in_flight;
 }
 
 void rb_js_known_free(struct rb_js_peers *p)

@@ -90,7 +90,7 @@ static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote
     frame.full = p->disk.space != RB_JS_DISK_FREE;
     frame.lame_duck = p->lame_duck;
     frame.cut_off = p->cut_off;
-    frame.anew = p->went_back;
+    frame.anew = p->went_back && p->known.loss >= RB_JS_LOSS_NOTED;
     frame.parts = frame.trusts = frame.recent = true;
     frame.unchecked = remote->trusts && frame.payload.len >= UNCHECKED_BYTES;
     rb_js_frame_write(&frame, head);

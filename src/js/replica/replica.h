@@ -145,12 +145,14 @@ void rb_js_replica_campaign(struct rb_js_group *group);
 void rb_js_replica_activate(struct rb_js_group *group);
 /** True if the replica was its group's only voter in an old backup, and has heard of no other one. It leads only after refound(). */
 bool rb_js_replica_was_only(const struct rb_js_group *group);
-/** True if the replica lost votes or entries before it was opened, and was no voter again by then. */
-bool rb_js_replica_was_returning(const struct rb_js_group *group);
+/** Its incarnation, if it has ever lost votes or entries; else 0. */
+uint64_t rb_js_replica_renewed_as(const struct rb_js_group *group);
 /** True if the replica runs, and knows of no voter on another server. */
 bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */
 bool rb_js_replica_has_old_member(const struct rb_js_group *group);
+/** True if one runs release 0.3.0 or an earlier one. */
+bool rb_js_replica_has_outdated_member(const struct rb_js_group *group);
 
 /** The place of a snapshot: the state that a replica has applied. */
 struct rb_js_replica_point {

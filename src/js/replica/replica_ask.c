@@ -119,6 +119,12 @@ bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uin
     return heard > others / 2;
 }
 
+bool rb_js_replica_has_outdated_member(const struct rb_js_group *group)
+{
+    const struct rb_js_replica *r = group->replica;
+    return r != NULL && replica_runs(r) && rb_js_replica_has_outdated(r);
+}
+
 bool rb_js_replica_has_old_member(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;

@@ -27,7 +27,7 @@
 enum rb_js_replica_record {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
-    RB_JS_STATE_KNOWN = 34,   /* of options.state_group, key 0: how far other homes' logs went */
+    RB_JS_STATE_KNOWN = 34,   /* of options.state_group, keys 0 and 1: peers_known.c */
 };
 
 /* ---------------------------------------------------------------- the log of a group: tail.c */
@@ -148,7 +148,6 @@ struct rb_js_replica {
     uint64_t own_index;      /* the first entry of the term that this replica leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
-    bool was_returning; /* rb_js_replica_was_returning() */
     uint64_t snapshot_index,
         ask_ns;                    /* what it wants, or RB_JS_NO_SNAPSHOT; when it may ask again */
     uint64_t kept;                 /* rb_js_replica_keep() */
@@ -361,7 +360,12 @@ struct rb_js_clocks {
 };
 
 /** The record of how far other homes' logs went. */
+/** How far a home that went back has come; each state follows the one before it. */
+enum rb_js_loss { RB_JS_LOSS_UNNOTED, RB_JS_LOSS_WRITING, RB_JS_LOSS_NOTED, RB_JS_LOSS_RENEWED };
+
 struct rb_js_known {
+    enum rb_js_loss loss;
+    struct rb_wal_write loss_write;
     struct rb_wal_read read;
     struct rb_wal_record record;
     struct rb_wal_write write;
@@ -509,6 +513,10 @@ void rb_js_clocks_beat(struct rb_js_peers *p);
 void rb_js_known_read(struct rb_js_peers *p);
 void rb_js_known_was_read(struct rb_js_peers *p);
 void rb_js_known_beat(struct rb_js_peers *p);
+/** Call before any group runs: goes back if the log has the note of a loss. */
+void rb_js_known_begin(struct rb_js_peers *p);
+/** Writes or removes that note, as far as that is due. */
+void rb_js_known_note_loss(struct rb_js_peers *p);
 /** Home 0 has taken a frame from the home 0 of `peer`. */
 void rb_js_known_heard(struct rb_js_peers *p, const struct rb_js_peer *peer);
 /** False: an old backup may still be unnoticed, so replicas from before the start ignore that server. */

@@ -349,19 +349,10 @@ static void start_raft(struct rb_js_replica *r)
     }
 }
 
-static bool is_among_voters(const struct rb_raft_members *members, struct rb_raft_id id)
+uint64_t rb_js_replica_renewed_as(const struct rb_js_group *group)
 {
-    for (uint32_t i = 0; i < members->count; i++) {
-        if (rb_raft_same(members->member[i].id, id)) {
-            return members->member[i].voter;
-        }
-    }
-    return false;
-}
-
-bool rb_js_replica_was_returning(const struct rb_js_group *group)
-{
-    return group->replica != NULL && group->replica->was_returning;
+    const struct rb_js_replica *r = group->replica;
+    return r != NULL && r->renewed_at != 0 ? r->self.incarnation : 0;
 }
 
 /* What the log knows is read: is it all that this replica ever said? */
@@ -381,7 +372,6 @@ static void validate_log(struct rb_js_replica *r)
     /* a group of one until here */
     bool alone = opening->members.count == 1 && !opening->known && !may_lack;
     r->term = info.last_term > r->term ? info.last_term : r->term;
-    r->was_returning = r->renewed_at != 0 && !is_among_voters(&opening->members, r->self);
     if (!whole && !alone) {
         opening->outdated = false;
         begin_anew(r, false);

@@ -218,3 +218,8 @@ void rb_js_stream_create_replica(struct rb_js_account *account,
     stream->inside->waiting = change;
     rb_js_stream_step(stream);
 }
+
+bool rb_js_stream_has_outdated(const struct rb_js_stream *stream)
+{
+    return rb_js_replica_has_outdated_member(&stream->group);
+}

@@ -33,6 +33,7 @@ enum rb_js_state_type {
     RB_JS_STATE_FIRST = 12, /* key: another home's incarnation, with which the replica begins */
     RB_JS_STATE_MOVING =
         13, /* key 0: the group counts only if its directory is here; home/move.c */
+    RB_JS_STATE_RENEWED = 14, /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
 };
 /** The group with states that concern all streams of the log. */
 #define RB_JS_HOME_GROUP 1u
@@ -463,6 +464,10 @@ void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uin
 void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err);
 /** Sets the API error for a proposal that was refused or failed. */
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err);
+
+/* replicated.c */
+/** True while a replica of release 0.3.0 or an earlier one is connected: commands must mean the same to it. */
+bool rb_js_stream_has_outdated(const struct rb_js_stream *stream);
 
 /* publish.c */
 void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *command,

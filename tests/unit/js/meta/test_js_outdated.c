@@ -10,6 +10,8 @@
 
 #include "cluster_rig.h"
 #include "disk_copy.h"
+#include "js/meta/meta_inside.h"
+#include "js/replica/peers.h"
 #include "js/stream/stream_inside.h"
 #include "log_pages.h"
 
@@ -277,6 +279,93 @@ static void backup_without_the_only_replica_makes_none(void **state)
     cluster_end(w);
 }
 
+/* Returns a server whose only replica of the stream is not in its backup, at its start from that. */
+static struct server *start_from_backup(struct cluster_rig *w)
+{
+    back_up_all(w);
+    struct server *first = make(w);
+    cluster_run(w, 2000);
+    cluster_hold(w, first->number);
+    restore(first);
+    server_start(first);
+    while (!first->serves) {
+        cluster_run(w, 1);
+    }
+    return first;
+}
+
+/* The server votes again before it has learned that it lacks a stream: the meta leader's facts are late. */
+static void backup_that_ends_with_its_vote_makes_no_stream(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *first = start_from_backup(w);
+    while (cluster_voters(w) == 3 && cluster_group(w, first->number).voter) {
+        cluster_run(w, 1);
+    }
+    while (!cluster_group(w, first->number).voter) {
+        first->rig.js->meta->doubted = true;
+        cluster_run(w, 1);
+    }
+    cluster_run(w, 100);
+    cluster_hold(w, first->number);
+    server_start(first);
+    cluster_run(w, 8000);
+    assert_null(servers_stream_leader(&w->servers, "S"));
+    cluster_end(w);
+}
+
+/* The others must go on telling it of its loss while its disk has no trace of that. */
+static void backup_that_ends_before_it_has_noted_the_loss_is_noticed_again(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    struct server *first = start_from_backup(w);
+    server_hold_disk(first, UINT64_MAX);
+    cluster_run(w, 2000);
+    assert_true(rb_js_peers_is_outdated(first->rig.js->peers));
+    cluster_hold(w, first->number);
+    server_hold_disk(first, 0);
+    server_start(first);
+    cluster_run(w, 2000);
+    assert_true(rb_js_peers_is_outdated(first->rig.js->peers));
+    cluster_hold(w, first->number);
+    server_start(first);
+    cluster_run(w, 2000);
+    assert_false(rb_js_peers_is_outdated(first->rig.js->peers));
+    cluster_end(w);
+}
+
+/* With eight servers the restored one stays a learner. It ends before it has made a later stream. */
+static void restored_learner_makes_a_later_stream(void **state)
+{
+    struct cluster_rig *w = cluster_serve(8);
+    cluster_run(w, 5000);
+    struct server *learner = w->servers.server;
+    while (cluster_group(w, learner->number).voter) {
+        learner++;
+    }
+    learner->tags = "last";
+    back_up_all(w);
+    cluster_decide(w, NOWHERE("X"));
+    restart_with_backup(w, learner);
+    assert_true(rb_js_peers_is_outdated(learner->rig.js->peers));
+    server_hold_disk(learner, UINT64_MAX);
+    for (uint32_t i = 0; i < 2; i++) {
+        servers_publish(
+            &w->servers, i == 0 ? "$JS.API.STREAM.CREATE.S" : "$JS.API.STREAM.UPDATE.S", "nobody",
+            NULL,
+            i == 0 ? "{\"name\":\"S\",\"placement\":{\"tags\":[\"last\"]}}"
+                   : "{\"name\":\"S\",\"subjects\":[\"s\"],\"placement\":{\"tags\":[\"last\"]}}");
+        cluster_run(w, 2500);
+    }
+    cluster_hold(w, learner->number);
+    server_hold_disk(learner, 0);
+    server_start(learner);
+    cluster_run(w, 5000);
+    assert_false(cluster_group(w, learner->number).voter);
+    cluster_expect(w, "s", "one", "\"seq\":1");
+    cluster_end(w);
+}
+
 static void stream_in_memory_begins_anew(void **state)
 {
     struct cluster_rig *w = cluster_serve(3);
@@ -337,6 +426,9 @@ int main(void)
         cmocka_unit_test(no_stream_leads_before_the_meta_group_confirms_it),
         cmocka_unit_test(backup_without_the_stream_joins),
         cmocka_unit_test(backup_without_the_only_replica_makes_none),
+        cmocka_unit_test(backup_that_ends_with_its_vote_makes_no_stream),
+        cmocka_unit_test(backup_that_ends_before_it_has_noted_the_loss_is_noticed_again),
+        cmocka_unit_test(restored_learner_makes_a_later_stream),
         cmocka_unit_test(stream_in_memory_begins_anew),
         cmocka_unit_test(deleted_stream_stays_deleted),
     };
