@@ -355,6 +355,7 @@ static bool compare(struct rb_js_coming *coming, const struct rb_command *comman
 {
     struct rb_js_filters *filters = &coming->filters;
     bool alone = filters->stream->config->retention == RB_JS_WORKQUEUE && !coming->config->direct;
+    filters->sharer = (command->flags & RB_COMMAND_SHARES) != 0 ? coming->config : NULL;
     return ((command->flags & RB_COMMAND_MANY_FILTERS) == 0 ||
             rb_js_filters_compare(filters, steps)) &&
            (!alone || rb_js_filters_compare_others(filters, existing, steps));

@@ -40,6 +40,23 @@ static void propose(struct rb_js_stream *stream, const struct rb_command *comman
     }
 }
 
+/* RB_COMMAND_SHARES: of the command whose `filters` are given, or of one that is proposed now. */
+static bool shares(const struct rb_js_stream *stream, const struct rb_js_filters *filters)
+{
+    return filters != NULL ? filters->sharer != NULL : !rb_js_stream_has_outdated(stream);
+}
+
+/* True if `count` consumers, less those of mirrors and sources, leave no room for another. */
+static bool reaches_limit(const struct rb_js_stream *stream, int64_t count, int64_t max)
+{
+    if (count >= max) {
+        RB_LIST_EACH (const struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+            count -= consumer->config->sourcing && !consumer->config->direct;
+        }
+    }
+    return count >= max;
+}
+
 /* True if another consumer of a work queue may get the same messages. */
 static bool overlaps_others(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
                             const struct rb_js_consumer *existing)
@@ -47,6 +64,7 @@ static bool overlaps_others(struct rb_js_stream *stream, const struct rb_js_cons
     struct rb_js_filters filters;
     uint32_t steps = UINT32_MAX;
     rb_js_filters_begin(&filters, stream, config);
+    filters.sharer = shares(stream, NULL) ? config : NULL;
     (void)rb_js_filters_compare_others(&filters, existing, &steps);
     rb_js_filters_end(&filters);
     return filters.shared;
@@ -67,8 +85,6 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
         code = RB_JS_E_WORKQUEUE_ACK;
     } else if (existing == NULL && config->deliver_policy != RB_JS_DELIVER_ALL) {
         code = RB_JS_E_WORKQUEUE_DELIVER_ALL;
-    } else if (existing == NULL && !has_filter(config) && !rb_list_empty(&stream->consumers)) {
-        code = RB_JS_E_WORKQUEUE_UNFILTERED;
     } else if (filters != NULL ? filters->shared : overlaps_others(stream, config, existing)) {
         code = has_filter(config) ? RB_JS_E_WORKQUEUE_OVERLAP : RB_JS_E_WORKQUEUE_UNFILTERED;
     }
@@ -107,7 +123,9 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
     uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
                    : server_max > 0                  ? server_max
                                                      : server_consumers_max(stream);
-    if (existing == NULL && !config->direct && stream->consumer_count >= max) {
+    if (existing == NULL && !config->direct && stream->consumer_count >= max &&
+        (!shares(stream, filters) ||
+         (!config->sourcing && reaches_limit(stream, stream->consumer_count, (int64_t)max)))) {
         return rb_js_error_set(error, RB_JS_E_MAX_CONSUMERS, NULL);
     }
     if (stream->config->retention == RB_JS_WORKQUEUE && !config->direct &&
@@ -252,7 +270,8 @@ static bool has_room(struct plan *plan)
     RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, link) {
         count += coming->counts;
     }
-    return count < max || refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
+    return plan->config.sourcing || !reaches_limit(stream, count, max) ||
+           refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
 }
 
 /* Checks a request. True: propose it. False: the outcome is known. */
@@ -326,7 +345,8 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
     rb_doc_write(&json, &rb_js_consumer_config_type, &plan->config);
     bool many = rb_js_filters_are_many(&plan->config);
     struct rb_command command = { .type = RB_COMMAND_CONSUMER,
-                                  .flags = many ? RB_COMMAND_MANY_FILTERS : 0,
+                                  .flags = (many ? RB_COMMAND_MANY_FILTERS : 0) |
+                                           (shares(stream, NULL) ? RB_COMMAND_SHARES : 0),
                                   .name = plan->name,
                                   .time_ns = js->wall_ns,
                                   .seq = server_consumers_max(stream),

@@ -90,6 +90,35 @@ bool rb_js_filters_compare(struct rb_js_filters *filters, uint32_t *steps)
     return true;
 }
 
+static struct rb_slice value_of(const struct rb_js_consumer_config *config, const char *key)
+{
+    for (uint32_t i = 0; i < config->metadata.count; i++) {
+        if (rb_slice_equal(config->metadata.items[i].key, rb_slice_text(key))) {
+            return config->metadata.items[i].value;
+        }
+    }
+    return RB_S("");
+}
+
+/* A work queue keeps a message for its worker, and for each mirror and source. It refuses a second consumer of the
+ * same one, which then asks for the consumer that it had on nats-server. */
+static bool may_share(const struct rb_js_consumer_config *config,
+                      const struct rb_js_consumer_config *other)
+{
+    static const char *const keys[] = { "_nats.mirror.domain", "_nats.mirror.acc",
+                                        "_nats.mirror.stream", "_nats.src.domain",
+                                        "_nats.src.acc",       "_nats.src.stream" };
+    if (config == NULL || !config->sourcing || !other->sourcing) {
+        return config != NULL && (config->sourcing || other->sourcing);
+    }
+    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+        if (!rb_slice_equal(value_of(config, keys[i]), value_of(other, keys[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Compares the filters with those of another consumer. False: the steps are used up. */
 static bool compare_with(struct rb_js_filters *filters, const struct rb_js_consumer *other,
                          uint32_t *steps)
@@ -121,7 +150,8 @@ bool rb_js_filters_compare_others(struct rb_js_filters *filters,
          filters->other = filters->other->next) {
         const struct rb_js_consumer *other =
             RB_CONTAINER(filters->other, const struct rb_js_consumer, of_stream);
-        if (other == except || compare_with(filters, other, steps)) {
+        if (other == except || may_share(filters->sharer, other->config) ||
+            compare_with(filters, other, steps)) {
             continue;
         }
         /* now, because a request that lists them would sort them between slices */

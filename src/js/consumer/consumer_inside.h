@@ -243,6 +243,8 @@ struct rb_js_filters {
     bool repeat;  /* one filter contains another */
     bool shared;  /* another consumer may get the same messages */
     bool refused; /* memory for `added` was refused */
+    /* the consumer that has them, if consumers of mirrors and sources may share messages; else NULL */
+    const struct rb_js_consumer_config *sharer;
     struct rb_js_filter *added;
     /* private to consumer_filters.c: progress of each part */
     struct rb_subject_set set;

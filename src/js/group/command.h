@@ -57,6 +57,8 @@ enum rb_command_flags {
     RB_COMMAND_LIMITS_AS_DISCARD = 1,
     /** Of CONSUMER: its filters have not been checked for one that contains another. */
     RB_COMMAND_MANY_FILTERS = 1,
+    /** Of CONSUMER: those of mirrors and sources are no workers, and count against no limit. Release 0.3.0 lacks it. */
+    RB_COMMAND_SHARES = 2,
     /** Of DEAD. Not set: the message has used up max_deliver. */
     RB_COMMAND_TERMINATED = 1,
     /** Of EXPIRE: also forgets message ids older than the duplicate window. */

@@ -426,6 +426,12 @@ void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer)
 
 /* ---- interest and work queues ---- */
 
+/* A work queue keeps nothing for a consumer without acknowledgements. */
+static bool counts(const struct rb_js_stream *stream, const struct rb_js_consumer *consumer)
+{
+    return !consumer->config->direct || stream->config->retention != RB_JS_WORKQUEUE;
+}
+
 /* True if a consumer other than `except` still needs the message. The search begins where the last
  * one succeeded, so that the acks of many consumers do not each pass all those that are done. */
 static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice subject,
@@ -436,7 +442,7 @@ static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice su
     for (uint32_t left = match->plain_count; left > 0; left--, at++) {
         at = at < match->plain_count ? at : 0;
         const struct rb_js_consumer *consumer = filter_of(match->plain[at])->consumer;
-        if (consumer != except && rb_js_consumer_needs(consumer, seq)) {
+        if (consumer != except && counts(stream, consumer) && rb_js_consumer_needs(consumer, seq)) {
             stream->inside->needed_at = at;
             return true;
         }
@@ -444,16 +450,18 @@ static bool needed(struct rb_js_stream *stream, uint64_t seq, struct rb_slice su
     return false;
 }
 
-static bool matches(struct rb_js_stream *stream, struct rb_slice subject,
-                    const struct rb_js_consumer *consumer)
+/* True if the end of `consumer` may release a message. A work queue keeps one that no other consumer has had. */
+static bool may_release(struct rb_js_stream *stream, struct rb_slice subject,
+                        const struct rb_js_consumer *consumer)
 {
     const struct rb_match *match = rb_sublist_match(stream->filters, subject);
-    for (uint32_t i = 0; i < match->plain_count; i++) {
-        if (filter_of(match->plain[i])->consumer == consumer) {
-            return true;
-        }
+    bool own = false, other = stream->config->retention != RB_JS_WORKQUEUE;
+    for (uint32_t i = 0; i < match->plain_count && !(own && other); i++) {
+        const struct rb_js_consumer *found = filter_of(match->plain[i])->consumer;
+        own |= found == consumer;
+        other |= found != consumer && counts(stream, found);
     }
-    return false;
+    return own && other;
 }
 
 void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
@@ -464,8 +472,8 @@ void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *cons
         return;
     }
     struct rb_slice subject = rb_msgstore_subject_of(stream->store, seq, bytes);
-    if (subject.len == 0 ||
-        (stream->config->retention == RB_JS_INTEREST && needed(stream, seq, subject, consumer))) {
+    const bool shared = stream->config->retention == RB_JS_INTEREST || stream->consumer_count > 1;
+    if (subject.len == 0 || (shared && needed(stream, seq, subject, consumer))) {
         return;
     }
     inside->acking = consumer;
@@ -479,7 +487,7 @@ bool rb_js_stream_needs(struct rb_js_stream *stream, uint64_t seq,
     uint8_t bytes[RB_MSGSTORE_SUBJECT_MAX];
     struct rb_slice subject = rb_msgstore_subject_of(stream->store, seq, bytes);
     if (leaves) {
-        return !matches(stream, subject, consumer) || needed(stream, seq, subject, consumer);
+        return !may_release(stream, subject, consumer) || needed(stream, seq, subject, consumer);
     }
     return needed(stream, seq, subject, NULL) ||
            (consumer != NULL && rb_js_consumer_holds(consumer, seq));

@@ -286,13 +286,15 @@ static bool is_all_unwanted(const struct rb_js_stream *stream, const struct rb_j
 }
 
 /* Removes messages of an interest stream that no consumer needs; with trim->consumer, only those
- * that this one may have needed. */
+ * that this one may have needed. Likewise those that a work queue has kept only for a mirror or source. */
 static bool trim_unwanted(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
-    if (stream->config->retention != RB_JS_INTEREST) {
+    const bool interest = stream->config->retention == RB_JS_INTEREST;
+    if (!interest && !(stream->config->retention == RB_JS_WORKQUEUE && trim->leaves &&
+                       trim->consumer->config->sourcing && !trim->consumer->config->direct)) {
         return true;
     }
-    if (trim->at == 0 && is_all_unwanted(stream, trim) && clear(stream, trim, 0)) {
+    if (interest && trim->at == 0 && is_all_unwanted(stream, trim) && clear(stream, trim, 0)) {
         return true;
     }
     stream->inside->acking = trim->leaves ? trim->consumer : NULL;
