@@ -1,4 +1,4 @@
-/* brake.c - holds back clients and leaf nodes that publish faster than the disk writes (brake.h). */
+/* brake.c - holds back clients and other servers that publish faster than the disk writes (brake.h). */
 #include "js/stream/brake.h"
 
 #include "core/conn/conn.h"
@@ -8,12 +8,6 @@
 /** Most clients wait this long for an acknowledgement. */
 #define STILL_NS (5 * UINT64_C(1000000000))
 
-/* A route or gateway carries the traffic of other accounts, too. */
-static bool can_wait(const struct rb_msg *msg)
-{
-    return msg->origin.kind == RB_ORIGIN_CLIENT || msg->origin.kind == RB_ORIGIN_LEAF;
-}
-
 /* Number of commands that no longer wait. */
 static uint64_t written(const struct rb_js_stream *stream)
 {
@@ -22,7 +16,8 @@ static uint64_t written(const struct rb_js_stream *stream)
 
 bool rb_js_brake_refuses(const struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    return stream->inside->brake.still && can_wait(msg) && rb_js_group_waits(&stream->group, 1);
+    return stream->inside->brake.still && msg->origin.kind != RB_ORIGIN_SERVER &&
+           !rb_msg_is_remote(msg) && rb_js_group_waits(&stream->group, 1);
 }
 
 static void open_gate(struct rb_js *js, struct rb_js_brake *brake)
@@ -52,7 +47,8 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_brake *brake = &stream->inside->brake;
-    if (!rb_js_group_waits(&stream->group, 1) || js->core->gates == NULL || !can_wait(msg)) {
+    if (!rb_js_group_waits(&stream->group, 1) || js->core->gates == NULL ||
+        msg->origin.kind == RB_ORIGIN_SERVER) {
         return;
     }
     if (rb_list_empty(&brake->link)) {

@@ -300,10 +300,29 @@ def check_foreign(binary, oracle, domain):
             expect_once([api, Api(site, nodes[0])])
 
 
+def check_burst(binary):
+    """Four times what may wait for a stream's disk comes over a gateway, which is slowed: each stream stores all of it."""
+    count = 20000
+    with Site(east=2, west=1) as site:
+        def text(at):
+            return 'shards: 1\nserver_tags: [n%d]\njetstream { store_dir: "%s", max_buffered_msgs: %d }%s' % (
+                at, tempfile.mkdtemp(dir=site.folder), count // 4, ACCOUNTS)
+        nodes = [site.start(binary, "east", at, text=text(at)) for at in range(2)]
+        near, far = Api(site, nodes[0]), Api(site, start(site, binary, "west", None)[0])
+        wait_meta(nodes)
+        for at in range(2):  # the gateway leads to one of the two
+            subject = "in%d" % at
+            near.create("S%d" % at, subjects=[subject], placement={"tags": ["n%d" % at]})
+            far.until(subject)
+            far.client.send(b"PUB %s 500\r\n%s\r\n" % (subject.encode(), bytes(500)) * count)
+            last = far.ask(subject)
+            expect(last.get("seq") == count + 2, "the last publish gets %r" % last)
+
+
 def cases(ringbus, oracle, certs):
     yield "shared", given(check_shared, ringbus, certs)
     yield "domains", given(check_domains, ringbus, ringbus)
-    for check in (check_move, check_loss, check_voters, check_step_down, check_founded_apart, check_single_servers):
+    for check in (check_move, check_loss, check_voters, check_step_down, check_founded_apart, check_single_servers, check_burst):
         yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
     if oracle:
         yield "domains, asked from nats-server", given(check_domains, ringbus, oracle)
