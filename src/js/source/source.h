@@ -12,6 +12,8 @@
  *    under way when a message was refused or the server stopped.
  * 3. The position of each source is state of the stream, taken from the Nats-Stream-Source headers
  *    of applied messages (source_place.c). The position of a mirror is its last sequence.
+ * 4. A position counts only with the history that it is of (source_history.c), and does not pass a
+ *    message that the stream refuses. So the source confirms only what the stream has.
  */
 #pragma once
 
@@ -28,7 +30,19 @@ struct rb_js_source_header {
     struct rb_slice origin, filter, destination; /* lists are joined by '\f' */
     struct rb_slice subject, identity;           /* identity: empty when the origin has none */
     uint64_t seq;
+    uint64_t time_ns; /* of that message at the origin; 0: unknown. The header does not have it */
+    bool approximate; /* the time is that of the message's copy */
 };
+/** The key under which a mirror keeps the identity of its origin. No stream has that name. */
+#define RB_JS_MIRROR_KEY                                                                           \
+    ((struct rb_js_source_header){                                                                 \
+        .origin = RB_S("."), .filter = RB_S(">"), .destination = RB_S(">") })
+
+/**
+ * `name` of a source's PUBLISH command: the time that the position must have, and the message's time at the origin.
+ * That of a mirror's command is the origin's identity. Release 0.3.0 writes neither.
+ */
+#define RB_JS_SOURCE_TIMES_BYTES 16u
 /** False: `value` is not valid. */
 bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header *ret_header);
 
@@ -62,6 +76,8 @@ void rb_js_places_deinit(struct rb_js_places *places);
  */
 uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_source_header *key,
                         struct rb_slice *ret_identity);
+/** Completes a key with its position, or with zeroes. The identity is borrowed. */
+void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key);
 /** False: memory refused. */
 bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header);
 void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out);

@@ -3,13 +3,13 @@
 
 #include "js/source/source_inside.h"
 
-static void random_token(struct rb_js *js, char out[9])
+static void random_token(struct rb_js *js, char out[RB_JS_SOURCE_TOKEN_BYTES])
 {
     static const char digits[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-    for (int i = 0; i < 8; i++) {
+    for (int i = 0; i < RB_JS_SOURCE_TOKEN_BYTES - 1; i++) {
         out[i] = digits[rb_env_below(js->env, 62)];
     }
-    out[8] = '\0';
+    out[RB_JS_SOURCE_TOKEN_BYTES - 1] = '\0';
 }
 
 /* Subject to which the consumer sends: one of its own, or the configured one of a pre-configured
@@ -27,14 +27,18 @@ void rb_js_source_unlisten(struct rb_js_source *source)
         rb_account_unlisten(account, &source->messages.internal);
         source->hears_messages = false;
     }
-    if (source->hears_answers) {
-        rb_account_unlisten(account, &source->answers);
-        source->hears_answers = false;
+    for (uint32_t form = 0; form < RB_JS_FORM_COUNT; form++) {
+        if (source->answers[form].take != NULL) {
+            rb_account_unlisten(account, &source->answers[form]);
+            source->answers[form].take = NULL;
+        }
     }
+    source->token[0] = '\0';
 }
 
 bool rb_js_source_listen_messages(struct rb_js_source *source)
 {
+    rb_js_source_unlisten(source);
     source->messages.internal = (struct rb_internal_sub){
         .take = rb_js_source_take, .ctx = source, .imports = source->config->external != NULL
     };
@@ -44,23 +48,34 @@ bool rb_js_source_listen_messages(struct rb_js_source *source)
     return source->hears_messages;
 }
 
-bool rb_js_source_listen(struct rb_js_source *source)
+struct rb_slice rb_js_source_reply(const struct rb_js_source *source, uint32_t form,
+                                   char out[RB_JS_SOURCE_REPLY_BYTES])
+{
+    (void)snprintf(out, RB_JS_SOURCE_REPLY_BYTES, "%s.%s%u",
+                   (form & RB_JS_FORM_INBOX) != 0 ? "_INBOX.JS" : "$JSC.R", source->token, form);
+    return rb_slice_text(out);
+}
+
+bool rb_js_source_listen(struct rb_js_source *source, uint32_t form)
 {
     struct rb_js *js = rb_js_source_js(source);
     const struct rb_js_external *external = source->config->external;
+    struct rb_internal_sub *answers = &source->answers[form];
     struct rb_slice prefix =
         external != NULL && external->deliver.len > 0 ? external->deliver : RB_S("$JS");
-    char token[9];
+    char token[RB_JS_SOURCE_TOKEN_BYTES], reply[RB_JS_SOURCE_REPLY_BYTES];
     random_token(js, token);
     (void)snprintf(source->deliver, sizeof(source->deliver), "%.*s.%c.%s", RB_S_ARG(prefix),
                    source->role == RB_JS_MIRROR ? 'M' : 'S', token);
-    (void)snprintf(source->answer, sizeof(source->answer), "_INBOX.JS.%s", token);
-    source->answers = (struct rb_internal_sub){ .take = rb_js_source_take_answer, .ctx = source };
-    source->hears_answers =
-        rb_account_listen(source->stream->account->account, rb_slice_text(source->answer),
-                          &source->answers) == RB_OK;
-    /* A pre-configured consumer sends as soon as a client listens, which must not happen before it
-     * was reset. */
-    return source->hears_answers &&
-           (source->config->consumer != NULL || rb_js_source_listen_messages(source));
+    if (source->token[0] == '\0') {
+        random_token(js, source->token);
+    }
+    if (answers->take == NULL) {
+        *answers = (struct rb_internal_sub){ .take = rb_js_source_take_answer, .ctx = source };
+        if (rb_account_listen(source->stream->account->account,
+                              rb_js_source_reply(source, form, reply), answers) != RB_OK) {
+            answers->take = NULL;
+        }
+    }
+    return answers->take != NULL;
 }

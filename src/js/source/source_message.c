@@ -9,7 +9,9 @@
 #include "proto/transform.h"
 
 #define TOKENS_MAX 13u
-#define STALLED_MAX 3u /* heartbeats that ask for the same confirmation */
+#define STALLED_MAX 3u      /* heartbeats that ask for the same confirmation */
+#define REFUSED_FAILURES 3u /* so 4 s between tries of a message that the stream refuses */
+#define DELAY_DECAY 16u /* each heartbeat takes this part off the delay that the source expects */
 #define SOURCE_HEADER RB_S("Nats-Stream-Source: ")
 
 static void confirm(struct rb_js_source *source)
@@ -36,7 +38,9 @@ static void confirm_later(struct rb_js_source *source, struct rb_slice to)
     }
     (void)snprintf(source->confirm_to, sizeof(source->confirm_to), "%.*s", RB_S_ARG(to));
     source->confirm_fields[0] = '\0';
-    if (source->last_seq > 0) { /* a consumer of a work queue reads this as an acknowledgement */
+    source->confirmed_seq = source->consumer_seq;
+    /* a consumer of a work queue reads this as an acknowledgement */
+    if (source->last_seq > 0 && !source->history.held) {
         (void)snprintf(source->confirm_fields, sizeof(source->confirm_fields),
                        "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                        (unsigned long long)source->consumer_seq,
@@ -46,26 +50,56 @@ static void confirm_later(struct rb_js_source *source, struct rb_slice to)
     confirm(source);
 }
 
+static void goes_on(struct rb_js_source *source)
+{
+    source->failures = 0;
+    if (source->blocked) {
+        source->blocked = false;
+        source->error.code = 0;
+    }
+}
+
+/* The message stays at the origin, and the source asks for it again. */
+static void not_stored(struct rb_js_source *source, const struct rb_js_error *why)
+{
+    source->failures = source->failures < REFUSED_FAILURES ? source->failures : REFUSED_FAILURES;
+    rb_js_source_fail(source, "the stream refuses the next message: %.200s", why->text);
+}
+
+static void not_proposed(struct rb_js_source *source, enum rb_err err)
+{
+    struct rb_js_error why;
+    if (err == RB_ERR_FULL || err == RB_ERR_LEADER || err == RB_ERR_CANCELED) {
+        rb_js_source_failed(source); /* it will soon go on, here or on another server */
+        return;
+    }
+    rb_js_stream_error(&why, err);
+    not_stored(source, &why);
+}
+
 static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
 {
     struct rb_js_replier *replier = RB_CONTAINER(waiter, struct rb_js_replier, waiter);
     struct rb_js_source *source = replier->ctx;
     const struct rb_js_outcome *outcome = given;
+    const bool stored = err == RB_OK && !outcome->resend;
     source->applied++;
+    source->lag += !stored;
     if (source->state == RB_JS_SOURCE_ENDED) {
         if (source->applied == source->proposed) {
             rb_js_source_free(source);
         }
-        return;
-    }
-    if (source->state != RB_JS_SOURCE_STOPPING) {
-        if (err == RB_OK && !outcome->resend) {
-            confirm(source);
-        } else {
-            rb_js_source_failed(source);
+    } else if (source->state == RB_JS_SOURCE_STOPPING) {
+        if (source->applied == source->proposed) {
+            rb_js_source_arm(source, source->try_ns);
         }
-    } else if (source->applied == source->proposed) {
-        rb_js_source_arm(source, source->try_ns);
+    } else if (stored) {
+        goes_on(source);
+        confirm(source);
+    } else if (err == RB_OK) {
+        not_stored(source, &outcome->error);
+    } else {
+        not_proposed(source, err);
     }
 }
 
@@ -156,7 +190,8 @@ static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
     rb_write_slice(out, RB_S("\r\n"));
 }
 
-static enum rb_err propose(struct rb_js_source *source, const struct arrival *arrival)
+/* `timed`: see RB_JS_SOURCE_TIMES_BYTES. */
+static enum rb_err propose(struct rb_js_source *source, const struct arrival *arrival, bool timed)
 {
     struct rb_js_stream *stream = source->stream;
     struct rb_js_pools *pools = &rb_js_source_js(source)->pools;
@@ -167,7 +202,7 @@ static enum rb_err propose(struct rb_js_source *source, const struct arrival *ar
     size_t subject_len = map_subject(source, arrival->subject, subject);
     uint8_t *bytes = subject_len == 0 ? NULL : rb_js_pools_take(pools, cap);
     if (bytes == NULL) {
-        return RB_ERR_MEMORY;
+        return subject_len == 0 ? RB_ERR_LIMIT : RB_ERR_MEMORY;
     }
     struct rb_writer out = rb_writer_over(bytes, cap);
     put_lines(&out, source, arrival->header);
@@ -185,6 +220,14 @@ static enum rb_err propose(struct rb_js_source *source, const struct arrival *ar
     rb_write_slice(&out, arrival->body);
     command.text = rb_slice_of(bytes, rb_writer_len(&out));
     rb_js_stream_stamp(stream, &command);
+    uint8_t times[RB_JS_SOURCE_TIMES_BYTES];
+    struct rb_writer name = rb_writer_over(times, sizeof(times));
+    rb_write_u64(&name, source->history.time_ns);
+    rb_write_u64(&name, arrival->time_ns);
+    if (timed) {
+        command.name = source->role == RB_JS_MIRROR ? rb_slice_text(source->identity)
+                                                    : rb_slice_of(times, sizeof(times));
+    }
     if (source->role == RB_JS_MIRROR) {
         command.flags |= RB_COMMAND_KEEP_SEQ;
         command.seq = arrival->seq;
@@ -234,40 +277,35 @@ static void take_stalled(struct rb_js_source *source, struct rb_slice waits_for)
     confirm_later(source, waits_for);
 }
 
-/* True if the consumer, now at this sequence of the origin, cannot have passed a message that is
- * missing here. For a consumer that was not heard from its first message on: that may be an earlier
- * incarnation's count, or a link has lost messages. */
-static bool leaves_no_gap(const struct rb_js_source *source, uint64_t passed_seq)
+static void take_request(struct rb_js_source *source, struct rb_slice reply)
 {
-    return passed_seq <= (source->fresh ? 0 : source->expected);
+    /* Without a message since the last request, the consumer waits for a confirmation. */
+    if (is_flow_control(reply) &&
+        (source->consumer_seq != source->confirmed_seq || rb_js_history_settle(source))) {
+        confirm_later(source, reply);
+    }
 }
 
-static void take_status(struct rb_js_source *source, const struct rb_msg *msg)
+static void take_heartbeat(struct rb_js_source *source, struct rb_slice block)
 {
-    struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
     struct rb_slice last = rb_header_get(block, RB_S("Nats-Last-Consumer"));
     struct rb_slice stalled = rb_header_get(block, RB_S("Nats-Consumer-Stalled"));
-    uint64_t consumer_seq, stream_seq;
-    if (msg->reply.len > 0) {
-        if (is_flow_control(msg->reply)) {
-            confirm_later(source, msg->reply);
-        }
+    uint64_t consumer_seq;
+    if (rb_slice_decimal(last, 19, &consumer_seq) && consumer_seq != source->consumer_seq) {
+        rb_js_source_failed(source); /* a message was missed */
         return;
+    }
+    if (!rb_js_history_settle(source)) {
+        return;
+    }
+    source->delay_ns -= source->delay_ns / DELAY_DECAY;
+    if (source->applied == source->proposed) {
+        goes_on(source);
     }
     if (is_flow_control(stalled)) {
         take_stalled(source, stalled);
     } else {
         flows(source);
-    }
-    if (last.len > 0 && rb_slice_decimal(last, 19, &consumer_seq) &&
-        consumer_seq != source->consumer_seq) {
-        if (source->consumer_seq == 0 &&
-            rb_slice_decimal(rb_header_get(block, RB_S("Nats-Last-Stream")), 19, &stream_seq) &&
-            leaves_no_gap(source, stream_seq)) {
-            source->consumer_seq = consumer_seq;
-        } else {
-            rb_js_source_failed(source); /* a message was missed */
-        }
     }
 }
 
@@ -302,46 +340,49 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     if (arrival.consumer_seq == source->consumer_seq && arrival.seq == source->last_seq) {
         return; /* imports that overlap each bring a copy */
     }
-    if (arrival.consumer_seq != source->consumer_seq + 1 &&
-        (source->consumer_seq != 0 || !leaves_no_gap(source, arrival.seq - 1))) {
+    if (arrival.consumer_seq != source->consumer_seq + 1) {
         rb_js_source_failed(source);
+        return;
+    }
+    const bool timed = !rb_js_stream_has_outdated(source->stream);
+    const enum rb_js_verdict verdict = rb_js_history_judge(source, arrival.seq, arrival.time_ns);
+    const enum rb_err err = verdict == RB_JS_VERDICT_NEW ? propose(source, &arrival, timed) : RB_OK;
+    source->lag = arrival.pending + (verdict == RB_JS_VERDICT_STOP || err != RB_OK);
+    if (err != RB_OK) {
+        not_proposed(source, err);
         return;
     }
     flows(source);
     source->consumer_seq = arrival.consumer_seq;
     source->last_seq = arrival.seq;
-    source->lag = arrival.pending;
-    if (arrival.seq <= source->expected && !source->fresh) {
-        return; /* stored already: a work queue redelivers unconfirmed messages */
+    if (verdict == RB_JS_VERDICT_NEW) {
+        source->proposed++;
+        rb_js_history_advance(source, arrival.seq,
+                              timed || source->role == RB_JS_MIRROR ? arrival.time_ns : 0);
     }
-    enum rb_err err = propose(source, &arrival);
-    if (err != RB_OK) {
-        rb_js_source_failed(source);
-        return;
-    }
-    source->proposed++;
-    source->expected = arrival.seq;
-    source->fresh = false;
-    source->failures = 0;
 }
 
 bool rb_js_source_take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_source *source = ctx;
-    if (source->stream->phase == RB_JS_STREAM_DELETING ||
-        (source->state != RB_JS_SOURCE_PULLING && source->state != RB_JS_SOURCE_ASKED)) {
+    const struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
+    if (source->stream->phase == RB_JS_STREAM_DELETING || source->state != RB_JS_SOURCE_PULLING) {
         return true;
     }
-    source->heard_ns = rb_js_source_js(source)->now_ns;
+    rb_js_check_source(source);
+    rb_js_source_waited(source, source->sign_ns);
+    source->heard_ns = source->sign_ns = rb_js_source_js(source)->now_ns;
     source->heard = true;
-    uint32_t status =
-        msg->header_len > 0 ? rb_header_status(rb_slice_of(msg->payload.ptr, msg->header_len)) : 0;
-    if (status == 100) {
-        take_status(source, msg);
-    } else if (status == 0) {
+    const uint32_t status = block.len > 0 ? rb_header_status(block) : 0;
+    if (status == 0) {
         take_message(source, msg);
-    } else {
+    } else if (status != 100) {
         rb_js_source_failed(source); /* the consumer is gone */
+    } else if (msg->reply.len > 0) {
+        take_request(source, msg->reply);
+    } else {
+        take_heartbeat(source, block);
     }
+    rb_js_check_source(source);
     return true;
 }

@@ -1,4 +1,9 @@
-/* source_place.c - positions of sources, by the request to the origin. */
+/* source_place.c - positions of sources, by the request to the origin.
+ *
+ * A checkpoint has the time of a position as a further position, which release 0.3.0 keeps without using it: its key
+ * ends with " at", or " by" if the time is approximate, its sequence is the time, and its identity is the sequence
+ * that the time is of.
+ */
 #include <string.h>
 
 #include "js/group/saved.h"
@@ -7,7 +12,8 @@
 #define IDENTITY_MAX 64u
 
 struct rb_js_place {
-    uint64_t seq;
+    uint64_t seq, time_ns;
+    bool approximate;
     uint32_t key_len, identity_len;
     uint8_t text[]; /* key, then IDENTITY_MAX bytes for the identity */
 };
@@ -25,7 +31,7 @@ static struct rb_slice next_word(struct rb_slice *rest)
 bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header *ret_header)
 {
     struct rb_slice rest = value;
-    ret_header->origin = next_word(&rest);
+    *ret_header = (struct rb_js_source_header){ .origin = next_word(&rest) };
     struct rb_slice seq = next_word(&rest);
     ret_header->filter = next_word(&rest);
     ret_header->destination = next_word(&rest);
@@ -93,16 +99,26 @@ static struct rb_js_place *find(const struct rb_js_places *places,
                : rb_map_find(&places->map, key_hash(key), rb_slice_of(key, sizeof(*key)));
 }
 
+void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key)
+{
+    static const struct rb_js_place none;
+    const struct rb_js_place *place = find(places, key);
+    place = place == NULL ? &none : place;
+    key->seq = place->seq;
+    key->time_ns = place->time_ns;
+    key->approximate = place->approximate;
+    key->identity = rb_slice_of(place->text + place->key_len, place->identity_len);
+}
+
 uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_source_header *key,
                         struct rb_slice *ret_identity)
 {
-    const struct rb_js_place *place = find(places, key);
+    struct rb_js_source_header place = *key;
+    rb_js_place_get(places, &place);
     if (ret_identity != NULL) {
-        *ret_identity = place == NULL
-                            ? rb_slice_of(NULL, 0)
-                            : rb_slice_of(place->text + place->key_len, place->identity_len);
+        *ret_identity = place.identity;
     }
-    return place == NULL ? 0 : place->seq;
+    return place.seq;
 }
 
 /* NULL: memory refused. */
@@ -141,6 +157,8 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
         return false;
     }
     place->seq = header->seq;
+    place->time_ns = header->time_ns;
+    place->approximate = header->approximate;
     place->identity_len = (uint32_t)header->identity.len;
     if (header->identity.len > 0) {
         memcpy(place->text + place->key_len, header->identity.ptr, header->identity.len);
@@ -148,14 +166,43 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
     return true;
 }
 
+static void save_time(const struct rb_js_place *place, struct rb_out *out)
+{
+    const struct rb_slice ending = place->approximate ? RB_S(" by") : RB_S(" at");
+    uint8_t digits[20];
+    rb_js_put_number(out, place->time_ns);
+    rb_js_put_number(out, place->key_len + ending.len);
+    rb_out_put(out, rb_slice_of(place->text, place->key_len));
+    rb_out_put(out, ending);
+    rb_js_put_text(out, rb_slice_of(digits, rb_format_decimal(digits, place->seq)));
+}
+
+static void load_time(struct rb_js_places *places, const struct rb_js_source_header *saved,
+                      struct rb_slice ending)
+{
+    struct rb_js_place *place = find(places, saved);
+    uint64_t seq;
+    if (place != NULL && rb_slice_decimal(saved->identity, 19, &seq) && seq == place->seq) {
+        place->time_ns = saved->seq;
+        place->approximate = rb_slice_equal(ending, RB_S("by"));
+    }
+}
+
 void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out)
 {
-    rb_js_put_number(out, places->count);
+    uint32_t count = places->count;
+    for (uint32_t i = 0; i < places->count; i++) {
+        count += places->items[i]->time_ns != 0;
+    }
+    rb_js_put_number(out, count);
     for (uint32_t i = 0; i < places->count; i++) {
         const struct rb_js_place *place = places->items[i];
         rb_js_put_number(out, place->seq);
         rb_js_put_text(out, rb_slice_of(place->text, place->key_len));
         rb_js_put_text(out, rb_slice_of(place->text + place->key_len, place->identity_len));
+        if (place->time_ns != 0) {
+            save_time(place, out);
+        }
     }
 }
 
@@ -171,8 +218,10 @@ enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *rea
         }
         header.origin = next_word(&rest);
         header.filter = next_word(&rest);
-        header.destination = rest;
-        if (!rb_js_place_set(places, &header)) {
+        header.destination = next_word(&rest);
+        if (rest.len > 0) {
+            load_time(places, &header, rest);
+        } else if (!rb_js_place_set(places, &header)) {
             return RB_ERR_MEMORY;
         }
     }

@@ -59,17 +59,21 @@ static void name_consumer(struct rb_js_source *source)
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
-static void put_start(struct rb_out *out, const struct rb_js_source *source)
+static void put_start(struct rb_out *out, struct rb_js_source *source)
 {
-    const struct rb_js_source_config *config = source->config;
-    bool from_start = source->expected == 0 || source->fresh;
-    uint64_t seq = from_start ? config->opt_start_seq : source->expected + 1;
+    const uint64_t from = rb_js_history_start(source);
+    const enum rb_js_source_start start = source->history.start;
+    const uint64_t seq = start == RB_JS_START_FIRST    ? source->config->opt_start_seq
+                         : start == RB_JS_START_BY_SEQ ? from
+                                                       : 0;
+    const int64_t time_ns =
+        start == RB_JS_START_BY_TIME ? (int64_t)from : source->config->opt_start_time;
     if (seq > 0) {
         rb_out_printf(out, ",\"deliver_policy\":\"by_start_sequence\",\"opt_start_seq\":%llu",
                       (unsigned long long)seq);
-    } else if (from_start && config->opt_start_time != RB_DOC_NO_TIME) {
+    } else if (time_ns != RB_DOC_NO_TIME) {
         rb_out_put(out, RB_S(",\"deliver_policy\":\"by_start_time\",\"opt_start_time\":"));
-        rb_out_time(out, config->opt_start_time);
+        rb_out_time(out, time_ns);
     } else {
         rb_out_put(out, RB_S(",\"deliver_policy\":\"all\""));
     }
@@ -102,14 +106,19 @@ static void put_filters(struct rb_out *out, const struct rb_js_source_config *co
 static void put_metadata(struct rb_out *out, const struct rb_js_source *source)
 {
     const char *kind = source->role == RB_JS_MIRROR ? "mirror" : "src";
+    const struct rb_slice domain = rb_js_source_js(source)->settings->domain;
     rb_out_printf(out, ",\"metadata\":{\"_nats.%s.acc\":", kind);
     rb_out_string(out, source->stream->account->ledger->name);
+    if (domain.len > 0) {
+        rb_out_printf(out, ",\"_nats.%s.domain\":", kind);
+        rb_out_string(out, domain);
+    }
     rb_out_printf(out, ",\"_nats.%s.stream\":", kind);
     rb_out_string(out, source->stream->name);
     rb_out_put(out, RB_S("}"));
 }
 
-static void put_request(struct rb_out *out, const struct rb_js_source *source)
+static void put_request(struct rb_out *out, struct rb_js_source *source)
 {
     rb_out_put(out, RB_S("{\"stream_name\":"));
     rb_out_string(out, source->config->name);
@@ -119,8 +128,9 @@ static void put_request(struct rb_out *out, const struct rb_js_source *source)
     put_filters(out, source->config);
     rb_out_put(out, RB_S(",\"ack_policy\":\"none\",\"ack_wait\":79200000000000,\"max_deliver\":1,"
                          "\"replay_policy\":\"instant\",\"flow_control\":true,"
-                         "\"idle_heartbeat\":1000000000,\"inactive_threshold\":10000000000,"
-                         "\"direct\":true"));
+                         "\"idle_heartbeat\":1000000000,\"direct\":true"));
+    rb_out_printf(out, ",\"inactive_threshold\":%llu",
+                  (unsigned long long)rb_js_source_silence_ns(source));
     if (!source->plain) {
         rb_out_put(out, RB_S(",\"sourcing\":true"));
     }
@@ -133,7 +143,7 @@ static struct rb_slice api_of(const struct rb_js_source *source)
     return source->config->external != NULL ? source->config->external->api : RB_S("$JS.API");
 }
 
-static void put_subject(struct rb_out *out, const struct rb_js_source *source)
+static void put_subject(struct rb_out *out, const struct rb_js_source *source, uint32_t form)
 {
     struct rb_slice filter = nth_filter(source->config, 0);
     rb_out_put(out, api_of(source));
@@ -145,19 +155,27 @@ static void put_subject(struct rb_out *out, const struct rb_js_source *source)
     }
     rb_out_put(out, RB_S(".CONSUMER.CREATE."));
     rb_out_put(out, source->config->name);
-    rb_out_printf(out, ".%s", source->consumer);
-    if (source->config->subject_transforms.count <= 1 && filter.len > 0) {
+    const bool filtered = source->config->subject_transforms.count <= 1 && filter.len > 0;
+    if (filtered || (form & RB_JS_FORM_NAMED) != 0) {
+        rb_out_printf(out, ".%s", source->consumer);
+    }
+    if (filtered) {
         rb_out_put(out, RB_S("."));
         rb_out_put(out, filter);
     }
 }
 
-bool rb_js_source_ask(struct rb_js_source *source)
+bool rb_js_source_ask(struct rb_js_source *source, uint32_t form)
 {
     struct rb_budget *budget = rb_js_source_js(source)->budget;
     const struct rb_js_source_consumer *configured = source->config->consumer;
-    struct rb_slice identity = rb_slice_of(NULL, 0);
+    const struct rb_slice identity =
+        source->history.replaced ? RB_S("") : rb_js_history_place(source).identity;
+    char reply[RB_JS_SOURCE_REPLY_BYTES];
     struct rb_out subject, message;
+    if (!rb_js_source_listen(source, form)) {
+        return false;
+    }
     rb_out_init(&subject, budget);
     rb_out_init(&message, budget);
     if (configured == NULL && source->named_as_nats) {
@@ -168,10 +186,7 @@ bool rb_js_source_ask(struct rb_js_source *source)
         (void)snprintf(source->consumer, sizeof(source->consumer), "%.*s",
                        RB_S_ARG(configured->name));
     }
-    put_subject(&subject, source);
-    if (source->role == RB_JS_SOURCE && !source->fresh) {
-        (void)rb_js_place_of(&source->stream->inside->places, &source->key, &identity);
-    }
+    put_subject(&subject, source, form);
     /* a reset with this header gets an answer with the identity */
     if (identity.len > 0 || configured != NULL) {
         rb_out_printf(&message, "NATS/1.0\r\nNats-Stream-Identity: %.*s\r\n\r\n",
@@ -181,10 +196,10 @@ bool rb_js_source_ask(struct rb_js_source *source)
     if (configured == NULL) {
         put_request(&message, source);
     }
-    bool sent =
-        !subject.failed && !message.failed &&
-        rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
-                           rb_slice_text(source->answer), header_len, rb_out_slice(&message));
+    bool sent = !subject.failed && !message.failed &&
+                rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
+                                   rb_js_source_reply(source, form, reply), header_len,
+                                   rb_out_slice(&message));
     rb_out_deinit(&subject);
     rb_out_deinit(&message);
     return sent;
@@ -193,6 +208,7 @@ bool rb_js_source_ask(struct rb_js_source *source)
 /* The answer does not matter. */
 static void delete_consumer(struct rb_js_source *source, const char *name)
 {
+    char reply[RB_JS_SOURCE_REPLY_BYTES];
     struct rb_out subject;
     rb_out_init(&subject, rb_js_source_js(source)->budget);
     rb_out_put(&subject, api_of(source));
@@ -201,14 +217,16 @@ static void delete_consumer(struct rb_js_source *source, const char *name)
     rb_out_printf(&subject, ".%s", name);
     if (!subject.failed) {
         (void)rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
-                                 rb_slice_text(source->answer), 0, rb_slice_of(NULL, 0));
+                                 rb_js_source_reply(source, source->form, reply), 0,
+                                 rb_slice_of(NULL, 0));
     }
     rb_out_deinit(&subject);
 }
 
 void rb_js_source_give_up(struct rb_js_source *source)
 {
-    if (source->state == RB_JS_SOURCE_PULLING && !rb_js_source_js(source)->closing &&
+    if ((source->state == RB_JS_SOURCE_PULLING || source->confirms) &&
+        !rb_js_source_js(source)->closing &&
         source->config->consumer == NULL) { /* a pre-configured consumer belongs to its creator */
         delete_consumer(source, source->consumer);
     }
@@ -228,15 +246,16 @@ static const struct rb_doc_field error_fields[] = {
 static const struct rb_doc_type error_type = { "ApiError", sizeof(struct answer_error),
                                                error_fields, 3 };
 struct answer_config {
-    struct rb_slice ack_policy;
+    struct rb_slice ack_policy, deliver_subject;
     int64_t idle_heartbeat;
 };
 static const struct rb_doc_field config_fields[] = {
     { "ack_policy", RB_DOC_STRING, 0, offsetof(struct answer_config, ack_policy) },
+    { "deliver_subject", RB_DOC_STRING, 0, offsetof(struct answer_config, deliver_subject) },
     { "idle_heartbeat", RB_DOC_INT, 0, offsetof(struct answer_config, idle_heartbeat) },
 };
 static const struct rb_doc_type config_type = { "ConsumerConfig", sizeof(struct answer_config),
-                                                config_fields, 2 };
+                                                config_fields, 3 };
 struct answer_delivered {
     uint64_t consumer_seq, stream_seq;
 };
@@ -252,6 +271,7 @@ struct answer {
     struct answer_config *config;
     struct rb_slice name;
     uint64_t pending;
+    int64_t now_ns;
 };
 static const struct rb_doc_field answer_fields[] = {
     { "error", RB_DOC_OBJECT, 0, offsetof(struct answer, error), NULL, &error_type },
@@ -259,17 +279,18 @@ static const struct rb_doc_field answer_fields[] = {
     { "delivered", RB_DOC_OBJECT, 0, offsetof(struct answer, delivered), NULL, &delivered_type },
     { "name", RB_DOC_STRING, 0, offsetof(struct answer, name) },
     { "num_pending", RB_DOC_U64, 0, offsetof(struct answer, pending) },
+    { "ts", RB_DOC_TIME, 0, offsetof(struct answer, now_ns) },
 };
 static const struct rb_doc_type answer_type = { "JSApiConsumerCreateResponse",
-                                                sizeof(struct answer), answer_fields, 5 };
+                                                sizeof(struct answer), answer_fields, 6 };
 
 /* Handles an error of the origin. A source waits for a missing origin; after two requests, stream
  * info shows the error. */
 static void refused(struct rb_js_source *source, const struct answer_error *error)
 {
     bool mirror = source->role == RB_JS_MIRROR;
-    if (error->err_code == RB_JS_E_STREAM_IDENTITY) {
-        source->fresh = true;
+    if (error->err_code == RB_JS_E_STREAM_IDENTITY && !source->history.replaced) {
+        source->history.replaced = true;
         rb_js_source_again(source, 0);
         return;
     }
@@ -288,6 +309,7 @@ static void refused(struct rb_js_source *source, const struct answer_error *erro
         }
     }
     source->error.code = 0;
+    source->blocked = false;
     if (error->err_code == RB_JS_E_NO_STREAM && source->failures > 0) {
         rb_js_error_set(&source->error, RB_JS_E_NO_STREAM, NULL);
     } else if (error->err_code != RB_JS_E_NO_STREAM) {
@@ -301,9 +323,8 @@ static void refused(struct rb_js_source *source, const struct answer_error *erro
  * (ack policy flow_control). */
 static bool confirms(struct rb_js_source *source, const struct answer *answer)
 {
-    if (source->config->consumer == NULL ||
-        (answer->config != NULL &&
-         rb_slice_equal(answer->config->ack_policy, RB_S("flow_control")))) {
+    source->confirms = rb_slice_equal(answer->config->ack_policy, RB_S("flow_control"));
+    if (source->config->consumer == NULL || source->confirms) {
         return true;
     }
     rb_js_error_set(
@@ -313,23 +334,13 @@ static bool confirms(struct rb_js_source *source, const struct answer *answer)
     return false;
 }
 
-/* True if the origin is another incarnation of the stream than before, whose sequences start anew.
- * A reset does not check that. */
-static bool is_another(const struct rb_js_source *source, struct rb_slice identity)
-{
-    struct rb_slice known;
-    (void)rb_js_place_of(&source->stream->inside->places, &source->key, &known);
-    return source->role == RB_JS_SOURCE && source->config->consumer != NULL && known.len > 0 &&
-           identity.len > 0 && !rb_slice_equal(known, identity);
-}
-
 /* Uses up sequences in the mirror that the origin has no messages for, since the mirror may become
  * a stream of its own before any message arrives. Only a new consumer shows the gap; after one that
  * delivered before, messages may be repeated. */
 static void skip(struct rb_js_source *source, const struct answer_delivered *delivered)
 {
-    if (source->role != RB_JS_MIRROR || source->consumer_seq != 0 || delivered == NULL ||
-        delivered->consumer_seq != 0 || delivered->stream_seq <= source->expected) {
+    if (source->role != RB_JS_MIRROR || delivered->consumer_seq != 0 ||
+        delivered->stream_seq <= source->expected) {
         return;
     }
     const struct rb_command command = { .type = RB_COMMAND_SKIP, .seq = delivered->stream_seq };
@@ -339,12 +350,11 @@ static void skip(struct rb_js_source *source, const struct answer_delivered *del
 }
 
 /* An interest stream would keep all messages for the consumer that nats-server has left. The new one has the same. */
-static void drop_predecessor(struct rb_js_source *source, const struct answer *answer)
+static void drop_predecessor(struct rb_js_source *source)
 {
     char name[RB_JS_NAME_MAX + 1];
     if (source->config->consumer == NULL && !source->named_as_nats && !source->dropped &&
-        answer->config != NULL &&
-        rb_slice_equal(answer->config->ack_policy, RB_S("flow_control"))) {
+        source->confirms) {
         source->dropped = true;
         name_as_nats(source, name);
         delete_consumer(source, name);
@@ -363,19 +373,38 @@ static void granted(struct rb_js_source *source, const struct answer *answer,
     if (answer->name.len > 0 && answer->name.len < sizeof(source->consumer)) {
         (void)snprintf(source->consumer, sizeof(source->consumer), "%.*s", RB_S_ARG(answer->name));
     }
-    source->fresh = source->fresh || is_another(source, identity);
-    source->state = RB_JS_SOURCE_PULLING;
-    skip(source, answer->delivered);
-    drop_predecessor(source, answer);
-    if (source->config->consumer != NULL) {
-        rb_js_source_granted(source);
+    if (!rb_js_history_accepts(source, answer->delivered->stream_seq, answer->now_ns)) {
+        delete_consumer(source, source->consumer);
+        rb_js_source_again(source, 0);
+        return;
     }
-    source->heard_ns = rb_js_source_js(source)->now_ns;
-    source->heard = true;
-    source->heartbeat_ns = answer->config == NULL ? 0 : answer->config->idle_heartbeat;
-    source->error.code = 0;
-    if (source->consumer_seq == 0) {
-        source->lag = answer->pending;
+    source->state = RB_JS_SOURCE_GRANTED;
+    source->sign_ns = rb_js_source_js(source)->now_ns;
+    rb_js_source_arm(source, source->sign_ns);
+    skip(source, answer->delivered);
+    drop_predecessor(source);
+    source->heartbeat_ns = answer->config->idle_heartbeat;
+    source->error.code = source->blocked ? source->error.code : 0;
+    source->lag = answer->pending;
+}
+
+/* `form`: that of the request, which need not be the last one. */
+static void take_answer(struct rb_js_source *source, const struct answer *answer,
+                        const struct rb_msg *msg, uint32_t form)
+{
+    source->form = form;
+    source->unanswered = 0;
+    rb_js_source_waited(source, source->asked_ns);
+    if (answer->error != NULL) {
+        refused(source, answer->error);
+    } else if (answer->config == NULL || answer->delivered == NULL) {
+        rb_js_source_fail(source, "the origin's answer describes no consumer");
+    } else if (source->config->consumer == NULL &&
+               !rb_slice_equal(answer->config->deliver_subject, rb_slice_text(source->deliver))) {
+        rb_js_source_again(source,
+                           0); /* a later request has changed the consumer, or it has expired */
+    } else if (confirms(source, answer)) {
+        granted(source, answer, msg);
     }
 }
 
@@ -394,12 +423,13 @@ bool rb_js_source_take_answer(struct rb_account *account, void *ctx, const struc
         rb_js_source_failed(source);
         return true;
     }
-    if (!rb_doc_read(arena, &answer_type, body, false, &answer, why)) {
-        rb_js_source_failed(source); /* a status: no server answers for that API */
-    } else if (answer.error != NULL) {
-        refused(source, answer.error);
-    } else if (confirms(source, &answer)) {
-        granted(source, &answer, msg);
+    if (rb_doc_read(arena, &answer_type, body, false, &answer, why)) {
+        take_answer(source, &answer, msg,
+                    msg->subject.ptr[msg->subject.len - 1] % RB_JS_FORM_COUNT);
+    } else { /* a status: no server answers for that API */
+        rb_js_source_unanswered(source);
+        source->unanswered++;
+        rb_js_source_failed(source);
     }
     rb_arena_destroy(arena);
     return true;

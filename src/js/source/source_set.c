@@ -366,7 +366,7 @@ const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *
     enum rb_js_source_role role;
     const struct rb_js_source_config *config = nth(stream->config, n, &role);
     const struct rb_js_source *source = find(stream, config, role);
-    *ret_lag = source == NULL ? 0 : source->lag;
+    *ret_lag = source == NULL ? 0 : source->lag + source->proposed - source->applied;
     *ret_active_ns = source != NULL && source->heard
                          ? (int64_t)(stream->account->js->now_ns - source->heard_ns)
                          : -1;

@@ -118,15 +118,19 @@ enum rb_js_rollup rb_js_rollup_of(const struct rb_js_headers *headers)
     return rb_slice_equal_fold(value, RB_S("all")) ? RB_JS_ROLLUP_ALL : RB_JS_ROLLUP_INVALID;
 }
 
+static bool permits_rollup(const struct rb_js_stream_config *config)
+{
+    return config->allow_rollup_hdrs && !config->deny_purge;
+}
+
 bool rb_js_check_rollup(struct rb_js_stream *stream, const struct rb_js_headers *headers,
                         struct rb_js_outcome *outcome)
 {
-    const struct rb_js_stream_config *config = stream->config;
     enum rb_js_rollup rollup = rb_js_rollup_of(headers);
     if (rollup == RB_JS_ROLLUP_NONE) {
         return true;
     }
-    if (!config->allow_rollup_hdrs || config->deny_purge) {
+    if (!permits_rollup(stream->config)) {
         return rb_js_refuse(outcome, RB_JS_E_ROLLUP, "rollup not permitted");
     }
     if (rollup == RB_JS_ROLLUP_INVALID) {
@@ -396,7 +400,9 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
     } else {
         outcome->seq = message.seq;
         /* A message that keeps its sequence was rolled up in the stream that it comes from. */
-        trim(stream, command->subject, keep ? RB_JS_ROLLUP_NONE : rb_js_rollup_of(headers),
+        const bool rolls_up =
+            !keep && ((command->flags & RB_COMMAND_SOURCED) == 0 || permits_rollup(stream->config));
+        trim(stream, command->subject, rolls_up ? rb_js_rollup_of(headers) : RB_JS_ROLLUP_NONE,
              message.seq, keeps_excess);
         rb_js_stream_announce(stream, command->subject, message.seq);
         if (republish) {
@@ -470,7 +476,9 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
             return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
                                       RB_S_ARG(inside->last_msg_id));
         }
-        if (!kept && !rb_js_check_rollup(stream, headers, outcome)) {
+        /* Release 0.3.0 refuses a source's rollup, too. */
+        if (!kept && !(sourced && command->name.len > 0) &&
+            !rb_js_check_rollup(stream, headers, outcome)) {
             return false;
         }
     }
@@ -610,28 +618,42 @@ static void apply_kept(struct rb_js_stream *stream, const struct rb_command *com
                    rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source);
     apply(stream, command, headers,
           outcome); /* from here on `headers` may point into a freed copy */
+    struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
+    mirror.identity = command->name;
+    source.time_ns = command->time_ns;
+    source.approximate = true;
     if (outcome->error.code != 0) {
         ask_again(outcome);
-    } else if (sourced && !rb_js_place_set(&stream->inside->places, &source)) {
+    } else if ((sourced && !rb_js_place_set(&stream->inside->places, &source)) ||
+               (mirror.identity.len > 0 && !rb_js_place_set(&stream->inside->places, &mirror))) {
         give_up(stream, outcome);
     }
 }
 
-/* Applies a message of a source: command->value is the position that the source must have. Messages
- * that are refused for good are skipped, like messages deleted at the origin. */
+/* Applies a message of a source: command->value is the position that the source must have. A command
+ * of release 0.3.0 has no times, and passes a message that is refused for good. */
 static void apply_sourced(struct rb_js_stream *stream, const struct rb_command *command,
                           struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_places *places = &stream->inside->places;
     struct rb_js_source_header source;
     if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
-        !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source) ||
-        rb_js_place_of(places, &source, NULL) != command->value) {
+        !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source)) {
+        ask_again(outcome);
+        return;
+    }
+    struct rb_js_source_header place = source;
+    struct rb_reader times = rb_reader_over(command->name);
+    const bool timed = command->name.len > 0;
+    const uint64_t before_ns = rb_read_u64(&times);
+    source.time_ns = rb_read_u64(&times);
+    rb_js_place_get(places, &place);
+    if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
         ask_again(outcome);
         return;
     }
     apply(stream, command, headers, outcome);
-    if (is_want_of_room(&outcome->error)) {
+    if (timed ? outcome->error.code != 0 : is_want_of_room(&outcome->error)) {
         ask_again(outcome);
     } else if (!rb_js_place_set(places, &source)) {
         give_up(stream, outcome);

@@ -10,6 +10,7 @@ import base64
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -43,7 +44,7 @@ class Site:
         ports = free_ports(len(leafs))
         for at, block in enumerate(leafs):
             name = "%s%d" % (domain, at)
-            config = "shards: 2\n" if self.ringbus else ""
+            config = ("shards: 2\n" if self.ringbus else "") + "server_tags: [%s]\n" % name
             config += "leafnodes { %s }\n%s\n%s" % (block, text, ACCOUNTS % ("" if options is None else "jetstream: enabled,"))
             if options is not None:
                 config += 'jetstream { store_dir: "%s/%s", domain: %s, %s }\n' % (folder, name, domain, options)
@@ -267,6 +268,24 @@ def buckets(binaries):
         expect(edge.nats("kv", "get", "settings", "colour", "--raw") == "blue", "the mirror needs the link")
 
 
+@timing.timed  # likewise
+def restored_together(binaries):
+    """The backup of the origin is older than that of the aggregate, so new messages get sequences that the aggregate has seen."""
+    with linked(binaries) as (hub, _, _):
+        hub.add("ORDERS", subjects=["in"])
+        hub.add("TOTAL", sources=[{"name": "ORDERS"}])
+        for name, count in (("ORDERS", 5), ("TOTAL", 8)):
+            hub.fill("in", range(count))
+            hub.expect_stream("TOTAL", range(count))
+            hub.nats("backup", "stream", name, os.path.join(hub.folder, name))
+        for name in ("TOTAL", "ORDERS"):
+            hub.done("STREAM.DELETE." + name)
+        for name in ("ORDERS", "TOTAL"):
+            hub.nats("backup", "restore", "stream", os.path.join(hub.folder, name))
+        hub.fill("in", range(8, 13))
+        hub.expect_stream("TOTAL", range(13))
+
+
 def namesakes(binaries):
     """With js_ack_fc_v2 an acknowledgement is only for its own domain's consumer."""
     flag = {"text": "feature_flags { js_ack_fc_v2: true }"}
@@ -295,6 +314,42 @@ def fast_publisher(binaries):
         expect(seq == count + 2, "the last publish has sequence %s" % seq)
 
 
+def burst_for_another_server(binaries):
+    """The same where the stream is on the other server of the hub: the route is slowed, and with it the link."""
+    count = 20000
+    limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
+    with linked(binaries, (2, 1), hub=limited) as (hub, edge, _), edge.client() as js:
+        hub.add("S", subjects=["in"], num_replicas=1, placement={"tags": ["hub1"]})
+        edge.fill("in", [0])
+        js.send(b"PUB in 500\r\n%s\r\n" % bytes(500) * count)
+        seq = json.loads(js.request("in").body).get("seq")
+        expect(seq == count + 2, "the last publish has sequence %s" % seq)
+
+
+def wiped_edge(binaries):
+    """The new messages of a work queue have the sequences of those before. A source takes them; a mirror leaves them there."""
+    with linked(binaries) as (hub, edge, _):
+        def make(numbers):
+            for name in ("A", "B"):
+                edge.add(name, subjects=[name], retention="workqueue")
+                edge.fill(name, numbers)
+
+        make(range(5))
+        hub.add("SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": edge.prefix[:-1]}}])
+        hub.add("MIRROR", mirror={"name": "B", "external": {"api": edge.prefix[:-1]}})
+        for name in ("SOURCED", "MIRROR"):
+            hub.expect_stream(name, range(5))
+        for site in (hub, edge):
+            site.stop()
+        shutil.rmtree(os.path.join(edge.folder, "edge0"))
+        edge.start()
+        make(range(5, 8))
+        hub.start()
+        hub.expect_stream("SOURCED", range(8))
+        until("the mirror's error", lambda: "another history" in json.dumps(hub.done("STREAM.INFO.MIRROR")["mirror"]))
+        edge.expect_stream("B", range(5, 8))
+
+
 def migrate(binaries):
     def leader():
         return edge.done("STREAM.INFO.S")["cluster"].get("leader")
@@ -319,7 +374,7 @@ def cases(ringbus, oracle, unused):
             for sizes in ((3, 3), (1, 1)):
                 yield "%s %s, %d and %d servers" % (check.__name__, label, *sizes), given(check, binaries, sizes)
         checks = [own_domain, default_domain, flow_control, buckets, namesakes]
-        checks += [fast_publisher] if label[0] == "r" else []
+        checks += [fast_publisher, burst_for_another_server, wiped_edge, restored_together] if label[0] == "r" else []
         checks += [migrate, first_deliveries_lost] if label[1] == "r" else []
         for check in checks:
             yield "%s %s" % (check.__name__.replace("_", " "), label), given(check, binaries)

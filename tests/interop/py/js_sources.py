@@ -12,6 +12,14 @@ import urllib.request
 import jetstream
 from jetstream import LONG, S, scenario, wait_for
 
+DIFFERS = {
+    # nats-server waits in silence for an API that nobody serves.
+    "said_missing/sources": [
+        {"name": "O", "lag": 0, "active": -1, "error": {"code": 404, "err_code": 10059, "description": "stream not found"}},
+        {"name": "X", "external": {"api": "$JS.strange.API", "deliver": ""}, "lag": 0, "active": -1,
+         "error": {"code": 500, "err_code": 10045, "description": "the origin does not answer: check its link, exports and permissions"}}],
+}
+
 
 def settle(js, name, count, member="messages"):
     wait_for(lambda: js.raw("STREAM.INFO." + name).get("state", {}).get(member) == count)
@@ -506,7 +514,7 @@ def external(js, rec, running):
 
 @scenario()
 def said_missing(js, rec):
-    """Information names an origin that is not there; an API that nobody serves is waited for in silence."""
+    """Information names an origin that is not there."""
     strange = {"api": "$JS.strange.API", "deliver": ""}
     js.raw("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "O"}})
     js.raw("STREAM.CREATE.S", {"name": "S", "sources": [{"name": "O"}, {"name": "X", "external": strange}]})
@@ -561,4 +569,4 @@ def overlapping_transforms(js, rec):
 
 
 if __name__ == "__main__":
-    sys.exit(jetstream.main("js_sources", __doc__))
+    sys.exit(jetstream.main("js_sources", __doc__, DIFFERS))

@@ -216,6 +216,79 @@ static void queues_are_emptied(void **state)
     expect_info(rig, "W", "\"consumer_count\":0");
 }
 
+static void ack_next(struct js_rig *rig)
+{
+    const struct js_rig_message *job =
+        js_rig_request_message(rig, "$JS.API.CONSUMER.MSG.NEXT.W.worker", NULL, "1");
+    assert_non_null(job);
+    assert_non_null(js_rig_request(rig, job->reply, NULL, "+ACK"));
+}
+
+/* A job stays until the worker and each copy have it. Copies count against no limit. */
+static void queues_serve_a_worker_and_copies(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(
+        rig,
+        "{\"name\":\"W\",\"subjects\":[\"w.>\"],\"retention\":\"workqueue\",\"max_consumers\":1}");
+    js_rig_make(
+        rig, "{\"name\":\"S\",\"sources\":[{\"name\":\"W\"}],\"discard\":\"new\",\"max_msgs\":2}");
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.W.worker", NULL,
+                  "{\"stream_name\":\"W\",\"config\":{\"durable_name\":\"worker\",\"ack_policy\":"
+                  "\"explicit\"}}",
+                  "\"created\"");
+    js_rig_make(rig, "{\"name\":\"M\",\"mirror\":{\"name\":\"W\"}}");
+    publish(rig, "w.x", 0, 2);
+    js_rig_advance(rig, 3 * SECOND_NS);
+    assert_int_equal(state_of(rig, "W").messages, 2);
+    publish(rig, "w.x", 2, 3);
+    wait_for(rig, "M", 5);
+    for (uint32_t i = 0; i < 4; i++) {
+        ack_next(rig);
+    }
+    js_rig_advance(rig, 3 * SECOND_NS);
+    assert_int_equal(state_of(rig, "W").messages, 3);
+    expect_info(rig, "S", "the stream refuses the next message: maximum messages exceeded");
+    assert_true(js_rig_delete(rig, "S", NULL));
+    wait_for(rig, "W", 1);
+    assert_true(js_rig_delete(rig, "M", NULL));
+    js_rig_expect(rig, "$JS.API.CONSUMER.DELETE.W.worker", NULL, "", "\"success\":true");
+    assert_int_equal(state_of(rig, "W").messages, 1);
+}
+
+static void rollups_are_copied_and_remove_nothing(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"],\"allow_rollup_hdrs\":true}");
+    js_rig_make(rig, "{\"name\":\"S\",\"sources\":[{\"name\":\"O\"}]}");
+    publish(rig, "o.x", 0, 2);
+    wait_for(rig, "S", 2);
+    js_rig_expect(rig, "o.x", "Nats-Rollup: all\r\n", "2", "\"seq\":3");
+    wait_for(rig, "S", 3);
+    expect_bodies(rig, "S", 3);
+}
+
+/* The mirror cannot give a sequence to two messages. A later one it can take. */
+static void mirror_of_a_stream_made_again(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
+    js_rig_make(rig, "{\"name\":\"M\",\"mirror\":{\"name\":\"O\"}}");
+    publish(rig, "o.x", 0, 3);
+    wait_for(rig, "M", 3);
+    assert_true(js_rig_delete(rig, "O", NULL));
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
+    publish(rig, "o.x", 0, 5);
+    js_rig_advance(rig, 20 * SECOND_NS);
+    expect_info(rig, "M", "the origin has another history up to sequence 3");
+    assert_int_equal(state_of(rig, "M").last_seq, 3);
+    assert_true(js_rig_delete(rig, "O", NULL));
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"],\"first_seq\":4}");
+    publish(rig, "o.x", 3, 1);
+    wait_for(rig, "M", 4);
+    assert_null(strstr(js_rig_request(rig, "$JS.API.STREAM.INFO.M", NULL, ""), "error"));
+}
+
 static void make_consumer(struct js_rig *rig, const char *name, const char *ack_policy)
 {
     char subject[64], json[256];
@@ -441,6 +514,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(consumer_with_a_long_heartbeat, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumers_that_do_not_confirm, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(consumer_of_a_stream_made_again, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(queues_serve_a_worker_and_copies, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(rollups_are_copied_and_remove_nothing, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(mirror_of_a_stream_made_again, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(promotion, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(emptied, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(silent_origin, setup, js_rig_free),

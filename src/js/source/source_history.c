@@ -1,0 +1,181 @@
+/* source_history.c - tells whether a message of the origin is one that the copy has.
+ *
+ * An origin that was made anew, or whose server got an old backup, gives its sequences to other messages. So a position
+ * is the sequence and time of the last copied message, and the identity of its origin.
+ *
+ * 1. A message with a higher sequence or a later time than the position is new. If only the time is later, a source
+ *    goes back with its origin. A mirror keeps sequences, so it stops.
+ * 2. Any other message is held: it is neither stored nor confirmed until a later one proves that the copy has it. The
+ *    position's message does so, and for a mirror each message that it still has.
+ * 3. Without such a proof, held messages count as repeats if the origin's times can be trusted. Otherwise a source
+ *    takes all that the origin has as new, and a mirror stops.
+ * 4. A consumer without confirmations starts behind the position's time, or at the beginning where a proof is needed.
+ */
+#include "js/source/source_inside.h"
+
+#define INDEX_ROUNDING_NS 1000u      /* rb_msgstore_entry.time_ns */
+#define SKEW_NS UINT64_C(2000000000) /* between the clocks of two servers */
+
+struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source)
+{
+    struct rb_js_source_header place =
+        source->role == RB_JS_MIRROR ? RB_JS_MIRROR_KEY : source->key;
+    rb_js_place_get(&source->stream->inside->places, &place);
+    return place;
+}
+
+void rb_js_history_begin(struct rb_js_source *source)
+{
+    struct rb_js_source_history *history = &source->history;
+    struct rb_js_source_header place = rb_js_history_place(source);
+    struct rb_msgstore_state state;
+    if (source->role == RB_JS_MIRROR) {
+        rb_msgstore_state(source->stream->store, &state);
+        place.seq = state.last_seq;
+        place.time_ns = state.last_ns;
+    }
+    source->expected = place.seq;
+    history->time_ns = place.time_ns;
+    history->approximate = place.approximate;
+    history->held = false;
+    history->fresh |= history->replaced && place.time_ns == 0;
+}
+
+/* The latest time that the origin can have given to a copied message; 0: unknown. */
+static uint64_t latest_ns(const struct rb_js_source *source)
+{
+    const struct rb_js_source_history *history = &source->history;
+    if (!history->approximate) {
+        return history->time_ns;
+    }
+    const bool one_clock =
+        source->config->external == NULL && rb_js_source_js(source)->meta == NULL;
+    /* Clocks may be further apart, and under the same identity the sequence is the better guide. */
+    return !history->replaced ? 0 : history->time_ns + (one_clock ? 0 : SKEW_NS);
+}
+
+/* Invariant 3. A server that was installed anew may have stored messages before it knew the time. */
+static bool needs_proof(const struct rb_js_source *source)
+{
+    return source->history.behind ||
+           (source->history.replaced && (source->config->external != NULL || source->confirms));
+}
+
+/* Invariant 4. */
+static enum rb_js_source_start choose_start(const struct rb_js_source *source)
+{
+    const struct rb_js_source_history *history = &source->history;
+    if (source->expected == 0 || history->fresh || (history->replaced && needs_proof(source))) {
+        return RB_JS_START_FIRST;
+    }
+    return history->by_seq || latest_ns(source) == 0 ? RB_JS_START_BY_SEQ : RB_JS_START_BY_TIME;
+}
+
+uint64_t rb_js_history_start(struct rb_js_source *source)
+{
+    source->history.start = choose_start(source);
+    return source->history.start == RB_JS_START_BY_TIME ? latest_ns(source) + 1
+                                                        : source->expected + 1;
+}
+
+bool rb_js_history_accepts(struct rb_js_source *source, uint64_t passed_seq, int64_t origin_now_ns)
+{
+    struct rb_js_source_history *history = &source->history;
+    const struct rb_js_source_header place = rb_js_history_place(source);
+    history->replaced |= place.identity.len > 0 && source->identity[0] != '\0' &&
+                         !rb_slice_equal(place.identity, rb_slice_text(source->identity));
+    history->fresh |= history->replaced && history->time_ns == 0;
+    history->behind = origin_now_ns != RB_DOC_NO_TIME && !history->approximate &&
+                      (uint64_t)origin_now_ns < history->time_ns;
+    if (source->confirms) { /* it starts behind the last confirmation, whatever was asked */
+        return true;
+    }
+    /* Messages may share the position's time, and a clock can step back. */
+    history->by_seq |= history->start == RB_JS_START_BY_TIME && passed_seq > source->expected;
+    return history->start == RB_JS_START_FIRST || history->start == choose_start(source);
+}
+
+static enum rb_js_verdict stop_mirror(struct rb_js_source *source)
+{
+    rb_js_source_fail(source,
+                      "the origin has another history up to sequence %llu: it was made "
+                      "anew or restored, and its new messages stay there",
+                      (unsigned long long)source->expected);
+    return RB_JS_VERDICT_STOP;
+}
+
+/* The held messages may be new ones. */
+static enum rb_js_verdict start_over(struct rb_js_source *source)
+{
+    if (source->role == RB_JS_MIRROR) {
+        return stop_mirror(source);
+    }
+    source->history.fresh = true;
+    rb_js_source_again(source, 0);
+    return RB_JS_VERDICT_STOP;
+}
+
+bool rb_js_history_settle(struct rb_js_source *source)
+{
+    if (source->history.held && needs_proof(source)) {
+        return start_over(source) != RB_JS_VERDICT_STOP;
+    }
+    source->history.held = false;
+    return true;
+}
+
+/* The time that the copy knows of the origin's message `seq`; 0: none. */
+static uint64_t known_ns(const struct rb_js_source *source, uint64_t seq)
+{
+    struct rb_msgstore_entry entry;
+    if (source->role == RB_JS_MIRROR && rb_msgstore_find(source->stream->store, seq, &entry)) {
+        return entry.time_ns;
+    }
+    return seq == source->expected ? latest_ns(source) : 0;
+}
+
+static enum rb_js_verdict judge_new(struct rb_js_source *source, uint64_t time_ns)
+{
+    if (source->history.held && time_ns < source->history.time_ns && !source->history.approximate) {
+        return start_over(source); /* the origin's clock has stepped back */
+    }
+    return rb_js_history_settle(source) ? RB_JS_VERDICT_NEW : RB_JS_VERDICT_STOP;
+}
+
+enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source, uint64_t seq, uint64_t time_ns)
+{
+    struct rb_js_source_history *history = &source->history;
+    const bool mirror = source->role == RB_JS_MIRROR;
+    if (seq > source->expected || (history->fresh && !mirror)) {
+        return judge_new(source, time_ns);
+    }
+    const uint64_t known = known_ns(source, seq), latest = latest_ns(source);
+    if (time_ns <= known && (history->approximate || known - time_ns < INDEX_ROUNDING_NS)) {
+        history->held = false;
+        return RB_JS_VERDICT_REPEAT;
+    }
+    if (latest == 0 && !mirror) { /* a position of release 0.3.0, or of nats-server */
+        return RB_JS_VERDICT_REPEAT;
+    }
+    if (time_ns > latest) { /* invariant 1 */
+        return mirror ? stop_mirror(source) : judge_new(source, time_ns);
+    }
+    if (known != 0) {
+        return start_over(source);
+    }
+    history->held = true;
+    return RB_JS_VERDICT_REPEAT;
+}
+
+void rb_js_history_advance(struct rb_js_source *source, uint64_t seq, uint64_t time_ns)
+{
+    if (seq <= source->expected) {
+        rb_log_wrn(rb_js_source_js(source)->text_log,
+                   RB_JS_STREAM_TEXT ": \"%.*s\" was made anew or restored: the copy had reached "
+                                     "its sequence %llu, and goes on at %llu",
+                   RB_JS_STREAM_ARGS(source->stream), RB_S_ARG(source->config->name),
+                   (unsigned long long)source->expected, (unsigned long long)seq);
+    }
+    source->expected = seq;
+    source->history = (struct rb_js_source_history){ .time_ns = time_ns };
+}

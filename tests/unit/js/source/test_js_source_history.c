@@ -1,0 +1,337 @@
+/* Mirrors and sources of an origin that the test plays: it is made anew, goes back to a backup, has a wrong clock, is
+ * slow, and admits only some forms of requests. What the copy confirms, it has. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "js_rig.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define ORIGIN "{\"name\":\"O\",\"external\":{\"api\":\"far\",\"deliver\":\"back\"}}"
+#define SOURCE "{\"name\":\"C\",\"sources\":[" ORIGIN "]}"
+#define MIRROR "{\"name\":\"C\",\"mirror\":" ORIGIN "}"
+#define LATE 59u /* the origin's clock, in the seconds that its messages have as times */
+
+struct origin {
+    struct js_rig *rig;
+    const char *identity, *ack_policy;
+    uint32_t clock_s, passed_seq, consumer_seq;
+    char reply[64], deliver[64], subject[128], request[1024]; /* of the last request */
+};
+
+static int setup(void **state)
+{
+    static struct origin origin;
+    origin = (struct origin){
+        .rig = js_rig_new(29), .identity = "first", .ack_policy = "flow_control", .clock_s = LATE
+    };
+    js_rig_listen(origin.rig, "far.CONSUMER.CREATE.>");
+    js_rig_listen(origin.rig, "$JS.FC.test");
+    *state = &origin;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    return js_rig_free((void **)&((struct origin *)*state)->rig);
+}
+
+static const struct js_rig_message *last_request(const struct js_rig *rig)
+{
+    const struct js_rig_message *last = NULL;
+    for (const struct js_rig_message *at = rig->first; at != NULL; at = at->next) {
+        last = at->to[0] == 'f' ? at : last;
+    }
+    return last;
+}
+
+static void await_request(struct origin *o)
+{
+    for (uint32_t i = 0; last_request(o->rig) == NULL; i++) {
+        assert_true(i < 1000);
+        js_rig_advance(o->rig, SECOND_NS / 10);
+    }
+    const struct js_rig_message *request = last_request(o->rig);
+    (void)snprintf(o->reply, sizeof(o->reply), "%s", request->reply);
+    (void)snprintf(o->subject, sizeof(o->subject), "%s", request->to);
+    (void)snprintf(o->request, sizeof(o->request), "%s", request->body);
+    assert_int_equal(sscanf(strstr(request->body, "\"back."), "\"%63[^\"]", o->deliver), 1);
+    js_rig_forget(o->rig);
+}
+
+static void answer(struct origin *o)
+{
+    char headers[64], body[320];
+    (void)snprintf(headers, sizeof(headers), "Nats-Stream-Identity: %s\r\n", o->identity);
+    (void)snprintf(body, sizeof(body),
+                   "{\"name\":\"c\",\"config\":{\"ack_policy\":\"%s\",\"deliver_subject\":\"%s\"},"
+                   "\"delivered\":{\"stream_seq\":%u},\"ts\":\"1970-01-01T00:00:%02uZ\"}",
+                   o->ack_policy, o->deliver, o->passed_seq, o->clock_s);
+    js_rig_publish(o->rig, o->reply, NULL, headers, body);
+    js_rig_advance(o->rig, SECOND_NS / 100);
+    o->consumer_seq = 0;
+}
+
+static void grant(struct origin *o)
+{
+    await_request(o);
+    answer(o);
+}
+
+/* Messages `from` to `to`, a second apart from `time_s` on. */
+static void deliver(struct origin *o, uint32_t from, uint32_t to, uint32_t time_s)
+{
+    for (uint32_t seq = from; seq <= to; seq++) {
+        char reply[96];
+        (void)snprintf(reply, sizeof(reply), "$JS.ACK.O.c.1.%u.%u.%u000000000.0", seq,
+                       ++o->consumer_seq, time_s + seq - from);
+        js_rig_publish(o->rig, o->deliver, reply, NULL, "m");
+    }
+    js_rig_advance(o->rig, SECOND_NS / 100);
+}
+
+/* Sends a flow control request. Returns the sequence that the copy confirms; 0: none. */
+static unsigned long confirmed(struct origin *o)
+{
+    const struct rb_slice request = RB_S("NATS/1.0 100 FlowControl Request\r\n\r\n");
+    const uint32_t before = js_rig_heard(o->rig, "$JS.FC.test");
+    js_rig_publish_bytes(o->rig, o->deliver, "$JS.FC.test", (uint32_t)request.len, request);
+    js_rig_advance(o->rig, SECOND_NS / 100);
+    const struct js_rig_message *reply = js_rig_nth(o->rig, "$JS.FC.test", before);
+    const char *field =
+        reply == NULL ? NULL : strstr((const char *)reply->payload, "Nats-Last-Stream: ");
+    return field == NULL ? 0 : strtoul(field + strlen("Nats-Last-Stream: "), NULL, 10);
+}
+
+static uint64_t count(struct origin *o)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(js_rig_stream(o->rig, "C")->store, &state);
+    return state.messages;
+}
+
+static void expect_info(struct origin *o, const char *wanted)
+{
+    js_rig_expect(o->rig, "$JS.API.STREAM.INFO.C", NULL, "", wanted);
+}
+
+/* The copy gets messages 1 to 10 with the times 21 to 30, and restarts from a checkpoint. */
+static struct origin *copy_ten(void **state, const char *config)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, config);
+    grant(o);
+    deliver(o, 1, 10, 21);
+    assert_int_equal(confirmed(o), 10);
+    js_rig_close(o->rig);
+    js_rig_forget(o->rig);
+    js_rig_open(o->rig);
+    return o;
+}
+
+static void repeats_are_confirmed_when_the_position_proves_them(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    o->clock_s = 1; /* it has started without a clock */
+    grant(o);
+    deliver(o, 6, 9, 26);
+    assert_int_equal(confirmed(o), 0);
+    deliver(o, 10, 11, 30);
+    assert_int_equal(confirmed(o), 11);
+    assert_int_equal(count(o), 11);
+}
+
+static void source_goes_back_with_its_origin(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    grant(o);
+    deliver(o, 3, 4, 23); /* still in the backup */
+    deliver(o, 5, 12, 41);
+    assert_int_equal(confirmed(o), 12);
+    assert_int_equal(count(o), 18);
+    assert_true(js_rig_logged(o->rig, "had reached its sequence 10, and goes on at 5"));
+}
+
+/* The commands for 5 to 10 are refused. That for 11 names position 10, which the copy still has from before. */
+static void a_refusal_is_not_passed_by_way_of_the_former_position(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    assert_true(js_rig_update(
+        o->rig, "{\"name\":\"C\",\"max_msg_size\":200,\"sources\":[" ORIGIN "]}", NULL));
+    grant(o);
+    char large[300] = "";
+    memset(large, 'x', sizeof(large) - 1);
+    js_rig_publish(o->rig, o->deliver, "$JS.ACK.O.c.1.5.1.41000000000.0", NULL, large);
+    o->consumer_seq = 1;
+    deliver(o, 6, 11, 42);
+    assert_int_equal(confirmed(o), 0);
+    assert_int_equal(count(o), 10);
+    expect_info(o, "\"lag\":7,\"seq\":10");
+    expect_info(o, "the stream refuses the next message: message size exceeds maximum allowed");
+}
+
+static void messages_from_a_clock_that_is_behind_count_as_new(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    o->clock_s = 28;
+    grant(o);
+    deliver(o, 5, 7, 25);
+    assert_int_equal(confirmed(o), 0);
+    assert_int_equal(confirmed(o), 0); /* no proof comes */
+    grant(o);
+    deliver(o, 5, 7, 25);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 13);
+}
+
+/* Its clock is right by now, but not its message with the position's sequence. */
+static void an_earlier_message_at_the_position_shows_a_wrong_clock(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    grant(o);
+    deliver(o, 9, 10, 2);
+    grant(o);
+    deliver(o, 9, 10, 2);
+    assert_int_equal(confirmed(o), 10);
+    assert_int_equal(count(o), 12);
+}
+
+static void another_origin_needs_proof(struct origin *o, uint32_t time_s)
+{
+    o->identity = "second";
+    grant(o);
+    deliver(o, 8, 9, time_s);
+    assert_int_equal(confirmed(o), 0);
+}
+
+static void a_restored_origin_repeats_nothing(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    another_origin_needs_proof(o, 28);
+    deliver(o, 10, 11, 30);
+    assert_int_equal(confirmed(o), 11);
+    assert_int_equal(count(o), 11);
+}
+
+static void a_new_origin_is_copied_whatever_its_times(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    another_origin_needs_proof(o, 1);
+    assert_int_equal(confirmed(o), 0);
+    grant(o);
+    deliver(o, 8, 9, 1);
+    assert_int_equal(confirmed(o), 9);
+    assert_int_equal(count(o), 12);
+}
+
+static void mirror_stops_at_another_history(void **state)
+{
+    struct origin *o = copy_ten(state, MIRROR);
+    grant(o);
+    deliver(o, 3, 4, 23);
+    assert_int_equal(confirmed(o), 4);
+    deliver(o, 5, 12, 41);
+    assert_int_equal(confirmed(o), 0);
+    assert_int_equal(count(o), 10);
+    grant(o);
+    expect_info(o, "the origin has another history up to sequence 10");
+}
+
+static void emptied_mirror_stops_at_a_new_origin(void **state)
+{
+    struct origin *o = copy_ten(state, MIRROR);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
+    another_origin_needs_proof(o, 1);
+    assert_int_equal(confirmed(o), 0);
+    expect_info(o, "another history");
+}
+
+static void start_by_time_never_passes_a_message(void **state)
+{
+    ((struct origin *)*state)->ack_policy = "none";
+    struct origin *o = copy_ten(state, SOURCE);
+    o->passed_seq = 12; /* 11 and 12 have the time of 10 */
+    grant(o);
+    assert_non_null(strstr(o->request, "\"opt_start_time\":\"1970-01-01T00:00:30.000000001Z\""));
+    await_request(o);
+    assert_non_null(strstr(o->request, "\"opt_start_seq\":11"));
+}
+
+static void all_forms_of_a_request_are_tried(void **state)
+{
+    struct origin *o = *state;
+    static const char *const forms[][2] = { { "far.CONSUMER.CREATE.O", "$JSC.R." },
+                                            { "far.CONSUMER.CREATE.O.JS_SRC_", "_INBOX.JS." },
+                                            { "far.CONSUMER.CREATE.O.JS_SRC_", "$JSC.R." },
+                                            { "far.CONSUMER.CREATE.O", "_INBOX.JS." } };
+    js_rig_make(o->rig, SOURCE);
+    for (uint32_t i = 0; i < 5; i++) {
+        const char *const *form = forms[i < 4 ? i : 3]; /* the one that was answered stays */
+        await_request(o);
+        assert_int_equal(strlen(o->subject), strlen(form[0]) + (form[0][21] == '.' ? 8 : 0));
+        assert_memory_equal(o->reply, form[1], strlen(form[1]));
+        if (i == 3) {
+            expect_info(o, "the origin does not answer");
+            answer(o);
+        }
+    }
+    expect_info(o, "\"active\":-1,\"error\":{\"code\":500,\"err_code\":10045,\"description\":\"the "
+                   "origin answers, but");
+}
+
+/* A consumer whose answer came late gets no listener, and the next one more time. */
+static void a_late_answer_makes_the_source_patient(void **state)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, SOURCE);
+    await_request(o);
+    js_rig_advance(o->rig, 12 * SECOND_NS);
+    js_rig_forget(o->rig);
+    answer(o);
+    assert_false(rb_account_has(o->rig->account, rb_slice_text(o->deliver), RB_S("")));
+    await_request(o);
+    js_rig_advance(o->rig, 20 * SECOND_NS);
+    answer(o);
+    js_rig_advance(o->rig, 50 * SECOND_NS);
+    deliver(o, 1, 2, 1);
+    assert_int_equal(count(o), 2);
+    assert_null(last_request(o->rig));
+}
+
+static void requests_do_not_count_as_activity(void **state)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, MIRROR);
+    grant(o);
+    deliver(o, 1, 1, 1);
+    js_rig_advance(o->rig, 30 * SECOND_NS);
+    expect_info(o, "\"active\":300");
+    expect_info(o, "the origin does not answer");
+}
+
+#define WITH(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WITH(repeats_are_confirmed_when_the_position_proves_them),
+        WITH(source_goes_back_with_its_origin),
+        WITH(a_refusal_is_not_passed_by_way_of_the_former_position),
+        WITH(messages_from_a_clock_that_is_behind_count_as_new),
+        WITH(an_earlier_message_at_the_position_shows_a_wrong_clock),
+        WITH(a_restored_origin_repeats_nothing),
+        WITH(a_new_origin_is_copied_whatever_its_times),
+        WITH(mirror_stops_at_another_history),
+        WITH(emptied_mirror_stops_at_a_new_origin),
+        WITH(start_by_time_never_passes_a_message),
+        WITH(all_forms_of_a_request_are_tried),
+        WITH(a_late_answer_makes_the_source_patient),
+        WITH(requests_do_not_count_as_activity),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
