@@ -448,6 +448,9 @@ static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
 static void reset_done(struct rb_js_consumer *consumer)
 {
     rb_js_consumer_recount(consumer);
+    if (consumer->inside->flow != NULL) {
+        consumer->inside->flow->compares = false;
+    }
     if (consumer->inside->opened) {
         rb_js_consumer_ready(consumer);
     }

@@ -64,6 +64,7 @@ struct rb_js_flow {
     uint64_t window, sent; /* bytes; `sent`: not confirmed yet */
     uint64_t asked; /* bytes that the outstanding request will confirm; 0: none is outstanding */
     char token[4];
+    bool compares; /* see consumer_push.c */
 };
 
 /** The pinned client; allocated with the first pin. */

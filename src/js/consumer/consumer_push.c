@@ -3,6 +3,9 @@
  *   sent:  |--- confirmed ---|--- asked: bytes of the outstanding request ---|--- later ---|
  *
  * A window begins small and doubles with each confirmation. Only the latest request is honoured.
+ *
+ * The consumer of a mirror or source may come from an old backup, and then numbers other messages as those that the
+ * copy has. So after a start it `compares`: it delivers once a heartbeat with its position is answered.
  */
 #include <stdio.h>
 #include <string.h>
@@ -28,7 +31,7 @@ static void restart_flow(struct rb_js_consumer *consumer)
 {
     struct rb_js_flow *flow = consumer->inside->flow;
     if (flow != NULL) {
-        *flow = (struct rb_js_flow){ .window = WINDOW_MIN };
+        *flow = (struct rb_js_flow){ .window = WINDOW_MIN, .compares = flow->compares };
     }
 }
 
@@ -148,7 +151,8 @@ void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
 bool rb_js_consumer_push_open(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
-    return in->active && (in->flow == NULL || in->flow->sent <= in->flow->window);
+    return in->active &&
+           (in->flow == NULL || (in->flow->sent <= in->flow->window && !in->flow->compares));
 }
 
 static void random_token(struct rb_env *env, char out[4])
@@ -199,7 +203,7 @@ void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     int64_t max = consumer->config->max_ack_pending;
-    if (in->flow != NULL && in->active && in->flow->asked == 0 &&
+    if (in->flow != NULL && in->active && in->flow->asked == 0 && !in->flow->compares &&
         consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && max > 0 &&
         rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
         ask(consumer);
@@ -231,6 +235,7 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     flow->window = flow->window * 2 > WINDOW_MAX ? WINDOW_MAX : flow->window * 2;
     flow->sent -= flow->asked < flow->sent ? flow->asked : flow->sent;
     flow->asked = 0;
+    flow->compares = false;
     if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && header_len > 0) {
         ack_by_flow(consumer, header_len, payload);
     }
@@ -262,7 +267,12 @@ uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer)
     if (interval_ns == 0 || !in->active) {
         return UINT64_MAX;
     }
-    if (now_ns >= in->sent_ns + interval_ns) {
+    const bool begins = in->flow != NULL && in->flow->compares && in->flow->asked == 0;
+    if (begins) { /* the heartbeat carries the request */
+        random_token(rb_js_consumer_js(consumer)->env, in->flow->token);
+        in->flow->asked = 1;
+    }
+    if (begins || now_ns >= in->sent_ns + interval_ns) {
         in->sent_ns = now_ns;
         beat(consumer);
         if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && in->flow != NULL &&

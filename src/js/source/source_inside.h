@@ -68,7 +68,7 @@ struct rb_js_source {
     char identity[65];          /* of the origin; empty: not known */
     uint64_t consumer_seq;      /* of the last message received; 0: none */
     uint64_t confirmed_seq;     /* the same at the last flow control request */
-    uint64_t last_seq;          /* the origin's sequence of the last message received */
+    uint64_t last_seq, last_ns; /* the origin's sequence and time of the last message received */
     uint64_t expected;          /* position of the copy when all messages in flight are applied */
     uint64_t proposed, applied; /* messages since the source started */
     /* the flow control request `confirm_to` is answered when `applied` reaches this */

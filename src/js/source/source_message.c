@@ -337,7 +337,8 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     if (!read_reply(msg->reply, &arrival)) {
         return; /* not from a consumer */
     }
-    if (arrival.consumer_seq == source->consumer_seq && arrival.seq == source->last_seq) {
+    if (arrival.consumer_seq == source->consumer_seq && arrival.seq == source->last_seq &&
+        arrival.time_ns == source->last_ns) {
         return; /* imports that overlap each bring a copy */
     }
     if (arrival.consumer_seq != source->consumer_seq + 1) {
@@ -355,6 +356,7 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     flows(source);
     source->consumer_seq = arrival.consumer_seq;
     source->last_seq = arrival.seq;
+    source->last_ns = arrival.time_ns;
     if (verdict == RB_JS_VERDICT_NEW) {
         source->proposed++;
         rb_js_history_advance(source, arrival.seq,

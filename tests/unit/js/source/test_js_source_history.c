@@ -157,6 +157,49 @@ static void source_goes_back_with_its_origin(void **state)
     assert_true(js_rig_logged(o->rig, "had reached its sequence 10, and goes on at 5"));
 }
 
+/* The origin goes back by one message, so soon that the source keeps its consumer. */
+static void another_message_with_the_last_numbers_is_no_copy(void **state)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, SOURCE);
+    grant(o);
+    deliver(o, 1, 10, 21);
+    o->consumer_seq--;
+    deliver(o, 10, 11, 41);
+    assert_int_equal(confirmed(o), 0);
+    grant(o);
+    deliver(o, 10, 11, 41);
+    assert_int_equal(count(o), 12);
+}
+
+/* Here the server is the origin. Its first deliveries could be lost, and the next ones fit the copy's numbers. */
+static void a_restarted_origin_shows_its_position_before_it_delivers(void **state)
+{
+    struct js_rig *rig = ((struct origin *)*state)->rig;
+    char request[128];
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o\"],\"retention\":\"workqueue\"}");
+    js_rig_listen(rig, "copy");
+    js_rig_expect(rig, "$JS.API.CONSUMER.CREATE.O.c", NULL,
+                  "{\"stream_name\":\"O\",\"config\":{\"name\":\"c\",\"deliver_subject\":\"copy\","
+                  "\"flow_control\":true,\"idle_heartbeat\":1000000000,\"direct\":true,"
+                  "\"sourcing\":true}}",
+                  "\"created\"");
+    js_rig_expect(rig, "o", NULL, "first", "\"seq\":1");
+    js_rig_advance(rig, SECOND_NS / 100);
+    js_rig_close(rig);
+    js_rig_forget(rig);
+    js_rig_open(rig);
+    js_rig_expect(rig, "o", NULL, "second", "\"seq\":2");
+    js_rig_advance(rig, SECOND_NS / 100);
+    assert_int_equal(js_rig_heard(rig, "copy"), 1);
+    const char *beat = (const char *)js_rig_nth(rig, "copy", 0)->payload;
+    assert_non_null(strstr(beat, "Nats-Last-Consumer: 1\r"));
+    assert_int_equal(sscanf(strstr(beat, "$JS.FC."), "%127s", request), 1);
+    js_rig_publish(rig, request, NULL, NULL, "");
+    js_rig_advance(rig, SECOND_NS / 100);
+    assert_string_equal(js_rig_nth(rig, "copy", 1)->body, "second");
+}
+
 /* The commands for 5 to 10 are refused. That for 11 names position 10, which the copy still has from before. */
 static void a_refusal_is_not_passed_by_way_of_the_former_position(void **state)
 {
@@ -321,6 +364,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WITH(repeats_are_confirmed_when_the_position_proves_them),
         WITH(source_goes_back_with_its_origin),
+        WITH(another_message_with_the_last_numbers_is_no_copy),
+        WITH(a_restarted_origin_shows_its_position_before_it_delivers),
         WITH(a_refusal_is_not_passed_by_way_of_the_former_position),
         WITH(messages_from_a_clock_that_is_behind_count_as_new),
         WITH(an_earlier_message_at_the_position_shows_a_wrong_clock),
