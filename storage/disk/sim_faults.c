@@ -157,8 +157,8 @@ bool rb_sim_disk_unlink(struct rb_disk *disk, const char *name)
 {
     struct rb_sim_disk *d = rb_sim_disk_of(disk);
     bool found = rb_sim_disk_name_find(&d->now, name) != NULL;
-    rb_sim_disk_name_set(&d->now, name, NULL);
     rb_sim_disk_name_set(&d->stable, name, NULL);
+    rb_sim_disk_name_set(&d->now, name, NULL); /* last: `name` may be an item of these */
     return found;
 }
 
