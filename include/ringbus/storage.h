@@ -156,6 +156,7 @@ struct rb_wal_stats {
     uint32_t body_max;   /* longest body for which this log needs no extra memory */
     enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */
     bool stopped, full;
+    bool wipes; /* rb_wal_wipe() has not ended */
 };
 
 struct rb_wal;
@@ -178,6 +179,7 @@ struct rb_wal_ops {
     void (*damage_handled)(struct rb_wal *log);
     void (*repeat_failed)(struct rb_wal *log, bool repeats);
     void (*share_space)(struct rb_wal *log, struct rb_space_share *share);
+    enum rb_err (*wipe)(struct rb_wal *log);
     void (*close)(struct rb_wal *log);
     void (*destroy)(struct rb_wal *log);
 };
@@ -395,6 +397,16 @@ static inline void rb_wal_repeat_failed(struct rb_wal *log, bool repeats)
 static inline void rb_wal_share_space(struct rb_wal *log, struct rb_space_share *share)
 {
     log->ops->share_space(log, share);
+}
+
+/**
+ * Begins to remove all bytes that were written so far from the log's files. The log begins a new file,
+ * and copies its states there; the owner has to drop the older entries (rb_wal_pinned_by). Files that were
+ * set aside stay. A restart forgets the call. RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK static inline enum rb_err rb_wal_wipe(struct rb_wal *log)
+{
+    return log->ops->wipe(log);
 }
 
 /** Writes what is queued and a seal, then RB_WAL_CLOSED. No call but complete, poll and destroy is

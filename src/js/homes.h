@@ -40,6 +40,9 @@ struct rb_js_homes {
     _Atomic uint64_t
         forgot_through;  /* the same of streams up to this number, in any run (meta/group.c) */
     _Atomic bool pinned; /* at the start, the cluster's version was not raised */
+    _Atomic bool
+        erased; /* home/erasure.c: since the start; the homes that have heard of it, as bits */
+    _Atomic uint64_t erasure_homes;
     _Atomic bool told_of_loss;       /* home/siblings.c */
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     _Atomic bool takes_over;         /* the meta group may lack streams of that store */

@@ -27,6 +27,7 @@
 #include "base/zone.h"
 #include "js/group/pace.h"
 #include "js/group/pools.h"
+#include "js/erasure.h"
 #include "js/homes.h"
 #include "js/notes.h"
 #include "ringbus/disk.h"
@@ -301,6 +302,7 @@ struct rb_js {
     bool ready_to_serve, failed, closing, closed;
     struct rb_js_pace pace;
     struct rb_js_room room;
+    struct rb_js_erasure erasure;
     bool disk_full;     /* as far as stores and room.c know */
     bool barriers_left; /* more requests could run than one turn takes */
     bool log_waits;     /* it is open, and the home has yet to know its incarnation */
@@ -321,6 +323,7 @@ enum rb_js_timer {
     RB_JS_TIMER_SOURCE,
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
     RB_JS_TIMER_ASSIGN,   /* meta/assign.c: a decision is looked at again */
+    RB_JS_TIMER_ERASURE,
 };
 
 /** read->tag of the log's reads for meta/identity.c. */

@@ -45,7 +45,7 @@ lib_js_static = static_library('rbjs',
   'control/validate.c', 'control/validate_members.c', 'control/validate_rescue.c',
   'api/api.c', 'api/api_account.c', 'api/api_consumer.c', 'api/api_info.c', 'api/api_list.c', 'api/api_message.c',
   'api/api_stream.c', 'api/direct.c', 'api/direct_confirm.c', 'api/direct_listen.c', 'api/direct_multi.c', 'api/endpoints.c', 'api/follow.c',
-  'home/accounts.c', 'home/arrive.c', 'home/close.c', 'home/home_state.c', 'home/js.c', 'home/move.c', 'home/others.c',
+  'home/accounts.c', 'home/arrive.c', 'home/close.c', 'home/erasure.c', 'home/home_state.c', 'home/js.c', 'home/move.c', 'home/others.c',
   'home/recover.c', 'home/recover_find.c', 'home/recover_job.c', 'home/siblings.c', 'home/stores.c',
   include_directories: [inc_public, inc_base, inc_proto, inc_auth, inc_tls, inc_core, inc_raft, inc_js],
   dependencies: [lib_core, lib_raft, lib_proto, lib_auth, lib_tls, lib_storage, lib_base, dep_crypto, dep_jansson, dep_sodium, dep_xxhash])

@@ -94,6 +94,12 @@ void rb_index_read_page(struct rb_index *index, uint32_t page)
     }
 }
 
+bool rb_index_wipe(struct rb_index *index, uint32_t page)
+{
+    RB_PAGES_ENTER(&index->pages, false)
+    return rb_pages_wipe(&index->pages, page);
+}
+
 bool rb_index_rest(struct rb_index *index)
 {
     return rb_pages_rest(&index->pages);

@@ -84,6 +84,8 @@ uint64_t rb_index_bytes(const struct rb_index *index);
  */
 void rb_index_join(struct rb_index *index, struct rb_pages_home *home, rb_pages_read *read,
                    void *ctx);
+/** Zeroes what removed subjects have left in a page. False: it is beyond the last one. */
+bool rb_index_wipe(struct rb_index *index, uint32_t page);
 /** Pages that have not changed since the freeze `durable` may be dropped from now on. 0: none. */
 void rb_index_set_durable(struct rb_index *index, uint64_t durable);
 /**

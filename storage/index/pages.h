@@ -225,6 +225,8 @@ static inline bool rb_pages_has(const struct rb_pages *pages, uint32_t frames)
 /** Allocates a zeroed block of at least `bytes` (1 to RB_PAGES_BLOCK_MAX); room was reserved. */
 uint32_t rb_pages_take(struct rb_pages *pages, uint32_t bytes);
 void rb_pages_give(struct rb_pages *pages, uint32_t handle);
+/** As rb_index_wipe. */
+bool rb_pages_wipe(struct rb_pages *pages, uint32_t page);
 /** Real size of a block for `bytes`. */
 uint32_t rb_pages_round(uint32_t bytes);
 /** Size of this block. */

@@ -52,7 +52,8 @@ void rb_wal_file_init(struct wal *w, uint16_t slot, uint64_t serial, uint64_t si
                       struct rb_disk_file *handle)
 {
     struct wal_file *file = &w->files[slot];
-    *file = (struct wal_file){ .serial = serial, .size = size, .file = handle };
+    *file =
+        (struct wal_file){ .serial = serial, .size = size, .file = handle, .dirty_bytes = size };
     rb_list_init(&file->states);
     rb_list_init(&file->prefixes);
 }
@@ -110,12 +111,15 @@ void rb_wal_forget_damage(struct wal *w)
 
 void rb_wal_rotate(struct wal *w)
 {
-    const struct wal_file *before = rb_wal_current(w);
+    struct wal_file *before = rb_wal_current(w);
     struct wal_file *file = &w->files[w->next];
     rb_assert(w->next_ready && w->open == NULL);
     file->prev_serial = before == NULL ? 0 : before->serial;
     file->prev_end = before == NULL ? 0 : w->write_offset;
     file->first = w->sequence;
+    if (before != NULL && w->write_offset > before->dirty_bytes) {
+        before->dirty_bytes = w->write_offset;
+    }
     w->order[w->order_count++] = w->next;
     w->write_offset = 0;
     w->tail_closed = false;
@@ -280,7 +284,8 @@ static void make_files(struct wal *w)
         w->spare_count -= w->files_step == FILES_RENAME_SPARE;
         return;
     }
-    if (w->phase == WAL_OPEN && w->last_records == 0 && w->open == NULL && !w->refused) {
+    if (w->phase == WAL_OPEN && w->last_records == 0 && w->open == NULL && !w->refused &&
+        w->zeroes == NULL) {
         w->full = false; /* the disk is not tried (invariant 5) */
         return;
     }
@@ -326,6 +331,9 @@ void rb_wal_files_step(struct wal *w)
     if (w->files_step == FILES_IDLE && w->lost_handled && w->lost_count > 0) {
         set_lost_aside(w);
     }
+    if (w->files_step == FILES_IDLE && w->zeroes != NULL) {
+        rb_wal_wipe_step(w);
+    }
     if (w->files_step == FILES_IDLE) {
         make_files(w);
     }
@@ -348,31 +356,50 @@ static void name_next(struct wal *w)
           rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
 }
 
-static void spare_next(struct wal *w)
+void rb_wal_spare_next(struct wal *w)
 {
     w->spares[w->spare_count++] = w->next;
     w->next = SLOT_NONE;
     w->next_ready = false;
 }
 
-static void sync_name(struct wal *w, uint64_t size)
+/* The file of files_op has got the next serial as its name. */
+static void take_serial(struct wal *w)
 {
-    struct rb_disk_file *handle = w->files[w->files_slot].file;
+    struct wal_file *const file = &w->files[w->files_slot];
+    const struct wal_file before = *file;
+    rb_wal_file_init(w, w->files_slot, w->next_serial++, before.size, before.file);
+    file->dirty_bytes = before.dirty_bytes;
+    file->stale = before.stale;
+}
+
+static void sync_name(struct wal *w)
+{
     if (w->next != SLOT_NONE) {
-        spare_next(w);
+        rb_wal_spare_next(w);
     }
-    w->long_bytes = size >= w->long_bytes ? 0 : w->long_bytes;
+    w->long_bytes = w->files[w->files_slot].size >= w->long_bytes ? 0 : w->long_bytes;
     w->next = w->files_slot;
-    rb_wal_file_init(w, w->next, w->next_serial++, size, handle);
+    take_serial(w);
     began(w, FILES_SYNC_NAME, w->next,
           rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
 }
 
 static void add_spare(struct wal *w)
 {
-    struct rb_disk_file *handle = w->files[w->files_slot].file;
-    rb_wal_file_init(w, w->files_slot, w->next_serial++, w->options.file_bytes, handle);
+    take_serial(w);
     w->spares[w->spare_count++] = w->files_slot;
+}
+
+/* Overwrites `next` while it is stale. True: it is ready. */
+static bool make_ready(struct wal *w, enum rb_wal_files_step ended)
+{
+    struct wal_file *const file = &w->files[w->next];
+    file->dirty_bytes = ended == FILES_ZERO ? w->files_op.offset : file->dirty_bytes;
+    const enum rb_err err = rb_wal_wipe_file(w, file);
+    began(w, FILES_ZERO, w->next, err);
+    w->next_ready = err == RB_ERR_MISSING;
+    return w->next_ready;
 }
 
 /* Removes a new file that could not be filled. */
@@ -395,7 +422,7 @@ static bool is_space(enum rb_err err)
 static bool is_repeated(const struct wal *w, enum rb_err err)
 {
     return w->repeats && err != RB_OK && !is_space(err) && err != RB_ERR_MISSING &&
-           w->files_step != FILES_SYNC_NAME;
+           w->files_step != FILES_SYNC_NAME && w->files_step != FILES_SYNC_WIPED;
 }
 
 /* Continues after the step that has completed. */
@@ -432,18 +459,21 @@ void rb_wal_files_complete(struct wal *w)
         rb_wal_stop(w, err);
         return;
     } else if (step == FILES_ALLOCATE) {
+        w->files[w->files_slot].size = w->making_bytes;
         w->stats.created++;
         w->full = false;
         name_next(w);
     } else if (step == FILES_NAME_NEW && w->making_spare) {
         add_spare(w);
         return;
-    } else if (step == FILES_NAME_NEW) {
-        sync_name(w, w->making_bytes);
-    } else if (step == FILES_RENAME_SPARE) {
-        sync_name(w, w->files[w->files_slot].size);
-    } else if (step == FILES_SYNC_NAME) {
-        w->next_ready = true;
+    } else if (step == FILES_NAME_NEW || step == FILES_RENAME_SPARE) {
+        sync_name(w);
+    } else if (step == FILES_SYNC_NAME || step == FILES_ZERO) {
+        if (make_ready(w, step)) {
+            return;
+        }
+    } else if (step == FILES_SYNC_WIPED) {
+        rb_wal_wipe_synced(w);
         return;
     } else if (step == FILES_REMOVE || step == FILES_SET_ASIDE) {
         rb_assert(w->order[0] == w->files_slot);

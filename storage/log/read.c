@@ -293,7 +293,7 @@ void rb_wal_carry_step(struct wal *w)
     }
     struct wal_file *oldest = w->order_count == 0 ? NULL : &w->files[w->order[0]];
     /* a write waits for room, which files with only states can give */
-    uint32_t kept = w->refused ? 1 : FILES_KEPT;
+    uint32_t kept = w->refused || (oldest != NULL && oldest->stale) ? 1 : FILES_KEPT;
     if (w->carry_loaded || w->order_count <= kept || oldest->entry_count > 0 ||
         rb_wal_now(w) < w->carry_pause_ns) {
         return;

@@ -726,6 +726,7 @@ static void wal_destroy(struct rb_wal *log)
         rb_disk_free(disk, w->batches[i].own_bytes, w->options.batch_bytes);
     }
     rb_disk_free(disk, w->carry_read.bytes, w->carry_read.len);
+    rb_wal_wipe_end(w);
     rb_wal_recover_free(w);
     rb_wal_index_deinit(w);
     rb_free(w->options.budget, w, sizeof(*w));
@@ -749,6 +750,7 @@ static const struct rb_wal_ops wal_ops = {
     .damage_handled = rb_wal_info_damage_handled,
     .repeat_failed = wal_repeat_failed,
     .share_space = wal_share_space,
+    .wipe = rb_wal_wipe_begin,
     .close = wal_close,
     .destroy = wal_destroy,
 };

@@ -101,6 +101,8 @@ struct wal_file {
     uint32_t entry_count;                  /* live entries; lost ones belong to no file */
     uint32_t read_count;                   /* in flight */
     struct rb_list states, prefixes;
+    uint64_t dirty_bytes; /* only zeroes follow, unless it is the current file */
+    bool stale;           /* has bytes from before rb_wal_wipe() */
     bool damaged, handled,
         marked; /* handled: rb_wal_damage_handled was called since; marked: the name has .damaged */
 };
@@ -139,6 +141,8 @@ enum rb_wal_files_step {
     FILES_SET_ASIDE,
     FILES_SET_LOST_ASIDE,
     FILES_MARK_DAMAGED,
+    FILES_ZERO,
+    FILES_SYNC_WIPED,
 };
 
 struct wal_recover; /* recover.c */
@@ -211,6 +215,9 @@ struct wal {
     struct rb_wal_write *done_first, *done_last;
     uint64_t waiting;
 
+    /* wipe.c */
+    uint8_t *zeroes; /* NULL: no wipe is under way */
+
     /* read.c */
     struct rb_wal_read *read_first, *read_last; /* done */
     uint32_t read_count;                        /* in flight */
@@ -269,6 +276,19 @@ void rb_wal_files_close(struct wal *w);
 /** Writes a file's name with the directory; rb_wal_base_name without. */
 void rb_wal_name(const struct wal *w, char out[NAME_BYTES], uint64_t serial, const char *suffix);
 void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *suffix);
+
+/** Makes `next` a spare; there is room for one. */
+void rb_wal_spare_next(struct wal *w);
+
+/* wipe.c */
+enum rb_err rb_wal_wipe_begin(struct rb_wal *log);
+/** Call during a wipe, while no operation on files is in flight. May start FILES_SYNC_WIPED. */
+void rb_wal_wipe_step(struct wal *w);
+/** Starts to overwrite the next piece of a stale file, in files_op. RB_ERR_MISSING: it is clean. */
+enum rb_err rb_wal_wipe_file(struct wal *w, struct wal_file *file);
+void rb_wal_wipe_end(struct wal *w);
+/** Call when FILES_SYNC_WIPED has completed. */
+void rb_wal_wipe_synced(struct wal *w);
 
 /* read.c */
 enum rb_err rb_wal_read(struct rb_wal *log, struct rb_wal_read *read);

@@ -16,6 +16,10 @@
 #define FLAG_PACKS 1u
 #define FLAG_MARKS 2u
 #define FLAG_STAGED 4u
+#define FLAG_UNWIPED 8u
+#define FLAG_ERASED 16u
+#define SEGMENT_PACKS 1u
+#define SEGMENT_EXPOSED 2u
 #define CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
 #define BLOCK_COUNT_AT 28u /* offset in the entry of a segment */
 
@@ -48,7 +52,9 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
     rb_write_u32(&writer, header->segment_count);
     rb_write_u32(&writer, header->blob_bytes);
     rb_write_u32(&writer, (header->packs ? FLAG_PACKS : 0) | (header->marks ? FLAG_MARKS : 0) |
-                              (header->staged ? FLAG_STAGED : 0));
+                              (header->staged ? FLAG_STAGED : 0) |
+                              (header->unwiped ? FLAG_UNWIPED : 0) |
+                              (header->erased ? FLAG_ERASED : 0));
     writer = rb_writer_over(out + CHECKSUM_AT, 8);
     rb_write_u64(&writer, XXH3_64bits(out, CHECKSUM_AT) ^ HEADER_KEY);
 }
@@ -104,6 +110,8 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
     header.packs = (flags & FLAG_PACKS) != 0;
     header.marks = (flags & FLAG_MARKS) != 0;
     header.staged = (flags & FLAG_STAGED) != 0;
+    header.unwiped = (flags & FLAG_UNWIPED) != 0;
+    header.erased = (flags & FLAG_ERASED) != 0;
     if (!header_sound(&header)) {
         return RB_ERR_CORRUPT;
     }
@@ -224,7 +232,8 @@ void rb_checkpoint_write_segment(struct rb_writer *writer, const struct checkpoi
     rb_write_u32(writer, segment->live_count);
     rb_write_u32(writer, segment->block_count);
     rb_write_u32(writer, segment->hole_bytes / RB_DISK_ALIGN);
-    rb_write_u32(writer, segment->packs);
+    rb_write_u32(writer,
+                 (segment->packs ? SEGMENT_PACKS : 0) | (segment->exposed ? SEGMENT_EXPOSED : 0));
     rb_write_slice(writer, segment->blocks);
 }
 
@@ -261,7 +270,9 @@ enum rb_err rb_checkpoint_read_segment(struct rb_reader *reader,
     s.live_count = rb_read_u32(reader);
     s.block_count = rb_read_u32(reader);
     uint64_t hole_bytes = (uint64_t)rb_read_u32(reader) * RB_DISK_ALIGN;
-    s.packs = (rb_read_u32(reader) & 1) != 0;
+    const uint32_t flags = rb_read_u32(reader);
+    s.packs = (flags & SEGMENT_PACKS) != 0;
+    s.exposed = (flags & SEGMENT_EXPOSED) != 0;
     s.hole_bytes = (uint32_t)hole_bytes;
     if (!rb_reader_ok(reader) || s.serial == 0 || hole_bytes > s.bytes ||
         s.block_count > CHECKPOINT_BLOCKS_MAX ||

@@ -46,6 +46,8 @@ struct checkpoint_header {
     uint32_t page_count, segment_count, blob_bytes;
     bool packs, marks;
     bool staged; /* the flag of msgstage.h */
+    bool unwiped,
+        erased; /* msgwipe.h: a wipe is due or unfinished; the store ever erased a message */
 };
 
 /**
@@ -68,7 +70,7 @@ struct checkpoint_segment {
     uint64_t serial, first_seq;
     uint32_t bytes, live_bytes, live_count, block_count;
     uint32_t hole_bytes; /* part of `bytes` that is not on the disk */
-    bool packs;
+    bool packs, exposed;
     struct rb_slice blocks; /* 2 bytes each: its length in units of 4096 */
 };
 

@@ -271,6 +271,7 @@ static enum rb_err move(struct rb_msgstore *store, struct store_segment *from,
     uint64_t next = rb_index_next(store->index, entry->seq + 1);
     if (next != 0 && next < below) {
         from->first_seq = next;
+        from->exposed = !store->memory; /* a restart goes on with it */
         store->memo_to = 0;
     } else {
         rb_store_segment_die(from);
@@ -382,6 +383,18 @@ bool rb_store_compact_step(struct rb_msgstore *store)
 
 /* ---- erasing ---- */
 
+/* Marks a segment with text that is removed only with its file. */
+static void expose(struct store_segment *segment)
+{
+    if (!segment->exposed && !segment->dead) {
+        segment->exposed = true;
+        if (segment == segment->store->open) {
+            rb_store_stage_void(segment->store);
+        }
+        rb_store_segment_seal(segment);
+    }
+}
+
 void rb_store_erase(struct store_segment *segment, uint32_t offset)
 {
     struct rb_msgstore *store = segment->store;
@@ -391,14 +404,13 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
                               STORE_RECORD_ERASED, false, 0);
         return;
     }
+    rb_store_wipe_want(store);
     if (segment->erase_count == segment->erase_cap) {
         uint32_t cap = segment->erase_cap == 0 ? 4 : segment->erase_cap * 2;
         uint32_t *grown = rb_realloc(store->home->budget, segment->erases,
                                      segment->erase_cap * sizeof(*grown), cap * sizeof(*grown));
         if (grown == NULL) {
-            char file[STORE_FILE_BYTES];
-            rb_store_serial_name(file, segment->serial);
-            rb_store_damage(store, file, "no memory to erase the message at %u", offset);
+            expose(segment);
             return;
         }
         segment->erases = grown;
@@ -412,18 +424,6 @@ void rb_store_erase(struct store_segment *segment, uint32_t offset)
     rb_store_wake(store);
 }
 
-/* Marks a segment with text that is removed only with its file. */
-static void expose(struct store_segment *segment)
-{
-    if (!segment->exposed && !segment->dead) {
-        segment->exposed = true;
-        if (segment == segment->store->open) {
-            rb_store_stage_void(segment->store);
-        }
-        rb_store_segment_seal(segment);
-    }
-}
-
 static void erase_in(struct store_block *block, uint32_t offset)
 {
     struct store_segment *segment = block->segment;
@@ -432,7 +432,8 @@ static void erase_in(struct store_block *block, uint32_t offset)
     uint32_t at = offset - block->start;
     uint8_t *bytes = rb_store_block_bytes(store->home, block);
     if (!rb_store_decode_record(rb_slice_of(bytes + at, block->used - at), &record)) {
-        return; /* damaged: its length is unknown */
+        expose(segment); /* damaged: its length is unknown */
+        return;
     }
     rb_store_blank_record(bytes + at, STORE_RECORD_ERASED, true,
                           rb_store_place_key(store->seed, segment->serial, offset));
@@ -476,6 +477,9 @@ static bool erase_last(struct store_segment *segment, bool *ret_again)
             *ret_again = *ret_again || err == RB_ERR_MEMORY;
             return false;
         }
+        if (block == NULL && !segment->missing) {
+            expose(segment);
+        }
     }
     if (block != NULL && (block->op.in_flight || !rb_store_parts_drop(segment, number))) {
         return false;
@@ -509,8 +513,9 @@ bool rb_store_erase_step(struct rb_msgstore *store)
 
 /* ---- files that nobody refers to ---- */
 
-static bool unreferred(const struct rb_msgstore *store, const struct store_segment *segment)
+bool rb_store_unreferred(const struct store_segment *segment)
 {
+    const struct rb_msgstore *const store = segment->store;
     bool good = false;
     if (segment->viewed) {
         return false;
@@ -527,7 +532,7 @@ static bool unreferred(const struct rb_msgstore *store, const struct store_segme
 bool rb_msgstore_holds_dead_files(const struct rb_msgstore *store)
 {
     RB_LIST_EACH (const struct store_segment, segment, &store->dead, dead_link) {
-        if (!segment->viewed && !unreferred(store, segment)) {
+        if (!segment->viewed && !rb_store_unreferred(segment)) {
             return true;
         }
     }
@@ -569,7 +574,7 @@ bool rb_store_dead_step(struct rb_msgstore *store)
                 held = block != NULL;
             }
         }
-        if (held || !unreferred(store, segment)) {
+        if (held || !rb_store_unreferred(segment)) {
             continue;
         }
         if (segment->created && !segment->missing) {

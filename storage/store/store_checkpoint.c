@@ -102,7 +102,8 @@ static void write_segment(struct rb_writer *writer, const struct store_segment *
                                         .live_bytes = segment->live_bytes,
                                         .live_count = segment->live_count,
                                         .block_count = segment->block_count,
-                                        .packs = segment->packs };
+                                        .packs = segment->packs,
+                                        .exposed = segment->exposed };
     rb_checkpoint_write_segment(writer, &entry);
     for (uint32_t i = 0; i < segment->block_count; i++) {
         uint32_t end = i + 1 < segment->block_count ? segment->starts[i + 1] : segment->bytes;
@@ -201,6 +202,11 @@ static enum rb_err begin(struct rb_msgstore *store, uint64_t index, struct rb_sl
                                             .last_seq = state.last_seq,
                                             .page_count = rb_index_frozen_pages(store->index) };
     w->viewing = viewing;
+    w->wipe_step = viewing || store->keeps_places ? WIPE_NONE : store->wipe.step;
+    w->header.erased = store->wipe.ever;
+    w->header.unwiped =
+        viewing ? store->wipe.ever
+                : store->wipe.due || (store->wipe.step != WIPE_NONE && w->wipe_step != WIPE_LAST);
     w->header.marks = !viewing && w->header.page_count >= CHECKPOINT_MARKED_PAGES;
     err = build_table(store, w, blob);
     if (err != RB_OK) {
@@ -317,6 +323,7 @@ static void finish(struct rb_msgstore *store, struct store_writing *w)
         store->home->checkpoints += good;
         if (good) {
             rb_store_stage_flagged(store, w->header.staged);
+            rb_store_wipe_written(store, w->wipe_step);
         }
         rb_store_tell(store, TELL_CHECKPOINTED);
     }
@@ -445,7 +452,7 @@ static enum rb_err begin_slot(struct rb_msgstore *store, struct store_writing *w
 {
     w->slot = w->viewing ? STORE_VIEW_SLOT : store->newest == 0 ? 1 : 0;
     struct store_slot *slot = &store->slots[w->slot];
-    w->fresh_pages = slot->freeze == 0;
+    w->fresh_pages = slot->freeze == 0 || w->wipe_step == WIPE_SLOTS;
     w->since = slot->freeze;
     if (rb_store_room_for_pages(store, slot, w->header.page_count) != RB_OK) {
         rb_store_writing_fail(store, w, RB_ERR_MEMORY);
@@ -511,6 +518,8 @@ static enum rb_err start_step(struct rb_msgstore *store, struct store_writing *w
         return sync_names(store, &store->parent_changed, store->parent);
     case WRITE_TABLE:
         return rb_store_write_table(store, w);
+    case WRITE_CUT:
+        return rb_store_cut_slot(store, w);
     case WRITE_SLOT_SYNC:
     case WRITE_HEADER_SYNC:
     case WRITE_COPY_SYNC:

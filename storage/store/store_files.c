@@ -116,6 +116,7 @@ static enum rb_err add_segment(struct rb_msgstore *store, const struct checkpoin
     segment->sealed = segment->created = true;
     segment->file_bytes = segment->bytes;
     segment->packs = entry->packs;
+    segment->exposed = entry->exposed;
     segment->hole_bytes = entry->hole_bytes;
     store->home->disk_bytes += segment->file_bytes - segment->hole_bytes;
     uint32_t place = rb_store_serial_place(store->opening, entry->serial);

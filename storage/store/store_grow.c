@@ -7,7 +7,7 @@
  *
  * 1. Writes after `room_bytes` lengthen the file themselves. None is started while the file is
  *    resized.
- * 2. A file is truncated only when its store is opened, and only at the end that the checkpoint
+ * 2. A file is truncated only when its store is opened or wiped, and only at the end that the checkpoint
  *    has.
  */
 #include "storage/store/store_inside.h"

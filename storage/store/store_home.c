@@ -58,7 +58,7 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
         &home->stores,        &home->busy,   &home->told,      &home->partial,    &home->writes,
         &home->loads,         &home->clean,  &home->dying,     &home->files,      &home->damages,
         &home->damages_given, &home->parts,  &home->scanned,   &home->part_loads, &home->fresh,
-        &home->seen,          &home->unseen, &home->discarded, &home->refused
+        &home->seen,          &home->unseen, &home->discarded, &home->refused,    &home->wiping
     };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
@@ -332,7 +332,8 @@ static bool step(struct rb_msgstore *store)
         /* after the checkpoint, whose syncs go first */
         again = rb_store_stage_step(store) || again;
         again = rb_store_view_step(store) || again;
-        return rb_store_dead_step(store) || again;
+        again = rb_store_dead_step(store) || again;
+        return rb_store_wipe_step(store) || again;
     }
     case STORE_CLOSING:
         return rb_store_end_step(store);

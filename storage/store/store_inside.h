@@ -13,7 +13,7 @@
  *   store_view.c        files for another server    store_mend.c     texts from another one
  *   store_rest.c        memory of idle stores       store_stage.c    records ahead of the index
  *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
- *   store_fetch.c       index pages for gets
+ *   store_fetch.c       index pages for gets        store_wipe.c     copies of erased messages
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -154,8 +154,9 @@ struct store_segment {
     bool created;   /* its file exists */
     bool shy;       /* a read failed: only requested data is read */
     bool packs;     /* may have runs (packed.h): blocks are read whole */
-    /* has erased text in a run, or void records: its messages are moved to another segment */
+    /* has erased text in a run, void records, or old copies: its messages are moved to another segment */
     bool exposed;
+    bool awaited;          /* a wipe waits until it is empty, or removed */
     bool named;            /* store_stage.c has synced the directory since the file was created */
     bool viewed;           /* a view refers to it (store_view.c) */
     uint32_t rewrites;     /* how often bytes on the disk were overwritten */
@@ -228,6 +229,25 @@ struct store_damaged {
     bool hopeless; /* no other copy has its text */
 };
 
+/* store_wipe.c has the diagram. */
+enum store_wipe_step {
+    WIPE_NONE,
+    WIPE_PAGES,
+    WIPE_MOVES,
+    WIPE_SLOTS,
+    WIPE_TAILS,
+    WIPE_DEAD,
+    WIPE_LAST
+};
+
+struct store_wipe {
+    struct rb_list link; /* in home->wiping while it is due, or has a step */
+    enum store_wipe_step step;
+    bool due, ever;
+    uint64_t begun_ns;
+    uint64_t at; /* PAGES: the next page; SLOTS: how many are written; TAILS: the next sequence */
+};
+
 struct store_opening;
 struct store_stage;
 struct store_view;
@@ -296,6 +316,7 @@ struct rb_msgstore {
     struct store_opening *opening;
     struct store_writing *writing, *founding;
     struct store_view *view; /* NULL: there is none */
+    struct store_wipe wipe;
     enum rb_err viewed_err, view_read_err;
     uint64_t viewed_index;
     uint32_t condemned_count;
@@ -326,6 +347,7 @@ struct rb_msgstore_home {
     struct rb_budget *budget;
     struct rb_list stores, busy, told, partial;
     struct rb_list refused;      /* stores whose compaction waits for room on the disk */
+    struct rb_list wiping;       /* store_wipe.link */
     struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
     uint64_t round_ns;           /* when its next round begins */
     struct rb_list writes, loads, dying, files;
@@ -627,6 +649,13 @@ void rb_store_stage_synced(struct store_segment *segment);
 /** Frees all staged records; segments that are not in the table join the dead ones. */
 void rb_store_stage_free(struct rb_msgstore *store);
 
+/* ---- store_wipe.c ---- */
+
+/** Call when a message of a file store is erased. */
+void rb_store_wipe_want(struct rb_msgstore *store);
+/** Call when a checkpoint that began in this step is written. */
+void rb_store_wipe_written(struct rb_msgstore *store, enum store_wipe_step step);
+
 /* ---- store_discard.c ---- */
 
 /** Frees a piece of the discarded memory, or `all`. */
@@ -721,6 +750,9 @@ void rb_store_compact_consider(struct store_segment *segment);
 void rb_store_compact_small(struct rb_msgstore *store);
 void rb_store_erase(struct store_segment *segment, uint32_t offset);
 bool rb_store_erase_step(struct rb_msgstore *store);
+bool rb_store_wipe_step(struct rb_msgstore *store);
+/** True if no checkpoint and no view refers to a dead segment. */
+bool rb_store_unreferred(const struct store_segment *segment);
 bool rb_store_dead_step(struct rb_msgstore *store);
 bool rb_store_clear_step(struct rb_msgstore *store);
 bool rb_store_end_step(struct rb_msgstore *store);

@@ -20,7 +20,8 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
 {
     struct rb_list *lists[] = { &store->busy_link, &store->told_link, &store->partial_link,
                                 &store->dead,      &store->unsynced,  &store->candidates,
-                                &store->erasing,   &store->mended,    &store->refused_link };
+                                &store->erasing,   &store->mended,    &store->refused_link,
+                                &store->wipe.link };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -198,6 +199,7 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
 {
     rb_assert(store->state != STORE_CLOSING && store->state != STORE_CLOSED);
     store->state = STORE_CLOSING;
+    rb_list_remove(&store->wipe.link);
     store->destroying = destroy && !store->memory;
     rb_store_stage_free(store);
     for (uint32_t i = 0; i < store->segment_count; i++) {
@@ -270,6 +272,7 @@ void rb_store_free(struct rb_msgstore *store)
     rb_list_remove(&store->told_link);
     rb_list_remove(&store->partial_link);
     rb_list_remove(&store->round_link);
+    rb_list_remove(&store->wipe.link);
     rb_list_remove(&store->refused_link);
     home->moving_bytes -= store->moving_bytes;
     rb_free(home->budget, store, sizeof(*store));

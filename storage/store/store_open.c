@@ -310,6 +310,10 @@ enum rb_err rb_store_take_blob(struct rb_msgstore *store, struct slot_view *view
     store->restored_index = store->last_index = view->header.index;
     store->before_index = view->header.before_index;
     store->saved_blob_bytes = bytes;
+    store->wipe.ever = view->header.erased;
+    if (view->header.unwiped) {
+        rb_store_wipe_want(store);
+    }
     if (bytes == 0) {
         return RB_OK;
     }
@@ -409,7 +413,7 @@ static bool look_at_last(struct rb_msgstore *store)
         last->exposed = true;
         return false;
     }
-    if (last == NULL || last->missing ||
+    if (last == NULL || last->missing || last->exposed ||
         last->bytes >= store->home->options.segment_bytes / 8 * 7) {
         return false;
     }

@@ -94,7 +94,8 @@ static bool write_run(struct rb_msgstore *store, struct store_writing *w, struct
         slot->pages[number] =
             (struct checkpoint_page){ len, rb_checkpoint_page_checksum(store->seed, number,
                                                                        rb_slice_of(to, len)) };
-        bytes = count * RB_PAGE_BYTES + (uint32_t)rb_store_pad(len);
+        const bool whole = w->wipe_step == WIPE_SLOTS && number + 1 < w->header.page_count;
+        bytes = count * RB_PAGE_BYTES + (whole ? RB_PAGE_BYTES : (uint32_t)rb_store_pad(len));
         count++;
     }
     if (bytes > 0) {
@@ -205,4 +206,16 @@ enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing
         rb_checkpoint_sum_add(w->sum, rb_slice_of(w->piece, len));
     }
     return err;
+}
+
+enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w)
+{
+    struct store_slot *const slot = &store->slots[w->slot];
+    const uint64_t end = w->header.table_offset + rb_store_pad((size_t)w->header.table_bytes);
+    if (w->wipe_step != WIPE_SLOTS) {
+        return RB_ERR_MISSING;
+    }
+    store->home->disk_bytes -= slot->file_bytes - end;
+    slot->file_bytes = end;
+    return rb_disk_resize(store->home->disk, &store->op, w->file, end);
 }

@@ -21,6 +21,7 @@ enum writing_step {
     WRITE_PARENT,
     WRITE_PAGES,
     WRITE_TABLE,
+    WRITE_CUT,
     WRITE_SLOT_SYNC,
     WRITE_HEADER,
     WRITE_HEADER_SYNC,
@@ -35,6 +36,8 @@ struct store_writing {
     bool started; /* the operation of this step */
     bool founding, frozen, collected;
     bool viewing; /* for store_view.c, and no checkpoint of the store */
+    enum store_wipe_step
+        wipe_step; /* at its beginning. WIPE_SLOTS: it leaves no old byte in the file */
     int slot;
     struct checkpoint_header header;
     uint64_t changes, since; /* since: the freeze that the slot's pages are from */
@@ -75,3 +78,5 @@ bool rb_store_write_pages(struct rb_msgstore *store, struct store_writing *w, bo
 void rb_store_complete_table(struct rb_msgstore *store, struct store_writing *w);
 /** Starts to write its next piece. RB_ERR_MISSING: all are written, and w->block has the header. */
 enum rb_err rb_store_write_table(struct rb_msgstore *store, struct store_writing *w);
+/** Starts to cut the file behind the table. RB_ERR_MISSING: only a wipe needs that. */
+enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w);

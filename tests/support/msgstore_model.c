@@ -12,6 +12,7 @@
 #include "msgstore_model_inside.h"
 #include "ringbus/msgmend.h"
 #include "ringbus/msgview.h"
+#include "ringbus/msgwipe.h"
 
 static struct shelf *shelves;
 
@@ -550,6 +551,26 @@ uint64_t rb_msgstore_checkpoint_bytes(const struct rb_msgstore *store)
 void rb_msgstore_count_as_memory(struct rb_msgstore *store, bool on)
 {
     store->as_memory = on;
+}
+
+/* The model keeps no copy of an erased message. */
+bool rb_msgwipe_any(const struct rb_msgstore_home *home)
+{
+    return false;
+}
+
+enum rb_msgwipe_state rb_msgwipe_state(const struct rb_msgstore *store)
+{
+    return RB_MSGWIPE_NONE;
+}
+
+void rb_msgwipe_begin(struct rb_msgstore *store)
+{
+}
+
+uint64_t rb_msgwipe_begun_ns(const struct rb_msgstore *store)
+{
+    return 0;
 }
 
 void rb_msgstore_compact_open(struct rb_msgstore *store)

@@ -124,7 +124,10 @@ enum rb_err rb_js_recover_next_group(struct rb_js *js, uint64_t *ret_group)
 
 enum rb_err rb_js_recover_dropping(struct rb_js *js, uint64_t group)
 {
-    return write_state(js, DROPPING, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group, RB_S("d"));
+    const enum rb_err err = rb_js_erasure_keep(js);
+    return err != RB_OK ? err
+                        : write_state(js, DROPPING, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group,
+                                      RB_S("d"));
 }
 
 void rb_js_recover_dropped(struct rb_js *js, uint64_t group)

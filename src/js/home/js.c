@@ -217,6 +217,11 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
     case RB_JS_TIMER_CHECKPOINT:
         rb_js_checkpoint_timer(js);
         break;
+    case RB_JS_TIMER_ERASURE:
+        if (!js->closing) {
+            rb_js_erasure_step(js);
+        }
+        break;
     case RB_JS_TIMER_API:
         rb_js_api_timer(js, timer);
         break;
@@ -436,6 +441,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_wheel_init(&js->wheel, js->now_ns);
     rb_timer_init(&js->checkpoint_alarm.timer, RB_JS_TIMER_CHECKPOINT);
     js->checkpoint_alarm.owner = js;
+    rb_timer_init(&js->erasure.timer, RB_JS_TIMER_ERASURE);
     js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
     js->republish_limit = js->letter_limit = js->still_limit;
     js->next_group = RB_JS_HOME_GROUP + 1;

@@ -10,6 +10,8 @@
 /* A replica with a hole waits so long before it campaigns, and twice as long after each lead in vain. */
 #define YIELD_ELECTIONS UINT64_C(3)
 #define RESIGNS_MAX 6u
+/* A follower that confirms nothing holds a log with an erased message for so long. */
+#define HOLD_NS UINT64_C(30000000000)
 
 /* ---------------------------------------------------------------- damage */
 
@@ -217,10 +219,35 @@ void rb_js_replica_keep(struct rb_js_group *group, uint64_t index)
     }
 }
 
+/* The entry up to which all followers that are heard of have the log. */
+static uint64_t confirmed_by_all(const struct rb_js_replica *r)
+{
+    struct rb_raft_progress member;
+    uint64_t index = UINT64_MAX;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        bool lives = member.heard_ns + r->peers->options.election_ns > r->peers->now_ns;
+        if (lives && member.match_index < index && member.member.id.node != r->self.node) {
+            index = member.match_index;
+        }
+    }
+    return index;
+}
+
+/* False once the slowest follower has stood at `confirmed` for too long. One that gets a snapshot is busy. */
+static bool may_hold(struct rb_js_replica *r, uint64_t confirmed)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(r->group->options.log, &stats);
+    if (!stats.wipes || confirmed != r->held_index || r->kept != 0 || r->held_ns == 0) {
+        r->held_index = confirmed;
+        r->held_ns = r->peers->now_ns;
+    }
+    return r->peers->now_ns < r->held_ns + HOLD_NS;
+}
+
 uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through)
 {
-    const struct rb_js_replica *r = group->replica;
-    struct rb_raft_progress member;
+    struct rb_js_replica *r = group->replica;
     bool tight = rb_js_disk_is_tight(r->peers);
     if (!replica_runs(r)) {
         return 0; /* whether the log has all that it once had is not decided */
@@ -241,11 +268,6 @@ uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t thro
     if (r->role != RB_RAFT_LEADER || tight) {
         return through;
     }
-    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        bool lives = member.heard_ns + r->peers->options.election_ns > r->peers->now_ns;
-        if (lives && member.match_index < through && member.member.id.node != r->self.node) {
-            through = member.match_index;
-        }
-    }
-    return through;
+    const uint64_t confirmed = confirmed_by_all(r);
+    return confirmed < through && may_hold(r, confirmed) ? confirmed : through;
 }

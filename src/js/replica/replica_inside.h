@@ -151,6 +151,7 @@ struct rb_js_replica {
     uint64_t snapshot_index,
         ask_ns;                    /* what it wants, or RB_JS_NO_SNAPSHOT; when it may ask again */
     uint64_t kept;                 /* rb_js_replica_keep() */
+    uint64_t held_index, held_ns;  /* where a follower holds the log, and since when */
     uint64_t heir, heir_ns;        /* the node that gets the lead at that time; 0: none */
     uint64_t given_ns, given_term; /* of the last transfer to this replica */
     struct rb_raft_id returned;    /* to be made a learner */

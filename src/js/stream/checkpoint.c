@@ -12,6 +12,7 @@
  * - when it pauses while changed pages of its index take much memory, as after a filtered purge;
  * - when the disk is full, and the stream has changed or keeps files without messages;
  * - when it begins and ends to stage large messages (staging.c);
+ * - when a message of its home is erased (home/erasure.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
  * meanwhile no command is applied. The log drops entries up to the checkpoint before the newest
@@ -366,6 +367,30 @@ static void unpin(struct rb_js *js, bool cheap)
     }
 }
 
+const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js)
+{
+    uint64_t groups[PINNED_MAX];
+    const uint32_t count = rb_wal_pinned_by(js->log, groups, PINNED_MAX);
+    const struct rb_js_stream *found = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        struct rb_js_stream *const stream = stream_of_group(js, groups[i]);
+        struct rb_wal_group_info info;
+        found = stream != NULL ? stream : found;
+        if (stream == NULL || !may_begin(stream) || !rb_wal_group(js->log, groups[i], &info)) {
+            continue;
+        }
+        const uint64_t durable = rb_msgstore_durable_index(stream->store);
+        if (durable >
+            info.base) { /* a follower may hold them: further checkpoints would not help */
+            drop_prefix(stream);
+        } else if (durable < stream->group.applied - rb_js_parts_open(stream) &&
+                   !failed_lately(stream)) {
+            checkpoint_twice(stream);
+        }
+    }
+    return found;
+}
+
 /* The space of removed messages is freed by the second checkpoint after the removal, or after the
  * compaction that follows it. A full disk takes no publish that would seal an open segment, so this
  * function seals it. */
@@ -445,6 +470,7 @@ void rb_js_checkpoint_timer(struct rb_js *js)
     }
     if (!js->closing) {
         rb_js_stagings_timer(js);
+        rb_js_erasure_step(js);
     }
     rb_js_room_ask(js);
     rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);

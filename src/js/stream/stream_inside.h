@@ -34,7 +34,9 @@ enum rb_js_state_type {
     RB_JS_STATE_MOVING =
         13, /* key 0: the group counts only if its directory is here; home/move.c */
     RB_JS_STATE_RENEWED = 14, /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
+    RB_JS_STATE_ERASING = 20, /* of RB_JS_HOME_GROUP, key 0: home/erasure.c */
 };
+
 /** The group with states that concern all streams of the log. */
 #define RB_JS_HOME_GROUP 1u
 #define RB_JS_STATE_VERSION 1u
@@ -765,6 +767,8 @@ void rb_js_staging_free(struct rb_js_stream *stream);
 void rb_js_checkpoint_timer(struct rb_js *js);
 /** Begins a checkpoint if it is due; `force`: in any case. */
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force);
+/** Has streams drop the entries that hold the log's oldest file. Returns one of them; NULL: none. */
+const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js);
 /** Forces one, unless one has failed in the last seconds. */
 void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream);
 /** Frees a blob that the store does not need any more. */

@@ -18,7 +18,7 @@ static void report(const void *totals)
         "corrupt, %llu older checkpoints, %llu scans, %llu under pressure, %llu destroyed, %llu "
         "pages "
         "left, %llu came back (%llu fetched), %llu lost, %llu stores copied, %llu messages "
-        "mended\n",
+        "mended, %llu erased ones looked for\n",
         (unsigned long long)t->sessions, (unsigned long long)t->appends,
         (unsigned long long)t->removes, (unsigned long long)t->gets, (unsigned long long)t->loads,
         (unsigned long long)t->checkpoints, (unsigned long long)t->checkpoint_errors,
@@ -28,7 +28,8 @@ static void report(const void *totals)
         (unsigned long long)t->scans, (unsigned long long)t->pressure,
         (unsigned long long)t->destroyed, (unsigned long long)t->page_drops,
         (unsigned long long)t->page_loads, (unsigned long long)t->page_fetches,
-        (unsigned long long)t->lost, (unsigned long long)t->copies, (unsigned long long)t->mended);
+        (unsigned long long)t->lost, (unsigned long long)t->copies, (unsigned long long)t->mended,
+        (unsigned long long)t->wiped);
 }
 
 int main(int argc, char **argv)

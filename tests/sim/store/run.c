@@ -146,6 +146,7 @@ static void work(struct run *r)
         if (r->mends) {
             run_mend_turn(r);
         }
+        run_wipe_turn(s);
         if (!any_lost(r)) {
             run_check_owed(r);
         }
@@ -215,6 +216,7 @@ static void close_all(struct run *r)
             seed_fail(&r->seed, "%s: a checkpoint that never ends", r->stores[i].directory);
         } else if (!r->stores[i].memory && seed_chance(&r->seed, 500)) {
             last_checkpoint(r, &r->stores[i]);
+            run_wipe_check(r, &r->stores[i]);
         }
         rb_msgstore_close(r->stores[i].store);
     }

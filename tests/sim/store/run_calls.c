@@ -291,6 +291,7 @@ void run_remove_one(struct run *r, struct subject_store *s)
     bool erase = r->erases && seed_chance(&r->seed, 300) && s->erased_count < ERASED_MAX;
     bool there = model_has(&s->model, seq);
     if (there && erase) {
+        s->erased_from[s->erased_count] = r->next_index;
         s->erased[s->erased_count++] = s->model.at[seq - 1].id;
     }
     if (rb_msgstore_remove(s->store, seq, erase) != there && !run_is_lost(s)) {

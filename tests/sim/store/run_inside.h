@@ -34,6 +34,8 @@ struct subject_store {
         before; /* log index of the newest reported checkpoint, and of the one before it */
     uint64_t
         erased[ERASED_MAX]; /* ids whose bytes were overwritten: a checkpoint may still list them */
+    uint64_t
+        erased_from[ERASED_MAX]; /* first checkpoint without it; UINT64_MAX: a crash undid that */
     uint32_t erased_count;
     bool flipped;
     uint32_t damages;
@@ -112,6 +114,13 @@ void run_view_deinit(struct run *r);
 void run_mend_turn(struct run *r);
 /** Nobody looks for texts any more: readers need not wait for them. */
 void run_mend_end(struct run *r);
+/* run_wipe.c */
+void run_wipe_turn(struct subject_store *s);
+/** The store was opened with the checkpoint of this index. */
+void run_wipe_opened(struct subject_store *s, uint64_t index);
+/** Without faults: ends all wipes, and looks for erased messages in the files. */
+void run_wipe_check(struct run *r, struct subject_store *s);
+
 /* run_open.c */
 void run_compare_state(struct subject_store *s);
 void run_compare_all(struct subject_store *s, bool bodies);

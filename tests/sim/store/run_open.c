@@ -153,6 +153,7 @@ void run_compare_found(struct run *r, struct subject_store *s)
     seed_trace(&r->seed, "%s: found %llu, reported was %llu, %u damages", s->directory,
                (unsigned long long)index, (unsigned long long)s->reported, s->damages);
     seed_stir(&r->seed, index);
+    run_wipe_opened(s, index);
     if (s->damages > 0 && !s->flipped && !r->read_faults && s->erased_count == 0) {
         seed_fail(&r->seed, "%s: damage is named where there is none", s->directory);
         return;

@@ -92,6 +92,9 @@ static void make_noise(struct world *world)
 {
     struct home *home = some_leader(world);
     struct rb_msgstore_state state = { 0 };
+    if (home != NULL) {
+        erase_some(home);
+    }
     if (home == NULL || !world->noisy || world->silent) {
         return;
     }
@@ -209,7 +212,7 @@ static void take(struct home *home, const struct js_rig_message *message)
         seed_trace(&world->seed, "the consumer: %.120s", message->body);
     } else if (strcmp(message->to, "in.q") == 0) {
         world->silent |= strstr(message->body, "\"success\":true") != NULL;
-    } else {
+    } else if (!erase_hear(home, message)) {
         noise_hear(home, message);
     }
 }

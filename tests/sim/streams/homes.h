@@ -13,6 +13,7 @@
 #define INDEX_MAX 65536
 #define OPEN_MAX 16 /* messages that wait for their acknowledgement */
 #define DECISIONS_MAX 256
+#define SECRETS_MAX 64
 #define MS UINT64_C(1000000)
 #define STREAM "S"
 
@@ -55,7 +56,7 @@ struct record {
 struct totals {
     uint64_t messages, again, deliveries, redeliveries, acks, commands, states, leads, crashes,
         closes, pauses, stuck_disks, wipes, breaks, checkpoints, refusals, snapshots, cut_short,
-        decisions, flips, harms, staged;
+        decisions, flips, harms, staged, erased;
 };
 
 struct world {
@@ -96,6 +97,10 @@ struct world {
     uint32_t counts[SEQS_MAX];    /* a bit for each count with which it was delivered */
     uint64_t confirmed[SEQS_MAX]; /* the term in which an ack was confirmed */
 
+    bool erases; /* erase.c: its messages, by number */
+    uint32_t secret_count;
+    uint64_t secret_seqs[SECRETS_MAX]; /* 0: not acknowledged */
+    bool erased[SECRETS_MAX];          /* the request was answered with success */
     char config[512];
 
     struct record records[INDEX_MAX];
@@ -160,6 +165,14 @@ void decide_show(struct world *world);
 /** Something else that is asked of a home that leads. */
 void noise_make(struct home *home);
 void noise_hear(struct home *home, const struct js_rig_message *message);
+
+/* erase.c */
+/** Publishes or erases a message now and then; the home leads. */
+void erase_some(struct home *home);
+/** True: it was an answer to that. */
+bool erase_hear(struct home *home, const struct js_rig_message *message);
+/** After check_end(); it takes some seconds. */
+void erase_check(struct world *world);
 
 /* client.c */
 void client_turn(struct world *world);

@@ -170,6 +170,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
     world->stages = seed % 3 == 0;
     world->settings = seed_has_settings(seed);
+    world->erases = seed % 4 == 1;
     world->queue = seed_chance(&world->seed, 300);
     world->noisy = seed_chance(&world->seed, 600) || world->settings;
     world->wipes = seed_chance(&world->seed, 400);
@@ -206,6 +207,9 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     }
     if (!world->seed.failed) {
         check_bodies(world);
+    }
+    if (!world->seed.failed && world->erases) {
+        erase_check(world);
     }
     if (!world->seed.failed && world->decides) {
         forget_records(world);

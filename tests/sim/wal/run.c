@@ -19,6 +19,7 @@
 
 #define WRITES_MAX 512
 #define SESSIONS_MAX 7
+#define TRACE_BYTES 16u /* of a body, by which it is recognized */
 #define BODY_MAX 50000
 #define ORDINARY_BODY_MAX 11984
 
@@ -48,6 +49,9 @@ struct run {
     uint32_t body_max, group_count, busy_permille;
     bool clean; /* the last session was closed in order */
     bool flipped;
+    uint64_t
+        wiped_below; /* the id of the first write after rb_wal_wipe(); 0: no wipe is under way */
+    bool wipes;
     bool over;    /* nothing more can be asked of this log */
     bool scarred; /* damage was found before: its file may be named again, but no more than that */
     uint8_t body[BODY_MAX];
@@ -502,6 +506,39 @@ static void check_now(struct run *r)
     }
 }
 
+/* No file has the body of an entry from before the wipe. Encrypted files show nothing. */
+static void check_wiped(struct run *r)
+{
+    const char *name;
+    for (uint32_t i = 0; (name = rb_sim_disk_name(r->rig.disk, i)) != NULL; i++) {
+        uint64_t size = 0, id;
+        const uint8_t *bytes = rb_sim_disk_bytes(r->rig.disk, name, &size);
+        const bool aside = strstr(name, ".aside") != NULL || strstr(name, ".damaged") != NULL;
+        for (uint64_t at = 0; !aside && at + TRACE_BYTES <= size; at += 8) {
+            memcpy(&id, bytes + at, sizeof(id));
+            if (id > 0 && id < r->wiped_below && r->all[id - 1].kind == RB_WAL_ENTRY &&
+                model_read_body(rb_slice_of(bytes + at, TRACE_BYTES)) == id) {
+                seed_fail(&r->seed, "%s has write %llu at %llu after a wipe", name,
+                          (unsigned long long)id, (unsigned long long)at);
+            }
+        }
+    }
+}
+
+static void wipe_now_and_then(struct run *r, uint32_t turn)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(r->rig.log, &stats);
+    if (r->wiped_below != 0 && !stats.wipes) {
+        check_wiped(r);
+        r->wiped_below = 0;
+        r->totals->wipes++;
+    }
+    if (r->wipes && turn % 200 == 5 && rb_wal_wipe(r->rig.log) == RB_OK) {
+        r->wiped_below = r->next_id;
+    }
+}
+
 static void work(struct run *r)
 {
     uint32_t turns = seed_below(&r->seed, seed_chance(&r->seed, 300) ? 30 : 600);
@@ -517,7 +554,9 @@ static void work(struct run *r)
             check_now(r); /* waits: not with writes that never end */
         }
         rig_turn(&r->rig);
+        wipe_now_and_then(r, i);
     }
+    r->wiped_below = 0;
     r->totals->stops += r->rig.stopped;
 }
 
@@ -630,6 +669,7 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.ctx = r;
     r->rig.on_written = on_written;
     draw_plan(r);
+    r->wipes = seed % 2 == 1;
     if (seed % 3 == 0) { /* records above a batch, and above a file */
         r->body_max = BODY_MAX - MODEL_BODY_MIN;
     }

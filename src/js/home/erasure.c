@@ -1,0 +1,172 @@
+/* erasure.c - removes erased messages from all files of a home: wipes its stores (msgwipe.h) and its log.
+ *
+ *   a store has erased a message --> RB_JS_STATE_ERASING is durable --> the wipes of the stores and of the log
+ *     --> all have ended: the state is removed
+ *
+ * 1. A restart forgets no erasure. The log has its command until a checkpoint says that a wipe is due, and
+ *    checkpoints say so until the state is in the log. That state outlives the stream.
+ * 2. Wipes begin at most once in PAUSE_NS, and each covers all erasures before it.
+ * 3. No wipe waits for another one: a store without room for compaction does not hold the log.
+ * 4. A stream may have been in another home before the start. So with the server's first erasure each home
+ *    that has had a stream wipes its log, and the state stays until all have their own.
+ */
+#include "js/erasure.h"
+
+#include "js/home/home_inside.h"
+#include "ringbus/msgwipe.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define STEP_NS (SECOND_NS / 10)
+#define PAUSE_NS (10 * SECOND_NS)
+#define LATE_NS (60 * SECOND_NS)
+#define WARN_NS (600 * SECOND_NS)
+#define STREAMS_MAX 64u /* whose checkpoints begin in one step */
+
+static bool is_noted(const struct rb_js *js)
+{
+    return rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
+}
+
+static enum rb_err note(struct rb_js *js)
+{
+    return is_noted(js)
+               ? RB_OK
+               : rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0, RB_S("e"));
+}
+
+enum rb_err rb_js_erasure_keep(struct rb_js *js)
+{
+    if (!rb_msgwipe_any(js->store_home)) {
+        return RB_OK;
+    }
+    js->erasure.log_due = true;
+    return note(js);
+}
+
+static bool should_warn(struct rb_js *js, uint64_t begun_ns)
+{
+    if (js->now_ns < begun_ns + LATE_NS || js->now_ns < js->erasure.warn_ns) {
+        return false;
+    }
+    js->erasure.warn_ns = js->now_ns + WARN_NS;
+    return true;
+}
+
+/* ---- stores ---- */
+
+/* Goes on with a wipe that has begun. True: it has begun a checkpoint. */
+static bool step_store(struct rb_js_stream *stream, enum rb_msgwipe_state state)
+{
+    struct rb_js *const js = stream->account->js;
+    if (should_warn(js, rb_msgwipe_begun_ns(stream->store))) {
+        rb_log_wrn(js->text_log,
+                   RB_JS_STREAM_TEXT ": its files still have an erased message. The stream needs "
+                                     "room on the disk, a leader, or the end of a snapshot",
+                   RB_JS_STREAM_ARGS(stream));
+    }
+    if (state == RB_MSGWIPE_WORKS || stream->inside->checkpointing || rb_js_staging_keeps(stream)) {
+        return false;
+    }
+    /* Their state has subjects, and a checkpoint from before the erasure may have put it into the log. */
+    js->erasure.log_due |= stream->config->allow_msg_counter || stream->config->allow_msg_schedules;
+    rb_js_checkpoint_unless_failed(stream);
+    return stream->inside->checkpointing;
+}
+
+static void step_stores(struct rb_js *js, bool may_begin)
+{
+    uint32_t count = 0;
+    RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
+        RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
+            const bool open = stream->store != NULL && stream->phase != RB_JS_STREAM_OPENING;
+            const enum rb_msgwipe_state state =
+                open ? rb_msgwipe_state(stream->store) : RB_MSGWIPE_NONE;
+            if (state == RB_MSGWIPE_DUE && may_begin) {
+                rb_msgwipe_begin(stream->store);
+                js->erasure.log_due = true;
+                js->erasure.begin_ns = js->now_ns + PAUSE_NS;
+            } else if (state > RB_MSGWIPE_DUE && count < STREAMS_MAX) {
+                count += step_store(stream, state);
+            }
+        }
+    }
+}
+
+/* ---- the log ---- */
+
+static bool log_wipes(const struct rb_js *js)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(js->log, &stats);
+    return stats.wipes;
+}
+
+static void step_log(struct rb_js *js, bool may_begin)
+{
+    struct rb_js_erasure *const erasure = &js->erasure;
+    if (!log_wipes(js)) {
+        if (erasure->log_due && may_begin && rb_wal_wipe(js->log) == RB_OK) {
+            erasure->log_due = false;
+            erasure->log_begun_ns = js->now_ns;
+            erasure->begin_ns = js->now_ns + PAUSE_NS;
+        }
+        return;
+    }
+    const struct rb_js_stream *const holder = rb_js_checkpoint_unpin(js);
+    if (!should_warn(js, erasure->log_begun_ns)) {
+        return;
+    }
+    if (holder == NULL) {
+        rb_log_wrn(js->text_log, "JetStream: the log still has an erased message: the disk is "
+                                 "full, or a group that is not served has older entries");
+    } else {
+        rb_log_wrn(js->text_log,
+                   "JetStream: the log still has an erased message: " RB_JS_STREAM_TEXT
+                   " has older entries that it cannot drop",
+                   RB_JS_STREAM_ARGS(holder));
+    }
+}
+
+/* ---- the home ---- */
+
+/* Invariant 4. */
+static void join(struct rb_js *js, bool works)
+{
+    if (works) {
+        js->homes->erased = true;
+    }
+    if (js->homes->erased && !js->erasure.joined) {
+        js->erasure.joined = true;
+        js->erasure.log_due |= !works && js->next_group > RB_JS_HOME_GROUP + 1;
+    }
+}
+
+/* Tells the others that this home's log is clean, or has the state. True if that holds for all. */
+static bool all_have_joined(struct rb_js *js)
+{
+    const uint64_t own = js->erasure.joined ? UINT64_C(1) << js->options.home : 0;
+    const uint64_t all = UINT64_MAX >> (64 - js->homes->options.shard_count);
+    return ((atomic_fetch_or(&js->homes->erasure_homes, own) | own) & all) == all;
+}
+
+void rb_js_erasure_step(struct rb_js *js)
+{
+    struct rb_js_erasure *const erasure = &js->erasure;
+    const bool noted = is_noted(js), stores = rb_msgwipe_any(js->store_home);
+    erasure->log_due |= noted && !erasure->looked;
+    erasure->looked = true;
+    join(js, stores || erasure->log_due);
+    if (!stores && !erasure->log_due && !log_wipes(js)) {
+        if (all_have_joined(js) && noted) { /* after an error: in the next step */
+            (void)!rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
+        }
+        return;
+    }
+    rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + STEP_NS);
+    if (note(js) == RB_OK && rb_js_home_durable(js) == RB_OK) {
+        const bool may_begin = js->now_ns >= erasure->begin_ns;
+        (void)all_have_joined(js);
+        step_stores(js, may_begin);
+        step_log(js, may_begin);
+    }
+}
