@@ -1,25 +1,19 @@
 /* backup.c - $JS.API.STREAM.SNAPSHOT: a stream's archive, sent in chunks that the receiver
  * acknowledges.
  *
- *   WAIT (somebody must listen) -> CONSUMERS -> MESSAGES -> TAIL -> gone
+ *   WAIT (somebody must listen) -> MAKES -> TAIL -> gone
  *
- * The archive is created while it is sent: `raw` holds entries, `framed` the same in an S2 stream,
- * and neither grows while the window is full. A backup has the messages that existed at its start
- * and still exist when it reaches them; messages removed meanwhile are a gap. Consumers in it
- * ignore later messages, and their delivery position is that of the last ack, so after a restore
- * they redeliver messages that were unacknowledged.
+ * The archive (archiver.h) is created while it is sent, and does not grow while the window is full.
  */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/nuid.h"
-#include "base/steps.h"
 #include "core/account/account.h"
-#include "js/archive/archive.h"
+#include "js/backup/archiver.h"
 #include "js/backup/transfer_inside.h"
 #include "proto/reserved.h"
-#include "proto/s2.h"
 #include "proto/subject.h"
 
 #define CHUNK_DEFAULT (128 << 10)
@@ -48,7 +42,7 @@ static const struct rb_doc_field request_fields[] = {
 static const struct rb_doc_type request_type =
     RB_DOC_TYPE("JSApiStreamSnapshotRequest", struct backup_request, request_fields);
 
-enum phase { PHASE_WAIT, PHASE_CONSUMERS, PHASE_MESSAGES, PHASE_TAIL };
+enum phase { PHASE_WAIT, PHASE_MAKES, PHASE_TAIL };
 
 struct backup {
     struct rb_js_transfer transfer;
@@ -58,12 +52,9 @@ struct backup {
     char nuid[RB_NUID_LEN];
     size_t chunk_bytes;
     uint32_t in_flight, in_flight_max, chunk_index, tries;
-    bool no_consumers, later;
-    uint64_t seq, last_seq;
-    uint8_t consumer[RB_JS_NAME_MAX]; /* name of the last consumer written */
-    size_t consumer_len;
+    bool later;
     uint64_t progress_ns; /* when the last ack arrived or the last chunk was sent */
-    struct rb_out raw, framed;
+    struct rb_js_archiver archiver;
     size_t framed_at;
     size_t bytes; /* of this allocation */
 };
@@ -73,8 +64,7 @@ static void finish(struct backup *backup)
     struct rb_budget *budget = backup->transfer.account->js->budget;
     rb_msgstore_forget(&backup->wait.wait);
     rb_js_transfer_close(&backup->transfer);
-    rb_out_deinit(&backup->raw);
-    rb_out_deinit(&backup->framed);
+    rb_js_archiver_deinit(&backup->archiver);
     rb_free(budget, backup, backup->bytes);
 }
 
@@ -98,25 +88,6 @@ static void give_up(struct backup *backup, const char *line)
 
 /* ---- what is sent ---- */
 
-/* Frames whole blocks of `raw`; all of it if `rest`. */
-static void frame(struct backup *backup, bool rest)
-{
-    struct rb_out *raw = &backup->raw;
-    size_t at = 0;
-    uint8_t block[RB_S2_WRITE_MAX + RB_S2_WRITE_EXTRA];
-    while (raw->len - at >= RB_S2_WRITE_MAX || (rest && raw->len > at)) {
-        size_t len = raw->len - at < RB_S2_WRITE_MAX ? raw->len - at : RB_S2_WRITE_MAX;
-        struct rb_writer out = rb_writer_over(block, sizeof(block));
-        rb_s2_write_block(&out, rb_slice_of(raw->bytes + at, len));
-        rb_out_put(&backup->framed, rb_slice_of(block, rb_writer_len(&out)));
-        at += len;
-    }
-    if (at > 0) {
-        memmove(raw->bytes, raw->bytes + at, raw->len - at);
-        raw->len -= at;
-    }
-}
-
 static void send_chunk(struct backup *backup, size_t len, bool acked)
 {
     struct rb_js_account *account = backup->transfer.account;
@@ -130,7 +101,7 @@ static void send_chunk(struct backup *backup, size_t len, bool acked)
                              backup->chunk_index);
     }
     (void)rb_js_send(account, backup->deliver, RB_S(""), rb_slice_of(reply, (size_t)reply_len), 0,
-                     rb_slice_of(backup->framed.bytes + backup->framed_at, len));
+                     rb_slice_of(backup->archiver.framed.bytes + backup->framed_at, len));
     backup->framed_at += len;
     backup->progress_ns = account->js->now_ns;
 }
@@ -138,7 +109,7 @@ static void send_chunk(struct backup *backup, size_t len, bool acked)
 /* Sends whole chunks while the window has room; true: there is room left. */
 static bool send_chunks(struct backup *backup)
 {
-    struct rb_out *framed = &backup->framed;
+    struct rb_out *framed = &backup->archiver.framed;
     while (framed->len - backup->framed_at >= backup->chunk_bytes &&
            backup->in_flight < backup->in_flight_max) {
         send_chunk(backup, backup->chunk_bytes, true);
@@ -151,14 +122,33 @@ static bool send_chunks(struct backup *backup)
     return framed->len < backup->chunk_bytes;
 }
 
+/* Clients take any other status for a failure, so a header says what is missing. */
+static void end_with_gaps(struct backup *backup)
+{
+    struct rb_js_account *const account = backup->transfer.account;
+    char list[RB_JS_LEFT_OUT_TEXT_MAX], text[sizeof(list) + 32];
+    (void)rb_js_left_out_text(&backup->archiver.left_out, list);
+    rb_log_wrn(account->js->text_log, RB_JS_STREAM_TEXT ": its backup leaves out %s",
+               RB_JS_STREAM_ARGS(backup->transfer.stream), list);
+    (void)snprintf(text, sizeof(text), "Ringbus-Left-Out: %s\r\n", list);
+    rb_js_send_status(account, backup->deliver, RB_S(""), RB_S("204"), rb_slice_text(text));
+    (void)snprintf(text, sizeof(text), "left out %s", list);
+    rb_js_transfer_advise(&backup->transfer, RB_JS_BACKUP_COMPLETE, 0, text);
+    finish(backup);
+}
+
 /* Sends the last, short chunk, which is not acknowledged, then an empty message. That has no status
  * if the archive fits into the short chunk. */
 static void send_tail(struct backup *backup)
 {
     struct rb_js_account *account = backup->transfer.account;
     bool only = backup->chunk_index == 0;
-    if (backup->framed.len > 0) {
-        send_chunk(backup, backup->framed.len, false);
+    if (backup->archiver.framed.len > 0) {
+        send_chunk(backup, backup->archiver.framed.len, false);
+    }
+    if (backup->archiver.left_out.count > 0) {
+        end_with_gaps(backup);
+        return;
     }
     if (only) {
         (void)rb_js_send(account, backup->deliver, RB_S(""), RB_S(""), 0, RB_S(""));
@@ -167,109 +157,6 @@ static void send_tail(struct backup *backup)
     }
     rb_js_transfer_advise(&backup->transfer, RB_JS_BACKUP_COMPLETE, 0, NULL);
     finish(backup);
-}
-
-/* ---- what is made ---- */
-
-static void make_begin(struct backup *backup)
-{
-    struct rb_js_stream *stream = backup->transfer.stream;
-    const struct rb_js_info_options options = { .cluster = false };
-    uint8_t head[RB_S2_HEAD_BYTES];
-    struct rb_writer out = rb_writer_over(head, sizeof(head));
-    struct rb_out state;
-    rb_s2_write_head(&out);
-    rb_out_put(&backup->framed, rb_slice_of(head, sizeof(head)));
-    rb_out_init(&state, backup->raw.budget);
-    rb_js_write_state(&state, stream, &options);
-    rb_archive_begin(&backup->raw);
-    rb_archive_put(&backup->raw,
-                   &(struct rb_archive_entry){ .name = RB_S("state.json"),
-                                               .payload = rb_out_slice(&state),
-                                               .time_ns = (int64_t)stream->account->js->wall_ns });
-    backup->raw.failed = backup->raw.failed || state.failed;
-    rb_out_deinit(&state);
-}
-
-static void make_consumer(struct backup *backup, const struct rb_js_consumer *consumer)
-{
-    char name[RB_JS_NAME_MAX + 16];
-    struct rb_out text;
-    int len = snprintf(name, sizeof(name), "consumers/%.*s", RB_S_ARG(consumer->name));
-    rb_out_init(&text, backup->raw.budget);
-    rb_out_put(&text, RB_S("{\"config\":"));
-    rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
-    rb_out_put(&text, RB_S(","));
-    rb_js_consumer_write_state(&text, consumer, backup->last_seq);
-    rb_out_put(&text, RB_S("}"));
-    rb_archive_put(&backup->raw,
-                   &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),
-                                               .payload = rb_out_slice(&text),
-                                               .time_ns = (int64_t)consumer->created_ns });
-    backup->raw.failed = backup->raw.failed || text.failed;
-    rb_out_deinit(&text);
-}
-
-enum made { MADE_ALL, MADE_SOME, MADE_WAITING, MADE_DAMAGED };
-
-/* Writes consumers, ordered by name, until there is enough for a chunk. */
-static enum made make_consumers(struct backup *backup)
-{
-    struct rb_js_stream *stream = backup->transfer.stream;
-    while (!backup->no_consumers && backup->framed.len < backup->chunk_bytes) {
-        const struct rb_js_consumer *consumer =
-            rb_js_consumer_after(stream, rb_slice_of(backup->consumer, backup->consumer_len));
-        if (consumer == NULL) {
-            return MADE_ALL;
-        }
-        rb_steps_take(1);
-        if (!consumer->config->direct) {
-            make_consumer(backup, consumer);
-            frame(backup, false);
-        }
-        backup->consumer_len = consumer->name.len;
-        memcpy(backup->consumer, consumer->name.ptr, consumer->name.len);
-        if (backup->raw.failed || backup->framed.failed) {
-            return MADE_DAMAGED;
-        }
-    }
-    return backup->no_consumers ? MADE_ALL : MADE_SOME;
-}
-
-/* Writes messages until there is enough for a chunk. */
-static enum made make_messages(struct backup *backup)
-{
-    struct rb_msgstore *store = backup->transfer.stream->store;
-    while (backup->framed.len < backup->chunk_bytes) {
-        struct rb_message message;
-        uint64_t seq = rb_msgstore_next(store, backup->seq);
-        if (seq == 0 || seq > backup->last_seq) {
-            rb_archive_end(&backup->raw);
-            frame(backup, true);
-            return MADE_ALL;
-        }
-        enum rb_err err = rb_msgstore_get(store, seq, &backup->wait.wait, &message);
-        if (err == RB_ERR_BUSY) {
-            return MADE_WAITING;
-        }
-        if (err != RB_OK) {
-            return MADE_DAMAGED;
-        }
-        rb_archive_put(&backup->raw,
-                       &(struct rb_archive_entry){
-                           .name = message.subject,
-                           .header = rb_slice_of(message.payload.ptr, message.header_len),
-                           .payload = rb_slice_of(message.payload.ptr + message.header_len,
-                                                  message.payload.len - message.header_len),
-                           .time_ns = (int64_t)message.time_ns,
-                           .seq = seq });
-        frame(backup, false);
-        backup->seq = seq + 1;
-        if (backup->raw.failed || backup->framed.failed) {
-            return MADE_DAMAGED;
-        }
-    }
-    return MADE_SOME;
 }
 
 /* ---- going on ---- */
@@ -287,22 +174,23 @@ static void go_on(struct backup *backup)
             rb_js_transfer_arm(&backup->transfer, TICK_NS);
             return;
         }
-        bool consumers = backup->phase == PHASE_CONSUMERS;
-        switch (consumers ? make_consumers(backup) : make_messages(backup)) {
-        case MADE_ALL:
-            backup->phase = consumers ? PHASE_MESSAGES : PHASE_TAIL;
+        switch (rb_js_archiver_make(&backup->archiver, backup->chunk_bytes, &backup->wait.wait)) {
+        case RB_JS_ARCHIVED_ALL:
+            backup->phase = PHASE_TAIL;
             break;
-        /* continues when the body is loaded */
-        case MADE_WAITING:
+        case RB_JS_ARCHIVED_WAITS:
             return;
-        case MADE_DAMAGED:
-            give_up(backup, backup->raw.failed || backup->framed.failed ? "500 not enough memory"
-                                                                        : "500 message is damaged");
+        case RB_JS_ARCHIVED_NO_MEMORY:
+            give_up(backup, "500 not enough memory");
             return;
-        case MADE_SOME:
+        case RB_JS_ARCHIVED_LOST:
+            give_up(backup, "500 index is damaged");
+            return;
+        case RB_JS_ARCHIVED_SOME:
             break;
         }
-        done += backup->framed.len;
+        const size_t made_bytes = backup->archiver.framed.len;
+        done += made_bytes < backup->chunk_bytes ? RB_JS_TRANSFER_TURN_BYTES / 4 : made_bytes;
     }
     rb_js_transfer_arm(&backup->transfer, RB_JS_TRANSFER_IDLE_NS);
 }
@@ -314,8 +202,7 @@ static void loaded(struct rb_js_body_wait *wait)
 
 static void start(struct backup *backup)
 {
-    make_begin(backup);
-    backup->phase = PHASE_CONSUMERS;
+    backup->phase = PHASE_MAKES;
     go_on(backup);
 }
 
@@ -384,14 +271,13 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
     transfer->stream = stream;
     transfer->end = end;
     transfer->timed.fired = fired;
-    backup->no_consumers = doc->no_consumers;
+
     rb_js_body_wait_init(&backup->wait, loaded);
     backup->chunk_bytes = (size_t)between(doc->chunk_size, CHUNK_DEFAULT, CHUNK_MIN, CHUNK_MAX);
     int64_t window = between(doc->window_size, WINDOW_DEFAULT, WINDOW_MIN, WINDOW_MAX);
     backup->in_flight_max = (uint32_t)((uint64_t)window / backup->chunk_bytes);
     backup->in_flight_max += backup->in_flight_max == 0;
-    rb_out_init(&backup->raw, js->budget);
-    rb_out_init(&backup->framed, js->budget);
+    rb_js_archiver_init(&backup->archiver, stream, doc->no_consumers);
     rb_nuid(js->env, backup->nuid);
     char subject[2 * RB_JS_NAME_MAX];
     int len = snprintf(subject, sizeof(subject), "$JS.SNAPSHOT.ACK.%.*s.%.*s.*.*",
@@ -424,10 +310,7 @@ void rb_js_backup_send(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_BACKUP, "too many transfers of streams");
         return;
     }
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    backup->seq = state.first_seq;
-    backup->last_seq = state.last_seq;
+
     const struct rb_js_info_options options = { .cluster = false };
     struct rb_out out;
     rb_js_answer_begin(request, &out);

@@ -1,0 +1,199 @@
+/* archiver.c - makes the archive of a stream (archiver.h). */
+#include "js/backup/archiver.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/steps.h"
+#include "js/archive/archive.h"
+#include "js/consumer/consumer.h"
+#include "js/request/documents.h"
+#include "proto/s2.h"
+
+#define DAMAGED_PER_CALL 1024u /* they add no bytes */
+
+void rb_js_archiver_init(struct rb_js_archiver *archiver, struct rb_js_stream *stream,
+                         bool no_consumers)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    *archiver = (struct rb_js_archiver){ .stream = stream,
+                                         .seq = state.first_seq,
+                                         .last_seq = state.last_seq,
+                                         .consumers_done = no_consumers };
+    rb_out_init(&archiver->raw, stream->account->js->budget);
+    rb_out_init(&archiver->framed, stream->account->js->budget);
+}
+
+void rb_js_archiver_deinit(struct rb_js_archiver *archiver)
+{
+    rb_out_deinit(&archiver->raw);
+    rb_out_deinit(&archiver->framed);
+}
+
+void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq)
+{
+    if (left_out->count < RB_JS_LEFT_OUT_MAX) {
+        left_out->seqs[left_out->count] = seq;
+    }
+    left_out->count++;
+}
+
+const char *rb_js_left_out_text(const struct rb_js_left_out *left_out,
+                                char out[RB_JS_LEFT_OUT_TEXT_MAX])
+{
+    size_t len = (size_t)snprintf(out, RB_JS_LEFT_OUT_TEXT_MAX, "%" PRIu64 " damaged message%s",
+                                  left_out->count, left_out->count == 1 ? "" : "s");
+    for (uint64_t i = 0; i < left_out->count && i < RB_JS_LEFT_OUT_MAX; i++) {
+        len += (size_t)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, "%s %" PRIu64,
+                                i == 0 ? ":" : ",", left_out->seqs[i]);
+    }
+    if (left_out->count > RB_JS_LEFT_OUT_MAX) {
+        (void)snprintf(out + len, RB_JS_LEFT_OUT_TEXT_MAX - len, " and more");
+    }
+    return out;
+}
+
+/* Frames whole blocks of `raw`; all of it if `rest`. */
+static void frame(struct rb_js_archiver *archiver, bool rest)
+{
+    struct rb_out *raw = &archiver->raw;
+    size_t at = 0;
+    uint8_t block[RB_S2_WRITE_MAX + RB_S2_WRITE_EXTRA];
+    while (raw->len - at >= RB_S2_WRITE_MAX || (rest && raw->len > at)) {
+        size_t len = raw->len - at < RB_S2_WRITE_MAX ? raw->len - at : RB_S2_WRITE_MAX;
+        struct rb_writer out = rb_writer_over(block, sizeof(block));
+        rb_s2_write_block(&out, rb_slice_of(raw->bytes + at, len));
+        rb_out_put(&archiver->framed, rb_slice_of(block, rb_writer_len(&out)));
+        at += len;
+    }
+    if (at > 0) {
+        memmove(raw->bytes, raw->bytes + at, raw->len - at);
+        raw->len -= at;
+    }
+}
+
+static void make_begin(struct rb_js_archiver *archiver)
+{
+    struct rb_js_stream *stream = archiver->stream;
+    const struct rb_js_info_options options = { .cluster = false };
+    uint8_t head[RB_S2_HEAD_BYTES];
+    struct rb_writer out = rb_writer_over(head, sizeof(head));
+    struct rb_out state;
+    rb_s2_write_head(&out);
+    rb_out_put(&archiver->framed, rb_slice_of(head, sizeof(head)));
+    rb_out_init(&state, archiver->raw.budget);
+    rb_js_write_state(&state, stream, &options);
+    rb_archive_begin(&archiver->raw);
+    rb_archive_put(&archiver->raw,
+                   &(struct rb_archive_entry){ .name = RB_S("state.json"),
+                                               .payload = rb_out_slice(&state),
+                                               .time_ns = (int64_t)stream->account->js->wall_ns });
+    archiver->raw.failed = archiver->raw.failed || state.failed;
+    rb_out_deinit(&state);
+}
+
+static void make_consumer(struct rb_js_archiver *archiver, const struct rb_js_consumer *consumer)
+{
+    char name[RB_JS_NAME_MAX + 16];
+    struct rb_out text;
+    int len = snprintf(name, sizeof(name), "consumers/%.*s", RB_S_ARG(consumer->name));
+    rb_out_init(&text, archiver->raw.budget);
+    rb_out_put(&text, RB_S("{\"config\":"));
+    rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
+    rb_out_put(&text, RB_S(","));
+    rb_js_consumer_write_state(&text, consumer, archiver->last_seq);
+    rb_out_put(&text, RB_S("}"));
+    rb_archive_put(&archiver->raw,
+                   &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),
+                                               .payload = rb_out_slice(&text),
+                                               .time_ns = (int64_t)consumer->created_ns });
+    archiver->raw.failed = archiver->raw.failed || text.failed;
+    rb_out_deinit(&text);
+}
+
+static bool wants_more(const struct rb_js_archiver *archiver, size_t bytes)
+{
+    return archiver->framed.len < bytes && !archiver->raw.failed && !archiver->framed.failed;
+}
+
+/* In the order of their names. */
+static void make_consumers(struct rb_js_archiver *archiver, size_t bytes)
+{
+    while (wants_more(archiver, bytes)) {
+        const struct rb_js_consumer *consumer = rb_js_consumer_after(
+            archiver->stream, rb_slice_of(archiver->consumer, archiver->consumer_len));
+        if (consumer == NULL) {
+            archiver->consumers_done = true;
+            return;
+        }
+        rb_steps_take(1);
+        if (!consumer->config->direct) {
+            make_consumer(archiver, consumer);
+            frame(archiver, false);
+        }
+        archiver->consumer_len = consumer->name.len;
+        memcpy(archiver->consumer, consumer->name.ptr, consumer->name.len);
+    }
+}
+
+static void make_message(struct rb_js_archiver *archiver, const struct rb_message *message)
+{
+    const struct rb_slice payload = message->payload;
+    rb_archive_put(&archiver->raw, &(struct rb_archive_entry){
+                                       .name = message->subject,
+                                       .header = rb_slice_of(payload.ptr, message->header_len),
+                                       .payload = rb_slice_of(payload.ptr + message->header_len,
+                                                              payload.len - message->header_len),
+                                       .time_ns = (int64_t)message->time_ns,
+                                       .seq = message->seq });
+    frame(archiver, false);
+}
+
+static enum rb_js_archived make_messages(struct rb_js_archiver *archiver, size_t bytes,
+                                         struct rb_msgstore_wait *wait)
+{
+    struct rb_msgstore *const store = archiver->stream->store;
+    const uint64_t left_out_max = archiver->left_out.count + DAMAGED_PER_CALL;
+    while (wants_more(archiver, bytes) && archiver->left_out.count < left_out_max) {
+        struct rb_message message;
+        const uint64_t seq = rb_msgstore_next(store, archiver->seq);
+        if (rb_msgstore_lost(store)) {
+            return RB_JS_ARCHIVED_LOST;
+        }
+        if (seq == 0 || seq > archiver->last_seq) {
+            rb_archive_end(&archiver->raw);
+            frame(archiver, true);
+            return RB_JS_ARCHIVED_ALL;
+        }
+        const enum rb_err err = rb_msgstore_get(store, seq, wait, &message);
+        if (err == RB_ERR_BUSY) {
+            return RB_JS_ARCHIVED_WAITS;
+        }
+        if (err == RB_OK) {
+            make_message(archiver, &message);
+        } else {
+            rb_js_left_out_add(&archiver->left_out, seq);
+        }
+        archiver->seq = seq + 1;
+    }
+    return RB_JS_ARCHIVED_SOME;
+}
+
+enum rb_js_archived rb_js_archiver_make(struct rb_js_archiver *archiver, size_t bytes,
+                                        struct rb_msgstore_wait *wait)
+{
+    enum rb_js_archived made = RB_JS_ARCHIVED_SOME;
+    if (!archiver->begun) {
+        archiver->begun = true;
+        make_begin(archiver);
+    }
+    if (!archiver->consumers_done) {
+        make_consumers(archiver, bytes);
+    }
+    if (archiver->consumers_done) {
+        made = make_messages(archiver, bytes, wait);
+    }
+    return archiver->raw.failed || archiver->framed.failed ? RB_JS_ARCHIVED_NO_MEMORY : made;
+}

@@ -1,0 +1,55 @@
+/* archiver.h - makes the archive of a stream piece by piece: state, consumers, messages, in an S2 stream.
+ *
+ * An archive has the messages that existed at init() and still exist when it reaches them; messages
+ * removed meanwhile are a gap, and so are damaged ones. Consumers in it ignore later messages, and their
+ * delivery position is that of the last ack, so after a restore they redeliver messages that were
+ * unacknowledged.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "js/stream/stream.h"
+
+/** Damaged messages that are named; further ones are counted. */
+#define RB_JS_LEFT_OUT_MAX 16u
+#define RB_JS_LEFT_OUT_TEXT_MAX (64u + RB_JS_LEFT_OUT_MAX * 22u)
+
+struct rb_js_left_out {
+    uint64_t count;
+    uint64_t seqs[RB_JS_LEFT_OUT_MAX];
+};
+
+struct rb_js_archiver {
+    struct rb_js_stream *stream;
+    struct rb_out framed; /* the result; the caller removes what it has taken */
+    struct rb_js_left_out left_out;
+    uint64_t seq, last_seq; /* the next message, and the last one */
+    struct rb_out raw;      /* entries that are not framed yet */
+    bool begun, consumers_done;
+    uint8_t consumer[RB_JS_NAME_MAX]; /* name of the last consumer written */
+    size_t consumer_len;
+};
+
+enum rb_js_archived {
+    RB_JS_ARCHIVED_ALL,
+    RB_JS_ARCHIVED_SOME,
+    RB_JS_ARCHIVED_WAITS, /* for a message: LOADED follows */
+    RB_JS_ARCHIVED_NO_MEMORY,
+    RB_JS_ARCHIVED_LOST, /* the store has lost its index */
+};
+
+/** `stream` has a store, and outlives all calls but deinit(). */
+void rb_js_archiver_init(struct rb_js_archiver *archiver, struct rb_js_stream *stream,
+                         bool no_consumers);
+void rb_js_archiver_deinit(struct rb_js_archiver *archiver);
+/** Adds to `framed` until that has `bytes`, or less if that takes long. Do not call it after ALL. */
+enum rb_js_archived rb_js_archiver_make(struct rb_js_archiver *archiver, size_t bytes,
+                                        struct rb_msgstore_wait *wait);
+
+void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq);
+/** Writes "2 damaged messages: 7, 9", and returns `out`. */
+const char *rb_js_left_out_text(const struct rb_js_left_out *left_out,
+                                char out[RB_JS_LEFT_OUT_TEXT_MAX]);
