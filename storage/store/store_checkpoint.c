@@ -94,7 +94,9 @@ static bool belongs(const struct store_segment *segment)
     return segment->live_count > 0 && segment->block_count > 0;
 }
 
-static void write_segment(struct rb_writer *writer, const struct store_segment *segment)
+/* In the copy that a view makes, staged records are void. */
+static void write_segment(struct rb_writer *writer, const struct store_segment *segment,
+                          bool viewing)
 {
     struct checkpoint_segment entry = { .serial = segment->serial,
                                         .first_seq = segment->first_seq,
@@ -103,7 +105,8 @@ static void write_segment(struct rb_writer *writer, const struct store_segment *
                                         .live_count = segment->live_count,
                                         .block_count = segment->block_count,
                                         .packs = segment->packs,
-                                        .exposed = segment->exposed };
+                                        .exposed = segment->exposed ||
+                                                   (viewing && segment->staged_count > 0) };
     rb_checkpoint_write_segment(writer, &entry);
     for (uint32_t i = 0; i < segment->block_count; i++) {
         uint32_t end = i + 1 < segment->block_count ? segment->starts[i + 1] : segment->bytes;
@@ -140,7 +143,7 @@ static enum rb_err build_table(struct rb_msgstore *store, struct store_writing *
     struct rb_writer writer = rb_writer_over(w->table + skip, w->table_len - skip);
     for (uint32_t i = 0, n = 0; i < store->segment_count; i++) {
         if (belongs(store->segments[i])) {
-            write_segment(&writer, store->segments[i]);
+            write_segment(&writer, store->segments[i], w->viewing);
             w->listed[n++] = store->segments[i];
         }
     }
