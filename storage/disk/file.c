@@ -194,8 +194,7 @@ static int by_text(const void *a, const void *b)
     return strcmp(*(const char *const *)a, *(const char *const *)b);
 }
 
-/* Sorts the `count` names in `bytes`. */
-static enum rb_err sort_names(struct rb_disk_op *op, uint32_t count)
+enum rb_err rb_disk_sort_names(struct rb_disk_op *op, uint32_t count)
 {
     char *copy = malloc(op->size + 1);
     const char **names = malloc((count + 1) * sizeof(*names));
@@ -252,7 +251,7 @@ static enum rb_err run_list(struct disk_base *base, struct rb_disk_op *op)
     }
     err = err == RB_OK && errno != 0 ? rb_disk_err(errno) : err;
     closedir(directory);
-    return err == RB_OK ? sort_names(op, count) : err;
+    return err == RB_OK ? rb_disk_sort_names(op, count) : err;
 }
 
 static enum rb_err run_space(struct disk_base *base, struct rb_disk_op *op)
@@ -345,6 +344,17 @@ void rb_disk_base_deinit(struct disk_base *base)
         rb_disk_file_close(base, RB_CONTAINER(base->files.next, struct rb_disk_file, link));
     }
     close(base->root_fd);
+}
+
+void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes)
+{
+    void *ptr = NULL;
+    return posix_memalign(&ptr, RB_DISK_ALIGN, bytes) == 0 ? memset(ptr, 0, bytes) : NULL;
+}
+
+void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes)
+{
+    free(ptr);
 }
 
 bool rb_disk_direct_works(struct disk_base *base, char why[128])

@@ -47,6 +47,12 @@ bool rb_disk_direct_works(struct disk_base *base, char why[128]);
 RB_MUST_CHECK enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name,
                                                 uint64_t offset, void *bytes, uint32_t len,
                                                 uint64_t *ret_size);
+/** rb_disk_alloc and rb_disk_free of drivers that register no memory. */
+void *rb_disk_file_alloc(struct rb_disk *disk, size_t bytes);
+void rb_disk_file_free(struct rb_disk *disk, void *ptr, size_t bytes);
+/** Sorts the `count` names that a list has found. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_disk_sort_names(struct rb_disk_op *op, uint32_t count);
+
 /** Checks and counts an operation that is about to start. RB_ERR_FULL. */
 RB_MUST_CHECK enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_op *op);
 /** Ends an operation, which poll() will return. Owner's thread. */

@@ -53,17 +53,6 @@ static void posix_close_file(struct rb_disk *disk, struct rb_disk_file *file)
     rb_disk_file_close(&posix_of(disk)->base, file);
 }
 
-static void *posix_alloc(struct rb_disk *disk, size_t bytes)
-{
-    void *ptr = NULL;
-    return posix_memalign(&ptr, RB_DISK_ALIGN, bytes) == 0 ? memset(ptr, 0, bytes) : NULL;
-}
-
-static void posix_free(struct rb_disk *disk, void *ptr, size_t bytes)
-{
-    free(ptr);
-}
-
 static void sleep_for(struct posix_disk *d, int64_t timeout_ns)
 {
     struct pollfd wanted = { .fd = d->wake_fd, .events = POLLIN };
@@ -101,8 +90,8 @@ static const struct rb_disk_ops posix_ops = {
     .start = posix_start,
     .read_now = rb_disk_file_read_now,
     .close = posix_close_file,
-    .alloc = posix_alloc,
-    .free = posix_free,
+    .alloc = rb_disk_file_alloc,
+    .free = rb_disk_file_free,
     .poll = posix_poll,
     .destroy = posix_destroy,
 };
