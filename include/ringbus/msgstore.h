@@ -83,6 +83,7 @@ struct rb_msgstore_home_options {
      * and those that are read again and again. 0: index_bytes if that is given, else 16 MiB.
      */
     uint64_t index_cache_bytes;
+    bool never_compacts; /* for a home that is only read */
 };
 RB_MUST_CHECK enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
                                                   struct rb_msgstore_home **ret_home);
@@ -177,6 +178,8 @@ struct rb_msgstore_options {
 RB_MUST_CHECK enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
                                            const struct rb_msgstore_options *options,
                                            struct rb_msgstore **ret_store);
+/** True from OPENED with RB_OK until it is closed. */
+bool rb_msgstore_is_open(const struct rb_msgstore *store);
 /** RB_MSGSTORE_LOST follows, or was given. */
 bool rb_msgstore_lost(const struct rb_msgstore *store);
 /**
@@ -184,6 +187,13 @@ bool rb_msgstore_lost(const struct rb_msgstore *store);
  * index was built again from the segments. Then it may have messages that were removed, and lack others.
  */
 bool rb_msgstore_lacks(const struct rb_msgstore *store);
+/** The number of messages whose files are missing. */
+uint64_t rb_msgstore_missing(const struct rb_msgstore *store);
+/**
+ * Call right after open. If the index has to be built from the segments, and no checkpoint says where it
+ * ends, it ends with `last_seq`.
+ */
+void rb_msgstore_scan_until(struct rb_msgstore *store, uint64_t last_seq);
 /** Sets owner and removed() of the options; events given from now on have the new owner. */
 void rb_msgstore_give(struct rb_msgstore *store, void *owner,
                       void (*removed)(void *owner, uint64_t seq, uint64_t bytes,

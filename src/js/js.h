@@ -412,6 +412,8 @@ void rb_js_account_changed(struct rb_js *js, struct rb_account *account);
  * node.
  */
 void rb_js_interest(struct rb_js *js, struct rb_account *account, struct rb_slice subject);
+/** True once a home that `inspects` has recovered its streams, which stay in phase OPENING. */
+bool rb_js_inspected(const struct rb_js *js);
 /** "recovering 1,200,000 of 3,000,000 messages" or empty once it serves. */
 struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap);
 /**

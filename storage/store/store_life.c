@@ -96,6 +96,11 @@ void rb_msgstore_count_as_memory(struct rb_msgstore *store, bool on)
     store->as_memory = on;
 }
 
+bool rb_msgstore_is_open(const struct rb_msgstore *store)
+{
+    return store->state == STORE_READY;
+}
+
 bool rb_msgstore_lost(const struct rb_msgstore *store)
 {
     return rb_index_lost(store->index);
@@ -104,6 +109,15 @@ bool rb_msgstore_lost(const struct rb_msgstore *store)
 bool rb_msgstore_lacks(const struct rb_msgstore *store)
 {
     return store->lacks;
+}
+
+uint64_t rb_msgstore_missing(const struct rb_msgstore *store)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; store->lacks && i < store->segment_count; i++) {
+        count += store->segments[i]->missing ? store->segments[i]->live_count : 0;
+    }
+    return count;
 }
 
 void rb_msgstore_give(struct rb_msgstore *store, void *owner,

@@ -51,8 +51,9 @@ struct store_recovery {
     enum recovery_pass pass;
     struct scan_file *files;
     uint32_t count, at;
-    int bounded;   /* listed in the table of this slot, whose pages are bad; -1: not listed */
-    uint64_t seed; /* seed of the store; known: read from a header */
+    int bounded;    /* listed in the table of this slot, whose pages are bad; -1: not listed */
+    uint64_t below; /* rb_msgstore_scan_until(), plus 1; 0: not told */
+    uint64_t seed;  /* seed of the store; known: read from a header */
     bool known;
     uint32_t tries, damaged_files;
     struct rb_disk_file *file;

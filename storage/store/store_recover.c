@@ -68,6 +68,12 @@ static void take_listed(struct rb_msgstore *store, const struct slot_view *view)
     }
 }
 
+void rb_msgstore_scan_until(struct rb_msgstore *store, uint64_t last_seq)
+{
+    rb_assert(store->state == STORE_OPENING);
+    store->opening->recovery.below = last_seq + 1;
+}
+
 void rb_store_recover_begin(struct rb_msgstore *store, int bounded_by)
 {
     struct store_opening *o = store->opening;
@@ -81,8 +87,8 @@ void rb_store_recover_begin(struct rb_msgstore *store, int bounded_by)
     }
     r->count = o->serial_count;
     for (uint32_t i = 0; i < r->count; i++) {
-        r->files[i] =
-            (struct scan_file){ o->serials[i], UINT64_MAX, UINT32_MAX, UINT64_MAX, false };
+        r->files[i] = (struct scan_file){ o->serials[i], UINT64_MAX, UINT32_MAX,
+                                          r->below != 0 ? r->below : UINT64_MAX, false };
     }
     for (int i = 0; i < 2; i++) {
         if (o->views[i].header.generation > 0) {
@@ -184,6 +190,8 @@ static enum rb_err scan_file(struct rb_msgstore *store, const struct scan_file *
             rb_store_serial_name(name, file->serial);
             rb_store_damage(store, name, "no record between %u and %u", end, at);
         }
+        /* its owner appends such a message again */
+        segment->exposed |= r->bounded < 0 && record.seq >= file->below;
         if (record.flags == 0 && record.seq > store->last_seq && record.seq < file->below &&
             record.subject.len > 0) {
             err = take_record(store, segment, at, &record);

@@ -573,6 +573,16 @@ uint64_t rb_msgwipe_begun_ns(const struct rb_msgstore *store)
     return 0;
 }
 
+uint64_t rb_msgstore_missing(const struct rb_msgstore *store)
+{
+    return 0;
+}
+
+void rb_msgstore_scan_until(struct rb_msgstore *store, uint64_t last_seq)
+{
+    /* The model has no segments. */
+}
+
 void rb_msgstore_compact_open(struct rb_msgstore *store)
 {
     /* The model has no segments. */

@@ -118,6 +118,7 @@ enum rb_js_job_stage {
     RB_JS_JOB_FIND,
     RB_JS_JOB_VOTE, /* these two: of a replica on a server that is in no cluster */
     RB_JS_JOB_MEMBERS,
+    RB_JS_JOB_OUTLINE,
     RB_JS_JOB_STORE,
     RB_JS_JOB_CLEAR,
     RB_JS_JOB_ENTRIES,
@@ -144,6 +145,10 @@ struct rb_js_recovery {
     uint64_t lost_count;  /* lost entries that the replay passed */
     /* commands up to this index may refer to other sequences than they name; 0: none */
     uint64_t unsure_until;
+    struct rb_out outline; /* the body of that state; empty: it is of no use */
+    /* salvage.c: the time of the store's last message, and how many have it; 0: the replay has passed them */
+    uint64_t salvaged_ns, salvaged_count;
+    bool salvages;
     struct rb_js_find find;
     struct rb_js_stream *stream;
     struct rb_js_piece pieces[2];
@@ -159,6 +164,15 @@ void rb_js_job_retry(struct rb_js_recovery *job);
 /** True while the log or a store may write to the job's memory. */
 bool rb_js_job_busy(const struct rb_js_recovery *job);
 void rb_js_job_free(struct rb_js_recovery *job);
+
+/* salvage.c */
+
+/** The store has lost its checkpoints: the stream takes its outline. Returns the index of that; 0: none fits. */
+uint64_t rb_js_salvage_outline(struct rb_js_recovery *job);
+/** In an inspection: goes on with the messages of the store, and those of the log that it lacks. */
+void rb_js_salvage_begin(struct rb_js_recovery *job);
+/** True if the replay after that is to leave this entry out. */
+bool rb_js_salvage_passes(struct rb_js_recovery *job, const struct rb_wal_record *record);
 
 /* recover.c */
 
@@ -181,7 +195,7 @@ enum rb_js_start_step {
 struct rb_js_start {
     enum rb_js_start_step step;
     bool goes_on; /* another turn is due at once */
-    bool siblings_checked;
+    bool siblings_checked, recovered;
     struct rb_js_moves moves;
     struct rb_js_settling settling;
     struct rb_list arrivals;

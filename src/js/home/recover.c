@@ -494,7 +494,8 @@ static bool take_step(struct rb_js *js)
     case RB_JS_START_SETTLES:
         return read_own(js) && rb_js_arrivals_settle(js);
     case RB_JS_START_RECOVERS:
-        return recover_own(js);
+        js->start->recovered = recover_own(js);
+        return js->start->recovered && !homes->options.inspects;
     case RB_JS_START_MOVES:
         rb_js_arrivals_turn(js);
         return rb_js_moves_turn(js) && rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_MOVED);
@@ -532,6 +533,11 @@ void rb_js_recover_turn(struct rb_js *js)
     if (start->step == RB_JS_START_EXPIRES && start->expiring == 0 && !js->failed) {
         finish(js);
     }
+}
+
+bool rb_js_inspected(const struct rb_js *js)
+{
+    return js->homes->options.inspects && js->start->recovered;
 }
 
 bool rb_js_recover_idle(const struct rb_js *js)

@@ -5,6 +5,7 @@
  *     |                    ^  |
  *     `--none--> FIND -----'  `--without checkpoints, and the log has everything--> CLEAR --> STORE
  *
+ * Before STORE the stream's OUTLINE is read, for a store that has lost its checkpoints (salvage.c).
  * A replica has no stage ENTRIES: its group says which entries are committed, and applies them
  * (stream/replicated.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
  * only member of its group goes on as a stream that is alone.
@@ -14,6 +15,7 @@
 #include "js/group/saved.h"
 #include "js/group/stage.h"
 #include "js/home/home_inside.h"
+#include "js/stream/outline.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
@@ -49,6 +51,7 @@ void rb_js_job_free(struct rb_js_recovery *job)
     for (uint32_t i = 0; i < 2; i++) {
         rb_disk_free(js->disk, job->pieces[i].bytes, job->pieces[i].cap);
     }
+    rb_out_deinit(&job->outline);
     rb_out_deinit(&job->find.record);
     rb_free(js->budget, job, sizeof(*job));
 }
@@ -111,6 +114,8 @@ static enum rb_err try_read(struct rb_js_recovery *job, uint64_t index)
         piece->read.record_max = RB_JS_RECORDS_MAX;
         err = job->stage == RB_JS_JOB_STATE ? rb_wal_read_state(js->log, &piece->read, job->info.id,
                                                                 RB_JS_STATE_STREAM, job->record_key)
+              : job->stage == RB_JS_JOB_OUTLINE
+                  ? rb_wal_read_state(js->log, &piece->read, job->info.id, RB_JS_STATE_OUTLINE, 0)
               : reads_group(job) ? rb_js_replica_read_state(js->log, &piece->read, job->info.id,
                                                             job->stage == RB_JS_JOB_MEMBERS)
                                  : rb_wal_read_entries(js->log, &piece->read, job->info.id, index);
@@ -146,7 +151,7 @@ static void begin_read(struct rb_js_recovery *job)
     }
     if (err == RB_ERR_MEMORY) {
         rb_js_start_fail(job->js, "no memory to read the log", err);
-    } else if (reads_group(job)) {
+    } else if (reads_group(job) || job->stage == RB_JS_JOB_OUTLINE) {
         open_store(job);
     } else if (job->stage == RB_JS_JOB_STATE && job->record_key == 0) {
         job->record_key = 1;
@@ -168,6 +173,7 @@ void rb_js_job_begin(struct rb_js *js, const struct rb_wal_group_info *info)
     }
     job->js = js;
     job->info = *info;
+    rb_out_init(&job->outline, js->budget);
     rb_list_append(&start->jobs, &job->link);
     start->job_count++;
     job->offline = rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_OFFLINE, 0);
@@ -199,7 +205,11 @@ static void open_store(struct rb_js_recovery *job)
                    "newest messages may be missing",
                    RB_S_ARG(job->stream->name));
     }
+    struct rb_js_outline outline;
     enum rb_err err = rb_js_stream_open_store(job->stream);
+    if (err == RB_OK && rb_js_outline_read(rb_out_slice(&job->outline), &outline)) {
+        rb_msgstore_scan_until(job->stream->store, outline.last_seq);
+    }
     job->retry = err == RB_ERR_FULL;
     if (err != RB_OK && err != RB_ERR_FULL) {
         cannot_open(job, err);
@@ -243,8 +253,14 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         } else if (replica.len == 0 && rb_js_replica_known(js->log, job->info.id)) {
             end_offline(job, "damaged: its record does not name its other replicas");
+        } else if (js->homes->options.inspects && replica.len > 0) {
+            job->stream->replicated = false; /* all entries count: the commit index is not stored */
+            open_store(job);
         } else if (replica.len > 0 && rb_js_is_alone(js) && !account->hidden) {
             job->stage = RB_JS_JOB_VOTE;
+            begin_read(job);
+        } else if (replica.len == 0 && job->info.base > 0) {
+            job->stage = RB_JS_JOB_OUTLINE;
             begin_read(job);
         } else {
             open_store(job);
@@ -417,7 +433,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
         }
     } else if (made_anew(job)) {
         return;
-    } else if (stream->config->first_seq > 1) {
+    } else if ((restored = rb_js_salvage_outline(job)) == 0 && stream->config->first_seq > 1) {
         rb_msgstore_skip(stream->store, stream->config->first_seq - 1);
     }
     if (stream->inside->replica.len > 0 && stream->replicated) {
@@ -430,8 +446,13 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
         return;
     }
     if (restored < job->info.base && (!job->info.damaged || stream->inside->damaged)) {
-        end_offline(job, "damaged: its checkpoints are older than the log");
-        return;
+        if (!job->js->homes->options.inspects) {
+            end_offline(job, "damaged: its checkpoints are older than the log; --export-store "
+                             "saves its messages");
+            return;
+        }
+        rb_js_salvage_begin(job);
+        restored = job->info.base;
     }
     rb_js_group_pass(&stream->group, restored);
     if (job->info.last_term > stream->group.term) {
@@ -483,10 +504,20 @@ static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
     }
 }
 
+static enum rb_err replay_whole(struct rb_js_recovery *job, const struct rb_wal_record *record)
+{
+    if (rb_js_salvage_passes(job, record)) {
+        rb_js_group_pass(&job->stream->group, record->index);
+        return RB_OK;
+    }
+    return rb_js_group_replay(&job->stream->group, record);
+}
+
 /* A message whose body is damaged keeps its sequence and its size, so that later commands have the
  * effects that they had. */
-static enum rb_err replay_staged(struct rb_js_stream *stream, const struct rb_wal_record *staged)
+static enum rb_err replay_staged(struct rb_js_recovery *job, const struct rb_wal_record *staged)
 {
+    struct rb_js_stream *const stream = job->stream;
     struct rb_js_pools *pools = &stream->account->js->pools;
     struct rb_js_unstaged found;
     enum rb_err err = rb_js_stage_read(pools, stream->store, staged, &found);
@@ -498,7 +529,7 @@ static enum rb_err replay_staged(struct rb_js_stream *stream, const struct rb_wa
     record.type = RB_COMMAND_PUBLISH;
     record.body = rb_slice_of(found.body, found.body_bytes);
     rb_msgstore_state(stream->store, &before);
-    err = rb_js_group_replay(&stream->group, &record);
+    err = replay_whole(job, &record);
     if (found.lost) {
         rb_msgstage_lose(stream->store, before.last_seq + 1);
     }
@@ -533,8 +564,8 @@ static void replay(struct rb_js_recovery *job, const struct rb_wal_read *read)
             continue;
         }
         enum rb_err err = read->records[i].type == RB_JS_ENTRY_STAGED
-                              ? replay_staged(job->stream, &read->records[i])
-                              : rb_js_group_replay(group, &read->records[i]);
+                              ? replay_staged(job, &read->records[i])
+                              : replay_whole(job, &read->records[i]);
         job->js->start->done++;
         if (err != RB_OK && err != RB_ERR_CORRUPT) {
             end_unreadable(job, read->records[i].index, err);
@@ -568,6 +599,16 @@ static void take_group(struct rb_js_recovery *job, const struct rb_wal_read *rea
     open_store(job);
 }
 
+static void take_outline(struct rb_js_recovery *job, const struct rb_wal_read *read)
+{
+    struct rb_js_outline outline;
+    if (read->err == RB_OK && rb_js_outline_read(read->records[0].body, &outline) &&
+        outline.index >= job->info.base) {
+        rb_out_put(&job->outline, read->records[0].body);
+    }
+    open_store(job);
+}
+
 void rb_js_job_take(struct rb_js_recovery *job, struct rb_wal_read *read)
 {
     if (job->ended) {
@@ -576,6 +617,8 @@ void rb_js_job_take(struct rb_js_recovery *job, struct rb_wal_read *read)
     }
     if (reads_group(job)) {
         take_group(job, read);
+    } else if (job->stage == RB_JS_JOB_OUTLINE) {
+        take_outline(job, read);
     } else if (read->err == RB_OK) {
         if (job->stage == RB_JS_JOB_ENTRIES) {
             replay(job, read);

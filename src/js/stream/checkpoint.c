@@ -20,6 +20,7 @@
  */
 #include "base/steps.h"
 #include "js/replica/replica.h"
+#include "js/stream/outline.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgstage.h"
 #include "ringbus/msgview.h"
@@ -52,6 +53,7 @@ static void lend(struct rb_js_saving *saving)
 void rb_js_saving_written(struct rb_js_stream *stream)
 {
     struct rb_js_saving *saving = &stream->inside->saving;
+    rb_out_deinit(&saving->outline);
     if (saving->lent != NULL) {
         rb_msgstore_home_discard(stream->account->js->store_home, saving->lent, saving->lent_bytes);
         saving->lent = NULL;
@@ -97,6 +99,7 @@ static void write_out(struct rb_js_stream *stream)
     enum rb_err err = out->failed ? RB_ERR_MEMORY
                                   : rb_msgstore_checkpoint(stream->store, index, rb_out_slice(out));
     if (err == RB_OK) {
+        rb_js_outline_make(stream, index);
         lend(&inside->saving);
         inside->checkpointing = true;
         inside->look_bytes = 0;
@@ -290,6 +293,9 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     inside->checkpointing = false;
+    if (event->err == RB_OK && stream->phase != RB_JS_STREAM_DELETING) {
+        rb_js_outline_write(stream);
+    }
     rb_js_saving_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);

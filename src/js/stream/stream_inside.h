@@ -35,6 +35,7 @@ enum rb_js_state_type {
         13, /* key 0: the group counts only if its directory is here; home/move.c */
     RB_JS_STATE_RENEWED = 14, /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
     RB_JS_STATE_ERASING = 20, /* of RB_JS_HOME_GROUP, key 0: home/erasure.c */
+    RB_JS_STATE_OUTLINE = 21, /* key 0: outline.c */
 };
 
 /** The group with states that concern all streams of the log. */
@@ -153,6 +154,8 @@ struct rb_js_saving {
     struct rb_out out;
     uint8_t *lent; /* a large blob, while the store writes it; NULL: none */
     size_t lent_bytes;
+    size_t ids_at, ids_end; /* of the message ids in `out` */
+    struct rb_out outline;  /* outline.h: of the checkpoint that is being written */
     struct rb_js_saved_place place;
     enum {
         RB_JS_SAVE_HEAD,

@@ -80,12 +80,14 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *s
     if (saving->part == RB_JS_SAVE_HEAD) {
         save_head(stream, out);
         saving->part = RB_JS_SAVE_IDS;
+        saving->ids_at = out->len;
     }
     if (saving->part == RB_JS_SAVE_IDS) {
         if (!rb_js_dedup_save(&inside->dedup, place, out, steps)) {
             return false;
         }
         saving->part = RB_JS_SAVE_LIFETIMES;
+        saving->ids_end = out->len;
     }
     if (saving->part == RB_JS_SAVE_LIFETIMES) {
         if (!rb_js_expiry_save(&inside->expiry, &saving->list, place, out, steps)) {
