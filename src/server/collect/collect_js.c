@@ -153,6 +153,14 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     if (stream->phase != RB_JS_STREAM_SERVING) {
         return;
     }
+    const uint64_t missing = rb_msgstore_missing(stream->store);
+    if (missing > 0 && to->why.len == 0) {
+        char text[64];
+        (void)snprintf(text, sizeof(text), "the files of %llu messages are missing",
+                       (unsigned long long)missing);
+        to->why = rb_report_text(report, rb_slice_text(text));
+        to->damaged = true;
+    }
     copy_replica(report, stream, to);
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);

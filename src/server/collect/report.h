@@ -111,6 +111,7 @@ struct rb_report_stream {
     bool leads;           /* this server; always true outside a cluster */
     struct rb_slice why;  /* reason why it is not served, or takes no messages; else empty */
     bool offline;
+    bool damaged; /* it is served, and `why` says what it lacks */
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
     struct rb_report_origin *from;   /* the sources of the stream, or the stream that it mirrors */

@@ -93,6 +93,8 @@ static const struct spelling spellings[] = {
     { "take_over", FLAG_TAKE_OVER, KIND_TEXT },
     { "check-store", FLAG_CHECK_STORE, KIND_TEXT },
     { "check_store", FLAG_CHECK_STORE, KIND_TEXT },
+    { "export-store", FLAG_EXPORT_STORE, KIND_TEXT },
+    { "export_store", FLAG_EXPORT_STORE, KIND_TEXT },
     { "profile", FLAG_UNSUPPORTED, KIND_INT },
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
@@ -153,8 +155,11 @@ static const char usage_text[] =
     "    -sd, --store_dir <dir>           Where they are kept (default: nats in the temporary "
     "directory)\n"
     "        --take-over <dir>            Add the streams in this store_dir of a nats-server\n"
-    "        --check-store <dir>          Report what a take-over would find there, and exit;\n"
-    "                                     an encrypted store needs -c. Exit code 2: some is lost\n"
+    "        --check-store <dir>          Verify a stopped store, and exit; exit code 1: damage.\n"
+    "                                     For a store of nats-server: report what a take-over\n"
+    "                                     would find; exit code 2: some is lost\n"
+    "        --export-store <dir> <out>   Write a backup of each stream of a stopped store, and\n"
+    "                                     exit. Both need -c for an encrypted store\n"
     "\n"
     "Cluster Options:\n"
     "        --cluster, --cluster_listen <url>  Address for other servers, and what they must "
@@ -329,6 +334,9 @@ static bool parse_flags(struct rb_args *args, int argc, char *const *argv)
         }
         if (!take_flag(args, spelling, value)) {
             return false;
+        }
+        if (spelling->flag == FLAG_EXPORT_STORE && at + 1 < argc && argv[at + 1][0] != '-') {
+            args->export_target = argv[++at];
         }
     }
     args->word = at < argc ? argv[at] : NULL;

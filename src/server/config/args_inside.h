@@ -49,6 +49,7 @@ enum rb_flag {
     FLAG_STORE_DIR,
     FLAG_TAKE_OVER,
     FLAG_CHECK_STORE,
+    FLAG_EXPORT_STORE,
     FLAG_CLUSTER,
     FLAG_ROUTES,
     FLAG_CLUSTER_NAME,
@@ -74,8 +75,9 @@ struct rb_flags {
 struct rb_args {
     const char *program;
     struct rb_flag_given given[FLAG_COUNT];
-    const char *unsupported; /* the first such flag, as it was spelled */
-    const char *word;        /* the first word that is no flag */
+    const char *unsupported;   /* the first such flag, as it was spelled */
+    const char *word;          /* the first word that is no flag */
+    const char *export_target; /* the second argument of --export-store */
     char *output;
     size_t output_cap;
 };

@@ -295,6 +295,19 @@ static enum rb_args_action check_reload(struct rb_args *args, const struct rb_co
     return RB_ARGS_CHECKED;
 }
 
+static enum rb_args_action export_store(struct rb_args *args)
+{
+    const char *store = args->given[FLAG_EXPORT_STORE].text, *target = args->export_target;
+    if (store[0] == 0 || target == NULL || target[0] == 0 ||
+        args->given[FLAG_CHECK_STORE].present) {
+        return rb_args_fail(args, "--export-store needs two directories, and no --check-store");
+    }
+    int len = snprintf(args->output, args->output_cap, "%s%c%s", store, 0, target);
+    return (size_t)len < args->output_cap
+               ? RB_ARGS_EXPORT_STORE
+               : rb_args_fail(args, "--export-store: a path is too long");
+}
+
 /** Reads the file and finishes; *config is given back on failure. */
 static enum rb_args_action configure_into(struct rb_args *args, struct rb_config *config)
 {
@@ -319,6 +332,9 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
     snprintf(args->output, args->output_cap, "%s%s", error, error[0] != 0 ? "\n" : "");
     if (!finish(args, config)) {
         return RB_ARGS_EXIT_FAIL;
+    }
+    if (args->given[FLAG_EXPORT_STORE].present) {
+        return export_store(args);
     }
     const struct rb_flag_given *store = &args->given[FLAG_CHECK_STORE];
     if (store->present) {
@@ -362,7 +378,8 @@ enum rb_args_action rb_args_configure(struct rb_args *args, struct rb_config *re
     }
     rb_config_copy(config, ret_config);
     enum rb_args_action action = configure_into(args, config);
-    if (action == RB_ARGS_RUN || action == RB_ARGS_CHECKED) {
+    if (action == RB_ARGS_RUN || action == RB_ARGS_CHECKED || action == RB_ARGS_CHECK_STORE ||
+        action == RB_ARGS_EXPORT_STORE) {
         *ret_config = *config;
     } else {
         rb_config_deinit(config);

@@ -328,7 +328,8 @@ enum rb_args_action {
     RB_ARGS_EXIT_RESTART, /* the same with exit 3: --test_reload found that a restart is needed */
     /** `output` is the value of -signal ("cmd" or "cmd=target"): see signal_target.h. */
     RB_ARGS_SIGNAL,
-    RB_ARGS_CHECK_STORE, /* `output` is the directory of --check-store */
+    RB_ARGS_CHECK_STORE,  /* `output` is the directory of --check-store */
+    RB_ARGS_EXPORT_STORE, /* the same of --export-store; its target follows the NUL */
     /**
      * As nats-server: prints `output` to stderr, then the string after its NUL (usage, or empty) to
      * stdout, exit 0.
@@ -343,8 +344,8 @@ enum rb_args_action {
  * the flags to it, checks. `output` gets text for the actions that end, each line with its newline.
  * The program's name in texts is "nats-server" when argv[0] ends so, else "ringbus". A flag that is
  * known to nats-server but not supported ends with RB_ARGS_EXIT_FAIL and "ringbus: flag -profile is
- * not supported by ringbus". *config must not be sealed before; after RB_ARGS_RUN and
- * RB_ARGS_CHECKED it is, else it is unchanged.
+ * not supported by ringbus". *config must not be sealed before; after RB_ARGS_RUN,
+ * RB_ARGS_CHECKED and the actions on a store it is, else it is unchanged.
  */
 enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *const *argv,
                                   char *output, size_t output_cap);

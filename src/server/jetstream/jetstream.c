@@ -479,6 +479,7 @@ static bool advance(struct rb_jetstream_part *part)
             part->phase = RECOVERED;
             if (atomic_fetch_add(&jetstream->recovered_count, 1) + 1 == shards) {
                 rb_jetstream_count_stored(jetstream);
+                rb_jetstream_count_homes(jetstream);
                 jetstream->recovered = true;
                 rb_jetstream_wake_all(part->jetstream);
             }

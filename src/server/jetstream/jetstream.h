@@ -88,6 +88,8 @@ struct rb_jetstream_meta {
     uint32_t other_count;
 };
 #define RB_JETSTREAM_PROGRESS_MAX 256
+/** With a home's number: a file in the store directory, which says that the home was missing. */
+#define RB_JETSTREAM_MISSING_HOME "missing-home-"
 /** JetStream of the server, as monitoring shows it. */
 struct rb_jetstream_totals {
     struct rb_jetstream_meta meta;
@@ -96,6 +98,7 @@ struct rb_jetstream_totals {
     int64_t max_memory, max_storage;
     uint64_t memory, storage, reserved_memory, reserved_storage, api_total, api_errors;
     uint64_t accounts, streams, consumers, messages; /* accounts: those that may use JetStream */
+    uint64_t missing_homes;                          /* as bits */
     char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
 };
 /** Computes the sums over all shards. `policy`: the one in force. Any thread. */
@@ -116,11 +119,15 @@ bool rb_jetstream_take_progress(struct rb_jetstream *jetstream,
                                 char text[RB_JETSTREAM_PROGRESS_MAX]);
 
 /**
- * Prints the report that a take-over of nats-server's store in `directory` would give. Returns the exit code: 0 all would
- * be taken; 1 the server would not start, and `error` says why; 2 something is damaged or would be left out.
+ * Reads all of the stopped store in `directory`, and prints a report; progress goes to stderr. Returns the exit code:
+ * 0, or 1 with `error`, also for damage. For a store of nats-server the report is that of a take-over: 0 all would
+ * be taken; 1 the server would not start; 2 something is damaged or would be left out.
  */
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX]);
+/** The same for a store of ringbus, and writes a backup of each stream into `target`, which is new or empty. */
+int rb_jetstream_export_store(const struct rb_config *config, const char *directory,
+                              const char *target, FILE *out, char error[RB_JETSTREAM_ERROR_MAX]);
 
 /* ---- of a shard; on its thread ---- */
 

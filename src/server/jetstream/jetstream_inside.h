@@ -22,6 +22,7 @@ struct rb_jetstream {
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     int lock_fd;
     uint32_t home_count;
+    uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;
     struct rb_js_homes *homes;
     struct rb_js_feed *feed;                      /* NULL: there is no cluster */
@@ -42,6 +43,14 @@ struct rb_jetstream {
 /** Removes the directory of a home that is closed, unless it has files of streams. */
 void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home);
 
+/* jetstream_homes.c */
+/** Returns the homes that a store lacks, as bits. Only reads. `lock_fd` may be -1. */
+uint64_t rb_jetstream_missing_homes(const char *directory, const char *homes, int lock_fd);
+/** Call before the homes are opened: logs and notes those that are missing. */
+void rb_jetstream_miss_homes(struct rb_jetstream *jetstream);
+/** Call when all homes have recovered, and before one retires. */
+void rb_jetstream_count_homes(const struct rb_jetstream *jetstream);
+
 /* jetstream_cluster.c */
 /** Prepares for other servers, if there is a cluster. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream);
@@ -58,6 +67,10 @@ void rb_jetstream_arrive(const struct rb_jetstream *jetstream, _Atomic uint32_t 
 RB_MUST_CHECK enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream,
                                                     uint32_t home_count,
                                                     char error[RB_JETSTREAM_ERROR_MAX]);
+
+/** rb_jetstream_check_store() for a store of nats-server. */
+int rb_jetstream_check_foreign(const struct rb_config *config, const char *directory, FILE *out,
+                               char error[RB_JETSTREAM_ERROR_MAX]);
 
 /** Call when all homes have recovered: a limit that comes from the free disk includes what streams have there. */
 void rb_jetstream_count_stored(struct rb_jetstream *jetstream);

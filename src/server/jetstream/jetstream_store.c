@@ -137,7 +137,9 @@ static enum rb_err list_homes(const char *path, struct listing *ret_listing, cha
             ret_listing->clashes = true;
         } else if (number >= (int)ret_listing->home_count) {
             ret_listing->home_count = (uint32_t)number + 1;
-        } else if (number < 0 && entry->d_name[0] != '.' && strcmp(entry->d_name, "lock") != 0) {
+        } else if (number < 0 && entry->d_name[0] != '.' && strcmp(entry->d_name, "lock") != 0 &&
+                   strncmp(entry->d_name, RB_JETSTREAM_MISSING_HOME,
+                           strlen(RB_JETSTREAM_MISSING_HOME)) != 0) {
             (void)snprintf(ret_listing->foreign, sizeof(ret_listing->foreign), "%s", entry->d_name);
         }
     }
@@ -341,6 +343,7 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .api_total = atomic_load(&shared->api_total),
         .api_errors = atomic_load(&shared->api_errors),
         .accounts = accounts,
+        .missing_homes = jetstream->missing_homes,
         .streams = count_of(&shared->streams),
         .consumers = count_of(&shared->consumers),
         .messages = count_of(&shared->messages),
@@ -398,6 +401,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
         rb_jetstream_destroy(jetstream);
         return err;
     }
+    rb_jetstream_miss_homes(jetstream);
     set_settings(jetstream);
     const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
                                                .home_count = jetstream->home_count,

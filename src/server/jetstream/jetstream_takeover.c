@@ -58,8 +58,8 @@ static void print_line(void *ctx, enum rb_log_level level, const char *message)
     (void)fprintf(ctx, "%s\n", message);
 }
 
-int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
-                             char error[RB_JETSTREAM_ERROR_MAX])
+int rb_jetstream_check_foreign(const struct rb_config *config, const char *directory, FILE *out,
+                               char error[RB_JETSTREAM_ERROR_MAX])
 {
     struct rb_log log;
     rb_log_init(&log);

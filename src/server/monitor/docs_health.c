@@ -84,6 +84,9 @@ static void examine_stream(struct examination *e, const struct rb_report_js_acco
         stream->why.len == 0
             ? found(e, 503, "STREAM", "JetStream stream '%.*s > %.*s' is not current: %.*s",
                     RB_S_ARG(account->name), RB_S_ARG(stream->name), RB_S_ARG(stream->behind))
+        : stream->damaged
+            ? found(e, 503, "STREAM", "JetStream stream '%.*s > %.*s' is damaged: %.*s",
+                    RB_S_ARG(account->name), RB_S_ARG(stream->name), RB_S_ARG(stream->why))
         : stream->offline
             ? found(e, 503, "STREAM", "JetStream stream '%.*s > %.*s' could not be recovered: %.*s",
                     RB_S_ARG(account->name), RB_S_ARG(stream->name), RB_S_ARG(stream->why))
@@ -167,6 +170,14 @@ static void examine_jetstream(struct examination *e)
     }
     if (report->js_failure.len > 0) {
         (void)found(e, 503, "JETSTREAM", "JetStream storage: %.*s", RB_S_ARG(report->js_failure));
+    }
+    if (e->view->jetstream.missing_homes != 0) {
+        const int home = __builtin_ctzll(e->view->jetstream.missing_homes);
+        (void)found(
+            e, 503, "JETSTREAM",
+            "JetStream storage: home %d was missing, with its streams (" RB_JETSTREAM_MISSING_HOME
+            "%d)",
+            home, home);
     }
     if (options->js_meta_only) {
         return;

@@ -33,7 +33,9 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
 {
     char *output = program->output;
     *ret_code = 0;
-    switch (rb_args_parse(&program->config, argc, argv, output, sizeof(program->output))) {
+    const enum rb_args_action action =
+        rb_args_parse(&program->config, argc, argv, output, sizeof(program->output));
+    switch (action) {
     case RB_ARGS_RUN:
         (void)fputs(output, stderr); /* warnings */
         return true;
@@ -57,9 +59,13 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         }
         return false;
     }
-    case RB_ARGS_CHECK_STORE: {
+    case RB_ARGS_CHECK_STORE:
+    case RB_ARGS_EXPORT_STORE: {
         char error[RB_JETSTREAM_ERROR_MAX] = "";
-        *ret_code = rb_jetstream_check_store(&program->config, output, stdout, error);
+        *ret_code = action == RB_ARGS_CHECK_STORE
+                        ? rb_jetstream_check_store(&program->config, output, stdout, error)
+                        : rb_jetstream_export_store(&program->config, output,
+                                                    output + strlen(output) + 1, stdout, error);
         if (*ret_code == 1) {
             (void)fprintf(stderr, "%s: %s\n", program->name, error);
         }

@@ -1,0 +1,343 @@
+/* jetstream_export.c - --check-store and --export-store for a store of ringbus (docs/backup.md).
+ *
+ *   OUT/ACCOUNT/STREAM/stream.arc.s2, then backup.json: the files of `nats backup stream`
+ *
+ * 1. A name becomes one component of a path, whatever its bytes, and no two names become the same one.
+ * 2. A backup without its backup.json is not complete, and no tool restores it.
+ */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "js/backup/archiver.h"
+#include "js/request/documents.h"
+#include "server/jetstream/jetstream_inside.h"
+#include "server/jetstream/jetstream_inspect.h"
+
+#define PIECE_BYTES (1u << 20) /* between two turns */
+#define MESSAGE_COST 64u       /* so that empty messages end a piece, too */
+#define NAME_KEPT 200u         /* of a longer one; its hash follows */
+#define TWINS_MAX 100u
+
+struct reading {
+    FILE *out;
+    struct rb_log report, progress;
+    uint64_t finding_count, stream_count, message_count;
+    const char *target; /* NULL: a check */
+    int target_fd;
+};
+
+static void print_finding(void *ctx, enum rb_log_level level, const char *message)
+{
+    struct reading *const reading = ctx;
+    reading->finding_count += level < RB_LOG_WRN;
+    (void)fprintf(reading->out, "%s%s\n", level < RB_LOG_WRN ? "damage: " : "", message);
+    (void)fflush(reading->out);
+}
+
+static void print_progress(void *ctx, enum rb_log_level level, const char *message)
+{
+    (void)fprintf(stderr, "%s\n", message);
+}
+
+static void tell_stream(struct reading *reading, const struct rb_js_stream *stream,
+                        const struct rb_js_left_out *left_out, const char *place)
+{
+    const struct rb_slice account = stream->account->ledger->name;
+    struct rb_msgstore_state state;
+    char text[RB_JS_LEFT_OUT_TEXT_MAX];
+    rb_msgstore_state(stream->store, &state);
+    if (left_out->count > 0) {
+        rb_log_err(&reading->report, "stream '%.*s > %.*s' %s %s", RB_S_ARG(account),
+                   RB_S_ARG(stream->name), place[0] == '\0' ? "has" : "is saved without",
+                   rb_js_left_out_text(left_out, text));
+    }
+    if (stream->account->hidden) {
+        return;
+    }
+    const uint64_t count = state.messages > left_out->count ? state.messages - left_out->count : 0;
+    reading->stream_count++;
+    reading->message_count += count;
+    rb_log_inf(&reading->report,
+               "stream '%.*s > %.*s': %" PRIu64 " messages up to %" PRIu64 ", %u consumers%s",
+               RB_S_ARG(account), RB_S_ARG(stream->name), count, state.last_seq,
+               stream->consumer_count, place);
+}
+
+/* ---- checking ---- */
+
+static bool check_stream(void *ctx, struct rb_inspection *inspection, struct rb_js_stream *stream,
+                         char error[RB_JETSTREAM_ERROR_MAX])
+{
+    struct rb_msgstore_wait wait = { 0 };
+    struct rb_js_left_out left_out = { 0 };
+    uint64_t bytes = 0;
+    bool good = true;
+    for (uint64_t seq = rb_msgstore_next(stream->store, 1); seq != 0 && good;) {
+        struct rb_message message = { 0 };
+        const enum rb_err err = rb_msgstore_get(stream->store, seq, &wait, &message);
+        if (err != RB_OK && err != RB_ERR_BUSY) {
+            rb_js_left_out_add(&left_out, seq);
+        }
+        bytes += message.payload.len + MESSAGE_COST;
+        if (err == RB_ERR_BUSY || bytes >= PIECE_BYTES) {
+            good = rb_inspection_turn(inspection, stream, seq);
+            bytes = 0;
+        }
+        seq = err == RB_ERR_BUSY ? seq : rb_msgstore_next(stream->store, seq + 1);
+    }
+    rb_msgstore_forget(&wait);
+    if (good) {
+        tell_stream(ctx, stream, &left_out, "");
+    }
+    return good;
+}
+
+/* ---- exporting ---- */
+
+/* Invariant 1: other bytes than these are written as %XX. */
+static void component_of(struct rb_slice name, char out[NAME_MAX + 1])
+{
+    size_t len = 0, at = 0;
+    for (; at < name.len && len < NAME_KEPT; at++) {
+        const uint8_t byte = name.ptr[at];
+        const bool plain = (byte >= '0' && byte <= '9') ||
+                           ((byte | 32) >= 'a' && (byte | 32) <= 'z') || byte == '_' ||
+                           byte == '$' || (at > 0 && (byte == '-' || byte == '.'));
+        len += (size_t)snprintf(out + len, 4, plain ? "%c" : "%%%02X", byte);
+    }
+    if (at < name.len || name.len == 0) {
+        (void)snprintf(out + len, NAME_MAX + 1 - len, "~%016" PRIx64, rb_slice_hash(name));
+    }
+}
+
+/* A file system may fold case, and two homes of a damaged store may have one stream. -1: errno says why. */
+static int make_folder(int target_fd, const struct rb_js_stream *stream, char path[PATH_MAX])
+{
+    char account[NAME_MAX + 1], name[NAME_MAX + 1];
+    component_of(stream->account->ledger->name, account);
+    component_of(stream->name, name);
+    (void)snprintf(path, PATH_MAX, "%s/%s", account, name);
+    if (mkdirat(target_fd, account, 0700) != 0 && errno != EEXIST) {
+        return -1;
+    }
+    for (uint32_t twin = 2; mkdirat(target_fd, path, 0700) != 0; twin++) {
+        if (errno != EEXIST || twin == TWINS_MAX) {
+            return -1;
+        }
+        (void)snprintf(path, PATH_MAX, "%s/%s+%u", account, name, twin);
+    }
+    return openat(target_fd, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* Empties `out` into the file. False, here and below: errno says why. */
+static bool write_out(int fd, struct rb_out *out)
+{
+    errno = ENOMEM;
+    for (size_t at = 0; at < out->len && !out->failed;) {
+        const ssize_t count = write(fd, out->bytes + at, out->len - at);
+        if (count < 0 && errno != EINTR) {
+            return false;
+        }
+        at += count < 0 ? 0 : (size_t)count;
+    }
+    out->len = 0;
+    return !out->failed;
+}
+
+static int create_file(int folder_fd, const char *name)
+{
+    return openat(folder_fd, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+}
+
+static bool end_file(int fd, bool good)
+{
+    good = good && fsync(fd) == 0;
+    const int error = errno;
+    (void)close(fd);
+    errno = error;
+    return good;
+}
+
+/* Neither server restores a stream in memory, so a replica of one is saved as a stream in files. */
+static bool write_description(int folder_fd, struct rb_js_stream *stream)
+{
+    struct rb_js_stream_config config = *stream->config;
+    struct rb_out out;
+    const int fd = create_file(folder_fd, "backup.json");
+    if (fd < 0) {
+        return false;
+    }
+    config.storage = RB_JS_FILE;
+    rb_out_init(&out, stream->account->js->budget);
+    rb_out_put(&out, RB_S("{\"config\":"));
+    rb_doc_write(&out, &rb_js_stream_config_type, &config);
+    rb_out_put(&out, RB_S(",\"state\":"));
+    rb_js_write_state(&out, stream, &(struct rb_js_info_options){ .cluster = false });
+    rb_out_put(&out, RB_S("}\n"));
+    const bool good = end_file(fd, write_out(fd, &out));
+    rb_out_deinit(&out);
+    return good;
+}
+
+/* *ret_made is ALL, unless the store has lost its index. */
+static bool write_archive(int folder_fd, struct rb_inspection *inspection,
+                          struct rb_js_archiver *archiver, enum rb_js_archived *ret_made)
+{
+    struct rb_msgstore_wait wait = { 0 };
+    const int fd = create_file(folder_fd, "stream.arc.s2");
+    bool good = fd >= 0;
+    *ret_made = RB_JS_ARCHIVED_SOME;
+    while (good && *ret_made != RB_JS_ARCHIVED_ALL && *ret_made != RB_JS_ARCHIVED_LOST) {
+        *ret_made = rb_js_archiver_make(archiver, PIECE_BYTES, &wait);
+        errno = ENOMEM;
+        good = *ret_made != RB_JS_ARCHIVED_NO_MEMORY && write_out(fd, &archiver->framed) &&
+               rb_inspection_turn(inspection, archiver->stream, archiver->seq - 1);
+    }
+    rb_msgstore_forget(&wait);
+    return fd >= 0 && end_file(fd, good);
+}
+
+static bool sync_parent(int folder_fd, const char *parent)
+{
+    const int fd = openat(folder_fd, parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return fd >= 0 && end_file(fd, true);
+}
+
+static bool export_stream(void *ctx, struct rb_inspection *inspection, struct rb_js_stream *stream,
+                          char error[RB_JETSTREAM_ERROR_MAX])
+{
+    struct reading *const reading = ctx;
+    struct rb_js_archiver archiver;
+    enum rb_js_archived made = RB_JS_ARCHIVED_SOME;
+    char path[PATH_MAX], place[PATH_MAX + 64];
+    if (stream->account->hidden) {
+        return true;
+    }
+    rb_js_archiver_init(&archiver, stream, false);
+    const int folder_fd = make_folder(reading->target_fd, stream, path);
+    const bool good =
+        folder_fd >= 0 &&
+        end_file(folder_fd,
+                 sync_parent(folder_fd, "..") && sync_parent(folder_fd, "../..") &&
+                     write_archive(folder_fd, inspection, &archiver, &made) &&
+                     (made != RB_JS_ARCHIVED_ALL || write_description(folder_fd, stream)));
+    if (!good && error[0] == '\0') {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "%.200s/%.200s: %s", reading->target, path,
+                       strerror(errno));
+    }
+    if (good && made == RB_JS_ARCHIVED_ALL) {
+        (void)snprintf(place, sizeof(place), ", in %s%s", path,
+                       stream->config->storage == RB_JS_FILE ? "" : ", with file storage");
+        tell_stream(reading, stream, &archiver.left_out, place);
+    }
+    rb_js_archiver_deinit(&archiver);
+    return good;
+}
+
+/* True if the directory, or the one in which it would be made, is the store or lies in it. */
+static bool lies_in(const char *target, const char *store)
+{
+    char parent[PATH_MAX], real[PATH_MAX], real_store[PATH_MAX];
+    (void)snprintf(parent, sizeof(parent), "%s", target);
+    if (realpath(store, real_store) == NULL ||
+        (realpath(target, real) == NULL && realpath(dirname(parent), real) == NULL)) {
+        return false;
+    }
+    const size_t len = strlen(real_store);
+    return strncmp(real, real_store, len) == 0 && (real[len] == '\0' || real[len] == '/');
+}
+
+/* -1: `error` says why. */
+static int open_target(const char *target, const char *store, char error[RB_JETSTREAM_ERROR_MAX])
+{
+    const char *why = lies_in(target, store) ? "it lies in the store" : NULL;
+    DIR *const directory =
+        why != NULL || (mkdir(target, 0700) != 0 && errno != EEXIST) ? NULL : opendir(target);
+    why = why == NULL && directory == NULL ? strerror(errno) : why;
+    for (const struct dirent *entry; why == NULL && (entry = readdir(directory)) != NULL;) {
+        why = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0
+                  ? NULL
+                  : "it is not empty";
+    }
+    const int fd = why == NULL ? fcntl(dirfd(directory), F_DUPFD_CLOEXEC, 0) : -1;
+    if (fd < 0) {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "cannot export to \"%.300s\": %s", target,
+                       why != NULL ? why : strerror(errno));
+    }
+    if (directory != NULL) {
+        (void)closedir(directory);
+    }
+    return fd;
+}
+
+/* ---- both ---- */
+
+static int read_store(const struct rb_config *config, const char *directory,
+                      struct reading *reading, char error[RB_JETSTREAM_ERROR_MAX])
+{
+    const char *const tmp = getenv("TMPDIR");
+    const struct rb_inspection_options options = {
+        .config = config,
+        .directory = directory,
+        .scratch = reading->target != NULL         ? reading->target
+                   : tmp != NULL && tmp[0] != '\0' ? tmp
+                                                   : "/tmp",
+        .report = &reading->report,
+        .progress = &reading->progress,
+        .visit = reading->target != NULL ? export_stream : check_stream,
+        .ctx = reading,
+    };
+    reading->report = (struct rb_log){ .fd = -1, .sink = print_finding, .sink_ctx = reading };
+    reading->progress = (struct rb_log){ .fd = -1, .sink = print_progress };
+    if (!rb_inspection_run(&options, error)) {
+        return 1;
+    }
+    rb_log_inf(&reading->report, "%s %" PRIu64 " streams with %" PRIu64 " messages",
+               reading->target != NULL ? "Exported" : "Read", reading->stream_count,
+               reading->message_count);
+    if (reading->finding_count > 0) {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "the store is damaged");
+    }
+    return reading->finding_count > 0;
+}
+
+int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
+                             char error[RB_JETSTREAM_ERROR_MAX])
+{
+    struct reading reading = { .out = out };
+    char store[PATH_MAX];
+    bool foreign;
+    const bool own = rb_inspection_find(directory, store, &foreign);
+    const int code = own ? read_store(config, store, &reading, error) : 0;
+    return code == 0 && (foreign || !own)
+               ? rb_jetstream_check_foreign(config, directory, out, error)
+               : code;
+}
+
+int rb_jetstream_export_store(const struct rb_config *config, const char *directory,
+                              const char *target, FILE *out, char error[RB_JETSTREAM_ERROR_MAX])
+{
+    struct reading reading = { .out = out, .target = target };
+    char store[PATH_MAX];
+    if (!rb_inspection_find(directory, store, NULL)) {
+        (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "there is no store of ringbus in \"%.300s\"",
+                       store);
+        return 1;
+    }
+    reading.target_fd = open_target(target, store, error);
+    if (reading.target_fd < 0) {
+        return 1;
+    }
+    (void)sync_parent(reading.target_fd, ".."); /* which the user need not be able to read */
+    const int code = read_store(config, store, &reading, error);
+    (void)close(reading.target_fd);
+    return code;
+}

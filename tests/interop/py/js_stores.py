@@ -1,0 +1,304 @@
+#!/usr/bin/env python3
+"""Stores by their files: --check-store, --export-store, damage in /healthz and in backups, and replicas that must stay equal."""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+import tempfile
+import urllib.error
+
+import checks
+import clusters
+import jetstream
+import server as servers
+import timing
+from checks import expect
+from js_servers import Servers, error_of, find_tool, until
+
+COMPAT = pathlib.Path(__file__).resolve().parents[2] / "compat"
+KEY = 'key: "first-key"'
+ACCOUNTS = 'accounts { "../up": { jetstream: enabled, users: [{user: u, password: p}] } }\nno_auth_user: u\n'
+
+
+def server_of(binary, store, keys="", more="shards: 1\n"):
+    return clusters.Node(binary, "n", '%sjetstream { store_dir: "%s", max_file_store: 4G\n%s }' % (more, store, keys), None, ())
+
+
+def run(binary, *arguments, code=0):
+    """What the program prints; it has to end with `code`."""
+    done = subprocess.run([binary, *map(str, arguments)], capture_output=True, text=True, check=False, timeout=timing.LIMIT)
+    said = done.stdout + done.stderr
+    expect(done.returncode == code and "Sanitizer" not in said, "%s ended with %d:\n%s" % (arguments, done.returncode, said))
+    return said
+
+
+def read_only(binary, store, *arguments, code=0):
+    """run(), which must change no file of the store. A write of the same bytes shows in the times."""
+    paths = [store, *store.rglob("*")]
+
+    def look():
+        return {path: (s.st_size, s.st_atime_ns, s.st_mtime_ns, s.st_ctime_ns) for path in paths for s in [path.stat()]}
+    for path in paths:
+        os.utime(path, ns=(1, 2))
+    before, said = look(), run(binary, *arguments, code=code)
+    expect(look() == before, "changed: %s" % [path for path, now in look().items() if now != before[path]])
+    return said
+
+
+def body_of(seq):
+    return ("<%d>" % seq).ljust(300000 if seq % 10 == 0 else 700, "x")
+
+
+def fill(js, stream, seqs):
+    for seq in seqs:
+        expect(json.loads(js.store("%s.%d" % (stream.lower(), seq), body_of(seq), {"Seq": seq}))["seq"] == seq, seq)
+
+
+def restore(js, folder):
+    request, archive = json.loads((folder / "backup.json").read_text()), (folder / "stream.arc.s2").read_bytes()
+    request["config"]["num_replicas"] = 1
+    subject = js.raw("STREAM.RESTORE." + request["config"]["name"], request)["deliver_subject"]
+    for at in range(0, len(archive), 1 << 16):
+        expect(not js.request(subject, archive[at:at + (1 << 16)]).body, "a piece of %s is refused" % folder)
+    answer = json.loads(js.request(subject, "").body)
+    expect("error" not in answer, answer)
+    return answer["state"]
+
+
+def expect_stream(js, stream, seqs):
+    expect(js.state(stream)["messages"] == len(seqs), js.state(stream))
+    for seq in seqs:
+        found = js.message(stream, seq)
+        expect(found.get("data") == body_of(seq) and "Seq: %d" % seq in found["hdrs"], "%s has lost %d" % (stream, seq))
+
+
+def expect_export(binary, folder, seqs):
+    with tempfile.TemporaryDirectory() as store, server_of(binary, store) as server, jetstream.Js(server) as js:
+        restore(js, folder)
+        expect_stream(js, "S", seqs)
+        return js.about("S", "C")
+
+
+def killed_store(binary, store, keys="", more="shards: 1\n"):
+    """Messages 1 to 20 are in a checkpoint; the log alone has 21 to 30, the deletion of 7, and three acknowledgements."""
+    with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
+        js.stream("S")
+        js.consumer("S", "C")
+        fill(js, "S", range(1, 21))
+    with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
+        fill(js, "S", range(21, 31))
+        expect(js.raw("STREAM.MSG.DELETE.S", {"seq": 7, "no_erase": True})["success"], "no deletion")
+        for one in js.fetch("S", "C", {"batch": 5}, 5)[:3]:
+            expect(js.request(one.reply, "+ACK") is not None, "no acknowledgement")
+        said = run(binary, "--check-store", store, code=1)
+        expect("in use by a server" in said, said)
+        server.stop(signal.SIGKILL)
+    return [seq for seq in range(1, 31) if seq != 7]
+
+
+def health(server):
+    try:
+        return server.page("/healthz").get("error", "")
+    except urllib.error.HTTPError as answer:
+        with answer:
+            return json.load(answer)["error"]
+
+
+def spoil(store, seq):
+    segment, = [path for path in store.rglob("*.seg") if b"<%d>" % seq in path.read_bytes()]
+    segment.write_bytes(segment.read_bytes().replace(b"<%d>xxxx" % seq, b"<%d>yyyy" % seq))
+
+
+def an_export_has_what_only_the_log_has(binary, top):
+    store, out = top / "store", top / "out"
+    seqs = killed_store(binary, store, more="shards: 2\n" + ACCOUNTS)
+    said = read_only(binary, store, "--check-store", store)
+    expect("'../up > S': 29 messages up to 30, 1 consumers" in said, said)
+    read_only(binary, store, "--export-store", store, out)
+    expect(sorted(os.listdir(top)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(top.rglob("*")))
+    consumer = expect_export(binary, out / "%2E.%2Fup/S", seqs)
+    expect((consumer["ack_floor"]["stream_seq"], consumer["num_ack_pending"], consumer["num_pending"]) == (3, 2, 24), consumer)
+    for source, target, words in ((store, out, "not empty"), (store, store / "jetstream/0/out", "lies in the store"),
+                                  (out, top / "other", "there is no store")):
+        said = read_only(binary, store, "--export-store", source, target, code=1)
+        expect(words in said, said)
+
+
+def an_encrypted_store_needs_its_key(binary, top):
+    store, config = top / "store", top / "server.conf"
+    seqs = killed_store(binary, store, KEY)
+    for keys, code, words in (("", 1, "is encrypted"), ("key: other", 1, "another key"), (KEY, 0, "29 messages"),
+                              ('key: next, prev_%s' % KEY, 0, "29 messages")):
+        config.write_text("jetstream { %s }" % keys)
+        said = read_only(binary, store, "-c", config, "--check-store", store, code=code)
+        expect(words in said and "-key" not in said, said)
+    read_only(binary, store, "-c", config, "--export-store", store, top / "out")
+    expect_export(binary, top / "out/$G/S", seqs)
+
+
+def backups_go_past_a_damaged_message(binary, top):
+    store = top / "store"
+    seqs = killed_store(binary, store)
+    spoil(store, 12)
+    seqs.remove(12)
+    for arguments in (("--check-store", store), ("--export-store", store, top / "out")):
+        said = read_only(binary, store, *arguments, code=1)
+        expect(re.search(r"^damage: .* 1 damaged messages?: 12$", said, re.MULTILINE), said)
+    expect_export(binary, top / "out/$G/S", seqs)
+    with server_of(binary, store) as server, jetstream.Js(server) as js:
+        sid, archive = js.subscribe("here"), b""
+        answer = js.raw("STREAM.SNAPSHOT.S", {"deliver_subject": "here"})
+        while (one := js.next(sid)).body:
+            archive += one.body
+            js.publish(one.reply or "nowhere")
+        expect(one.status.startswith("204") and "12" in one.header("Ringbus-Left-Out"), one.record())
+    (top / "backup.json").write_text(json.dumps({"config": answer["config"], "state": answer["state"]}))
+    (top / "stream.arc.s2").write_bytes(archive)
+    expect_export(binary, top, seqs)
+
+
+def a_stream_outlives_its_index_and_checkpoints(binary, top):
+    store = top / "store"
+    seqs = killed_store(binary, store)
+    lost = [path for path in store.glob("jetstream/0/streams/**/*") if path.is_file() and path.suffix != ".seg"]
+    for path in lost:
+        path.unlink()
+    read_only(binary, store, "--export-store", store, top / "out", code=1)
+    expect(expect_export(binary, top / "out/$G/S", seqs)["ack_floor"]["stream_seq"] == 3, "the consumer is lost")
+    with server_of(binary, store) as server, jetstream.Js(server) as js:
+        expect_stream(js, "S", seqs)
+        fill(js, "S", [31])
+
+
+def a_missing_segment_is_unhealthy(binary, top):
+    killed_store(binary, top)
+    min(top.rglob("*.seg")).unlink()
+    expect("damage: " in read_only(binary, top, "--check-store", top, code=1), "no finding")
+    with server_of(binary, top) as server:
+        expect("messages are missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+
+
+def a_missing_home_is_unhealthy_until_it_is_noted(binary, top):
+    with server_of(binary, top, more="shards: 2\n") as server, jetstream.Js(server) as js:
+        js.stream("S")
+    shutil.rmtree(top / "jetstream/1")
+    expect("home 1 is missing" in read_only(binary, top, "--check-store", top, code=1), "no finding")
+    for _ in range(2):
+        with server_of(binary, top, more="shards: 2\n") as server:
+            expect("home 1 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+    (top / "jetstream/missing-home-1").unlink()
+    with server_of(binary, top) as server:
+        expect(not health(server), health(server))
+    run(binary, "--check-store", top)
+
+
+@timing.timed
+def stores_of_earlier_releases_are_exported(binary, top):
+    archives = sorted(COMPAT.glob("*-*.tar.gz"))
+    expect(archives, "no archives in %s" % COMPAT)
+    for archive in [one for one in archives if "keys" not in one.name]:
+        with tarfile.open(archive) as packed:
+            packed.extractall(top / archive.name)
+        for lock in (top / archive.name).rglob("jetstream/lock"):
+            out = pathlib.Path(tempfile.mkdtemp(dir=top))
+            said = read_only(binary, lock.parent, "--export-store", lock.parent, out)
+            counts = re.findall(r": (\d+) messages up to (\d+), (\d+) consumers, in ([^,\n]+)", said)
+            expect(counts, said)
+            with tempfile.TemporaryDirectory() as store, server_of(binary, store) as server, jetstream.Js(server) as js:
+                for messages, last, consumers, folder in counts:
+                    config = json.loads((out / folder / "backup.json").read_text())["config"]
+                    state = restore(js, out / folder)
+                    expect(config["max_age"] or config.get("allow_msg_ttl") or config.get("mirror") or config.get("sources") or
+                           (state["messages"], state["last_seq"], state["consumer_count"]) == (int(messages), int(last), int(consumers)),
+                           "%s %s: %s, not %s" % (archive.name, folder, state, (messages, last, consumers)))
+                    js.raw("STREAM.DELETE." + config["name"])
+
+
+@timing.timed
+def the_tool_restores_an_export_into_both_servers(binary, top):
+    seqs = killed_store(binary, top / "store")
+    spoil(top / "store", 12)
+    seqs.remove(12)
+    run(binary, "--export-store", top / "store", top / "out", code=1)
+    for target in (binary, servers.find_oracle() or checks.no_oracle()):
+        with server_of(target, tempfile.mkdtemp(dir=top), more="") as server, jetstream.Js(server) as js:
+            run(find_tool(), "--no-context", "--server", "nats://%s:%d" % server.address, "stream", "restore", top / "out/$G/S")
+            expect_stream(js, "S", seqs)
+            expect(js.about("S", "C")["num_ack_pending"] == 2, js.about("S", "C"))
+
+
+@timing.timed
+def each_member_of_a_cluster_exports_its_replica(binary, top):
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("S", subjects=["s.*"]))
+        c.settled("S", 3)
+        with c.client() as js:
+            js.consumer("S", "C")
+            fill(js, "S", range(1, 21))
+        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 20))
+        c.kill(*c.names)
+        for name in c.names:
+            store = pathlib.Path(c.store(name))
+            read_only(binary, store, "--export-store", store, top / name)
+            expect(os.listdir(top / name) == ["APP"], os.listdir(top / name))
+            expect(expect_export(binary, top / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost")
+
+
+@timing.timed
+def followers_take_what_a_reload_lets_the_leader_take(binary, top):
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("S"))
+        leader, _, away = c.settled("S", 3)
+        c.kill(away)
+        line = c.nodes[leader].reload(c.nodes[leader].config + "\nmax_payload: 32MB\n")
+        with c.client(name=leader) as js:
+            expect('"seq":1' in js.store("S", "x" * (30 << 20)).replace(" ", ""), line)
+        c.start(away)
+        c.fill("S", 1, 2)
+        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
+        c.kill(*c.names)
+        c.start(*c.names)
+        c.wait_whole()
+        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
+
+
+@timing.timed
+def a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, top):
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("M", storage="memory", max_bytes=2000, num_replicas=1))
+        seen = []
+        for count in (1, 3, 1):
+            expect(not error_of(c.edit("M", num_replicas=count)), "not scaled")
+            c.settled("M", count)
+            for _ in range(2):
+                with c.client() as js:
+                    for _ in range(100):
+                        js.store("M", "12345678")
+                state = c.done("STREAM.INFO.M")["state"]
+                seen.append((state["messages"], state["bytes"]))
+            until("equal replicas", lambda count=count: list(c.holders("M").values()) == [80] * count)
+        expect(set(seen) == {(80, 2000)}, seen)
+
+
+def cases(binary):
+    def given(check):
+        def whole():
+            with tempfile.TemporaryDirectory() as top:
+                check(binary, pathlib.Path(top))
+        return timing.timed(whole) if timing.is_timed(check) else whole
+    every = (an_export_has_what_only_the_log_has, an_encrypted_store_needs_its_key, backups_go_past_a_damaged_message,
+             a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
+             a_missing_home_is_unhealthy_until_it_is_noted, stores_of_earlier_releases_are_exported,
+             the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,
+             followers_take_what_a_reload_lets_the_leader_take, a_stream_in_memory_holds_as_much_with_any_number_of_replicas)
+    return [(check.__name__.replace("_", " "), given(check)) for check in every]
+
+
+if __name__ == "__main__":
+    sys.exit(checks.run_checks("js_stores", __doc__, cases))
