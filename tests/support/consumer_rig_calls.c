@@ -179,6 +179,11 @@ void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct
     (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)status.len, status);
 }
 
+enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream)
+{
+    return RB_JS_RELEASE_RECENT;
+}
+
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
     return rig_of(stream)->replicated;

@@ -40,10 +40,12 @@ static void propose(struct rb_js_stream *stream, const struct rb_command *comman
     }
 }
 
-/* RB_COMMAND_SHARES: of the command whose `filters` are given, or of one that is proposed now. */
+/* RB_COMMAND_SHARES: of the command whose `filters` are given, or of one that is proposed now. An old replica
+ * would remove a message at its first acknowledgement, also after a snapshot. */
 static bool shares(const struct rb_js_stream *stream, const struct rb_js_filters *filters)
 {
-    return filters != NULL ? filters->sharer != NULL : !rb_js_stream_has_outdated(stream);
+    return filters != NULL ? filters->sharer != NULL
+                           : rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
 }
 
 /* True if `count` consumers, less those of mirrors and sources, leave no room for another. */

@@ -222,6 +222,14 @@ struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node)
     return found == NULL || found->home_count == 0 ? NULL : found;
 }
 
+enum rb_js_release rb_js_peers_release(struct rb_js_peers *p, uint64_t node)
+{
+    const struct rb_js_peer *found = find_peer(p, node);
+    return found == NULL || !found->heard ? RB_JS_RELEASE_UNKNOWN
+           : found->recent                ? RB_JS_RELEASE_RECENT
+                                          : RB_JS_RELEASE_OLD;
+}
+
 bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
                      struct rb_home_id *ret_end)
 {

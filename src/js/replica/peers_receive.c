@@ -142,7 +142,6 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->anew = frame->anew;
     remote->trusts = frame->trusts;
     remote->lacks_parts = !frame->parts;
-    remote->outdated = !frame->recent;
     if (restarted || renewed || remote->silent) {
         rb_js_peers_wake(p, remote->end.node);
     }
@@ -179,6 +178,8 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     if (frame.wall_ns != 0) {
         rb_js_clock_note(p, &peer->clock, frame.wall_ns);
     }
+    peer->heard = true;
+    peer->recent = frame.recent;
     note_sender(p, remote, &frame);
     if (p->options.home == 0 && from.home == 0) {
         rb_js_known_heard(p, peer);

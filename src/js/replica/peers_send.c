@@ -164,7 +164,7 @@ static size_t space_in(const struct rb_writer *writer)
 
 /* The entries that are at hand and fit; those after them stay in the message. */
 static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *message,
-                            struct rb_writer *writer, bool first, bool outdated)
+                            struct rb_writer *writer, bool first, enum rb_js_release release)
 {
     struct rb_raft_message part = *message;
     struct rb_writer head = { writer->at, writer->at, writer->at + RB_JS_MESSAGE_BYTES, true };
@@ -175,7 +175,8 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
         struct rb_js_item item;
         const uint64_t index = message->index + 1 + part.entry_count;
         enum rb_err err = rb_js_tail_item(r, index, &item);
-        if (err != RB_OK || (outdated && rb_js_replica_withholds(r, index, &item))) {
+        if (err != RB_OK || (release != RB_JS_RELEASE_RECENT &&
+                             rb_js_replica_withholds(r, index, &item, release))) {
             result = err == RB_ERR_BUSY ? PUT_WAITS : PUT_GONE;
             break;
         }
@@ -208,7 +209,8 @@ static enum put put_append(const struct rb_js_remote *remote, struct rb_js_appen
     if (space_in(writer) < RB_JS_MESSAGE_BYTES) {
         return PUT_FULL;
     }
-    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0, remote->outdated);
+    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0,
+                       rb_js_peers_release(r->peers, remote->end.node));
 }
 
 /* Invariant 4. False: no memory. */
@@ -228,7 +230,7 @@ static bool put_long(struct rb_js_peers *p, struct rb_js_remote *remote,
     remote->out_bytes = bytes;
     remote->out_at = 0;
     struct rb_writer writer = rb_writer_over(remote->out, bytes);
-    (void)put_entries(append->replica, &append->message, &writer, false, false);
+    (void)put_entries(append->replica, &append->message, &writer, false, RB_JS_RELEASE_RECENT);
     rb_assert(writer.at == writer.end);
     return true;
 }

@@ -115,7 +115,7 @@ static enum rb_err refuse(struct rb_js_group *group, uint8_t type, size_t bytes)
     if (!replica_leads(r)) {
         return RB_ERR_LEADER;
     }
-    if (bytes > r->peers->body_max && rb_js_replica_has_outdated(r)) {
+    if (bytes > r->peers->body_max && rb_js_replica_release(group) == RB_JS_RELEASE_OLD) {
         rb_js_peers_complain(
             r->peers,
             "group %llu takes no message above the max_payload of this server's start "
@@ -147,7 +147,8 @@ static uint32_t collect(struct rb_js_replica *r)
     struct rb_js_peers *p = r->peers;
     uint32_t count = 0;
     uint64_t bytes = 0;
-    const bool as_files = group->options.as_memory && rb_js_replica_has_outdated(r);
+    const bool as_files =
+        group->options.as_memory && rb_js_replica_release(group) == RB_JS_RELEASE_OLD;
     for (struct rb_js_entry *entry = group->unsent;
          entry != NULL && count < RB_JS_MESSAGE_ENTRIES_MAX; entry = group_next(group, entry)) {
         if (count == 0 ? group_queue_waits(group)

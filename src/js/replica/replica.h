@@ -151,8 +151,8 @@ uint64_t rb_js_replica_renewed_as(const struct rb_js_group *group);
 bool rb_js_replica_alone(const struct rb_js_group *group);
 /** True if a connected member runs release 0.2.0. */
 bool rb_js_replica_has_old_member(const struct rb_js_group *group);
-/** True if one runs release 0.3.0 or an earlier one. */
-bool rb_js_replica_has_outdated_member(const struct rb_js_group *group);
+/** The least release of its members, connected or not. */
+enum rb_js_release rb_js_replica_release(const struct rb_js_group *group);
 
 /** The place of a snapshot: the state that a replica has applied. */
 struct rb_js_replica_point {

@@ -119,10 +119,19 @@ bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uin
     return heard > others / 2;
 }
 
-bool rb_js_replica_has_outdated_member(const struct rb_js_group *group)
+enum rb_js_release rb_js_replica_release(const struct rb_js_group *group)
 {
     const struct rb_js_replica *r = group->replica;
-    return r != NULL && replica_runs(r) && rb_js_replica_has_outdated(r);
+    enum rb_js_release least = RB_JS_RELEASE_RECENT;
+    struct rb_raft_progress member;
+    for (uint32_t i = 0; r != NULL && replica_runs(r) && rb_raft_progress(r->raft, i, &member);
+         i++) {
+        const uint64_t node = member.member.id.node;
+        const enum rb_js_release release =
+            node == r->self.node ? least : rb_js_peers_release(r->peers, node);
+        least = release < least ? release : least;
+    }
+    return least;
 }
 
 bool rb_js_replica_has_old_member(const struct rb_js_group *group)

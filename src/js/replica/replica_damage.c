@@ -94,27 +94,30 @@ void rb_js_replica_give_way(struct rb_js_replica *r)
 
 /* ---------------------------------------------------------------- snapshots */
 
-bool rb_js_replica_has_outdated(const struct rb_js_replica *r)
+/* True if release 0.3.0 takes the entry, and may apply it in another way. */
+static bool differs_for_old(const struct rb_js_item *item)
 {
-    struct rb_raft_progress member;
-    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        const struct rb_js_remote *remote = rb_js_replica_remote(r, member.member.id.node);
-        if (remote != NULL && remote->outdated) {
-            return true;
-        }
+    struct rb_command command;
+    if ((item->type != RB_COMMAND_PUBLISH && item->type != RB_COMMAND_CONSUMER) ||
+        rb_command_decode(item->type, item->body, &command) != RB_OK) {
+        return false;
     }
-    return false;
+    return item->type == RB_COMMAND_CONSUMER
+               ? (command.flags & RB_COMMAND_SHARES) != 0
+               : (command.flags & RB_COMMAND_SOURCED) != 0 && command.name.len > 0;
 }
 
-/* Leaders propose such entries only while that member is away. */
-bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item)
+/* Only a leader that has not heard that member proposes such entries, so recent members can commit them. */
+bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item,
+                             enum rb_js_release release)
 {
-    const bool as_memory =
-        item->type < RB_JS_ENTRY_TERM && item->body.ptr[RB_COMMAND_AS_MEMORY_AT] != 0;
-    if (index > r->group->applied) {
-        return as_memory; /* a long one may fit its log, and may need its vote */
+    const bool unfit =
+        (item->type < RB_JS_ENTRY_TERM && item->body.ptr[RB_COMMAND_AS_MEMORY_AT] != 0) ||
+        differs_for_old(item);
+    if (index > r->group->applied || release == RB_JS_RELEASE_UNKNOWN) {
+        return unfit; /* a long one may fit its log, and may need its vote */
     }
-    if (as_memory || item->body.len > r->peers->body_max) {
+    if (unfit || item->body.len > r->peers->body_max) {
         r->tail.lost = index;
     }
     return r->tail.lost == index;

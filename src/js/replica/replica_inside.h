@@ -277,11 +277,9 @@ bool rb_js_replica_is_damaged(const struct rb_js_replica *r);
 void rb_js_replica_find_hole(struct rb_js_replica *r);
 /** If it is damaged, it offers its lead to the others, one after the other. */
 void rb_js_replica_give_way(struct rb_js_replica *r);
-/** True if a connected member runs release 0.3.0 or an earlier one. */
-bool rb_js_replica_has_outdated(const struct rb_js_replica *r);
-/** True if such a member cannot take the entry at `index`. Once that is applied, it gets a snapshot. */
-bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index,
-                             const struct rb_js_item *item);
+/** True if a member of that release must not get the entry at `index`. Once that is applied, an old one gets a snapshot. */
+bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const struct rb_js_item *item,
+                             enum rb_js_release release);
 /** Asks the owner for a snapshot, if it needs one and knows a leader. */
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
 /** rb_js_group_trim() */
@@ -334,7 +332,6 @@ struct rb_js_remote {
     bool anew;                     /* rb_js_frame.anew */
     bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
-    bool outdated;                 /* rb_js_frame.recent */
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
     uint8_t *votes;
@@ -382,6 +379,7 @@ struct rb_js_peer {
     struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
     bool vouched;        /* rb_js_known_vouches() */
+    bool heard, recent;  /* rb_js_frame.recent of its last frame, also of an earlier connection */
     uint32_t remote_count;
     struct rb_js_remote *remotes;
 };
@@ -452,6 +450,7 @@ struct rb_js_peers {
     struct rb_js_peers_stats stats;
 };
 
+enum rb_js_release rb_js_peers_release(struct rb_js_peers *p, uint64_t node);
 /** NULL: that server is not connected. */
 struct rb_js_peer *rb_js_peers_connected(struct rb_js_peers *p, uint64_t node);
 /** Also of a server that is not connected, for which it is made. NULL: there is no space for it. */

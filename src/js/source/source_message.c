@@ -345,7 +345,7 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
         rb_js_source_failed(source);
         return;
     }
-    const bool timed = !rb_js_stream_has_outdated(source->stream);
+    const bool timed = rb_js_stream_release(source->stream) != RB_JS_RELEASE_OLD;
     const enum rb_js_verdict verdict = rb_js_history_judge(source, arrival.seq, arrival.time_ns);
     const enum rb_err err = verdict == RB_JS_VERDICT_NEW ? propose(source, &arrival, timed) : RB_OK;
     source->lag = arrival.pending + (verdict == RB_JS_VERDICT_STOP || err != RB_OK);

@@ -219,7 +219,7 @@ void rb_js_stream_create_replica(struct rb_js_account *account,
     rb_js_stream_step(stream);
 }
 
-bool rb_js_stream_has_outdated(const struct rb_js_stream *stream)
+enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream)
 {
-    return rb_js_replica_has_outdated_member(&stream->group);
+    return rb_js_replica_release(&stream->group);
 }

@@ -471,8 +471,8 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
 void rb_js_stream_error(struct rb_js_error *error, enum rb_err err);
 
 /* replicated.c */
-/** True while a replica of release 0.3.0 or an earlier one is connected: commands must mean the same to it. */
-bool rb_js_stream_has_outdated(const struct rb_js_stream *stream);
+/** The least release of its replicas: commands must mean the same to each. */
+enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream);
 
 /* publish.c */
 void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *command,
