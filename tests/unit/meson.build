@@ -7,6 +7,7 @@ counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock',
   sources: files('../sim/system/servers.c', '../sim/system/disks.c', '../sim/system/client.c', '../sim/system/workload.c',
     '../sim/system/answers.c', '../sim/system/jobs.c', '../sim/system/values.c', '../sim/system/check.c', '../sim/system/ledger.c',
     '../sim/system/edge.c', '../sim/system/copies.c', '../sim/system/faults.c',
+    '../sim/system/devices.c', '../sim/system/devices_faults.c', '../sim/system/mqtt_client.c',
     '../sim/cluster/node.c', '../sim/seed.c', '../support/disk_copy.c'),
   include_directories: include_directories('../sim'), dependencies: [lib_server, lib_transport, lib_core, lib_base])
 

@@ -208,6 +208,7 @@ static void listen_when_ready(struct node *node)
         listen_if(node, settings->cluster != NULL, ROUTE_PORT, RB_TYPE_ROUTE);
         listen_if(node, settings->gateway != NULL, GATEWAY_PORT, RB_TYPE_GATEWAY);
         listen_if(node, settings->leaf != NULL, LEAF_PORT, RB_TYPE_LEAFNODE);
+        listen_if(node, settings->mqtt != NULL, MQTT_PORT, RB_TYPE_MQTT);
     }
 }
 

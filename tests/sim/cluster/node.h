@@ -20,6 +20,7 @@
 #define ROUTE_PORT 6222
 #define GATEWAY_PORT 7222
 #define LEAF_PORT 7422
+#define MQTT_PORT 1883
 #define MS 1000000ull
 #define SECOND (1000 * MS)
 

@@ -185,6 +185,7 @@ const char *check_unhealthy(struct world *w)
     why = why != NULL || !w->settings.on ? why : jobs_unfinished(w);
     why = why != NULL || w->edge.link == EDGE_NONE ? why : copies_unfinished(w);
     why = why != NULL ? why : ledger_unsettled(w);
+    why = why != NULL || w->devices == NULL ? why : devices_unfinished(w);
     for (uint32_t i = 0; i < w->stream_count && why == NULL; i++) {
         const struct stream *stream = &w->streams[i];
         why = stream->state == STREAM_LIVE ? stream_unhealthy(w, stream)

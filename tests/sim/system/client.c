@@ -146,6 +146,7 @@ bool clients_turn(struct world *w)
     }
     connect_to(w, ADMIN, 0);
     bool heard = read_from(w, ADMIN);
+    heard |= w->devices != NULL && devices_turn(w);
     for (uint32_t host = 0; host <= w->server_count; host++) {
         connect_to(w, host, host);
         heard |= read_from(w, host);

@@ -395,8 +395,11 @@ static void run(struct world *w, uint64_t number)
     }
     workload_create(w, 1);
     live(w, ROUND_NS, everything, seed_chance(&w->seed, 300));
-    (void)heal(w);
-    for (uint32_t i = 0; i < SCENARIO_COUNT && !w->seed.failed; i++) {
+    if (heal(w) && w->devices != NULL) {
+        devices_scenario(w, number);
+        (void)heal(w);
+    }
+    for (uint32_t i = w->devices != NULL; i < SCENARIO_COUNT && !w->seed.failed; i++) {
         scenario drawn = usual[seed_below(&w->seed, sizeof(usual) / sizeof(usual[0]))];
         drawn = number % REGROWTH_EVERY == REGROWTH_EVERY - 1 ? regrowth_on_backup : drawn;
         drawn = i == 0 && w->settings.on && number % 2 == 1 ? letter_in_doubt : drawn;
@@ -405,6 +408,9 @@ static void run(struct world *w, uint64_t number)
             drawn = with_edge[seed_below(&w->seed, sizeof(with_edge) / sizeof(with_edge[0]))];
         }
         drawn(w);
+    }
+    if (w->devices != NULL) {
+        devices_end(w);
     }
     servers_end(w);
 }
@@ -441,6 +447,9 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     w->settings.retention = (uint32_t)(number % 3);
     w->settings.letters = ledger_target(w, "LETTERS");
     edge_plan(w, number);
+    if (number / 1000000 == 3) {
+        devices_begin(w);
+    }
     servers_begin(w, number);
     if (w->edge.link != EDGE_NONE) {
         edge_begin(w);

@@ -93,6 +93,11 @@ static void start(struct world *w, struct server *server)
     if (w->edge.link != EDGE_NONE) {
         edge_configure(w, server, config, sizeof(config));
     }
+    if (w->devices != NULL) {
+        len = strlen(config);
+        (void)snprintf(config + len, sizeof(config) - len,
+                       "mqtt { port: %u, stream_replicas: 3, ack_wait: 5s }\n", MQTT_PORT);
+    }
     if (server->unreachable) {
         set_reachable(w, server->node.index, true, true);
     }

@@ -223,6 +223,9 @@ static void use(struct world *w, struct stream *stream)
 
 void workload_step(struct world *w)
 {
+    if (w->devices != NULL) {
+        devices_step(w);
+    }
     if (w->settings.on) {
         jobs_step(w);
         values_step(w);

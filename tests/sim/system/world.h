@@ -177,6 +177,7 @@ struct world {
     struct settings settings;
     struct ledger ledger;
     struct edge edge;
+    struct devices *devices; /* NULL: the seed has no MQTT clients */
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;
@@ -275,6 +276,17 @@ void values_step(struct world *w);
 void values_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
 /** Bits of settings.made. */
 enum made { MADE_JOBS, MADE_WORKERS, MADE_LETTERS, MADE_VALUES };
+
+/* devices.c and devices_faults.c, for seeds with MQTT clients (devices.h) */
+void devices_begin(struct world *w);
+void devices_end(struct world *w);
+void devices_step(struct world *w);
+/** Reads; true if something arrived. */
+bool devices_turn(struct world *w);
+/** What is not as it has to be at a quiet point; NULL: nothing. */
+const char *devices_unfinished(const struct world *w);
+/** Begins at a quiet point; the caller heals the cluster. */
+void devices_scenario(struct world *w, uint64_t number);
 
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */

@@ -1,0 +1,143 @@
+/* devices_faults.c - scenarios for MQTT clients. Each begins at a quiet point. */
+#include <stdio.h>
+
+#include "devices.h"
+
+#define STEP_NS (10 * MS)
+#define WILLS_NS (30 * SECOND) /* after a server's end */
+
+static void live(struct world *w, uint64_t ns, bool publishes)
+{
+    w->load = (struct load){ .publishes = publishes };
+    for (uint64_t end_ns = w->now_ns + ns; w->now_ns < end_ns && !w->seed.failed;) {
+        workload_step(w);
+        servers_run(w, STEP_NS);
+    }
+}
+
+/* Until clients have what they may expect, with the servers as they are. */
+static void await_clients(struct world *w, uint64_t ns, const char *after)
+{
+    const uint64_t end_ns = w->now_ns + ns;
+    while (!w->seed.failed) {
+        const char *why = ledger_unsettled(w);
+        why = why != NULL ? why : devices_unfinished(w);
+        if (why == NULL) {
+            return;
+        }
+        if (w->now_ns > end_ns) {
+            seed_fail(&w->seed, "%llu s after %s %s", ns / SECOND, after, why);
+        }
+        live(w, 5 * STEP_NS, false);
+    }
+}
+
+static uint32_t host_of_a_sensor(struct world *w)
+{
+    return w->devices->all[seed_below(&w->seed, SENSOR_COUNT)].host;
+}
+
+void devices_step_down(struct world *w)
+{
+    static const char *const streams[] = { "sess", "msgs", "msgs", "qos2in", "rmsgs" };
+    char subject[64];
+    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.LEADER.STEPDOWN.$MQTT_%s",
+                   streams[seed_below(&w->seed, 5)]);
+    client_say(&w->servers[workload_host(w)].client, "PUB %s nobody 0\r\n\r\n", subject);
+    seed_trace(&w->seed, "a client asks %s", subject);
+}
+
+static void step_downs(struct world *w)
+{
+    struct devices *d = w->devices;
+    d->calm = d->step_down = true;
+    d->faulty = NO_SERVER;
+    for (uint32_t i = 0; i < 12; i++) {
+        live(w, (200 + seed_below(&w->seed, 600)) * MS, true);
+        devices_step_down(w);
+    }
+    d->step_down = false;
+    await_clients(w, 20 * SECOND, "the last step-down");
+    d->calm = false;
+}
+
+/* Clients give up on a server, which then wakes with their last packets. */
+static void long_pauses(struct world *w)
+{
+    struct devices *d = w->devices;
+    for (uint32_t i = 0; i < 2 && !w->seed.failed; i++) {
+        const uint64_t pause_ns = (4000 + seed_below(&w->seed, 6000)) * MS;
+        live(w, SECOND, true);
+        d->calm = true;
+        d->faulty = host_of_a_sensor(w);
+        seed_trace(&w->seed, "n%u pauses for %llu ms", d->faulty, pause_ns / MS);
+        w->servers[d->faulty].node.paused_until_ns = w->now_ns + pause_ns;
+        w->totals->faults[FAULT_PAUSE]++;
+        live(w, pause_ns - SECOND, true);
+        live(w, 2 * SECOND, seed_chance(&w->seed, 500));
+        await_clients(w, 20 * SECOND, "a pause");
+        d->calm = false;
+    }
+}
+
+/* Some of its sensors end with it, and the others move. */
+static void dead_server(struct world *w)
+{
+    struct devices *d = w->devices;
+    const uint32_t host = host_of_a_sensor(w);
+    const enum fault how = seed_chance(&w->seed, 500) ? FAULT_KILL : FAULT_POWER_LOSS;
+    w->totals->faults[how]++;
+    server_end(w, &w->servers[host], how, seed_chance(&w->seed, 300) ? 0 : UINT64_MAX);
+    for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
+        struct device *sensor = &d->all[i];
+        if (sensor->host == host && seed_chance(&w->seed, 700)) {
+            device_drop(w, sensor, UINT64_MAX);
+            (void)snprintf(sensor->status, sizeof(sensor->status), "off #%u;", sensor->will);
+            ledger_expect(w, sensor->will, d->all[READER_EXACT].target, PROMISE_EXACTLY_ONCE);
+            ledger_acknowledge(w, sensor->will);
+        }
+    }
+    live(w, 2 * SECOND, true);
+    await_clients(w, WILLS_NS, "a server's end");
+    for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
+        d->all[i].away_ns = 0;
+    }
+}
+
+/* The others take it for dead. Its clients that have nothing to store do not notice. */
+static void cut_off(struct world *w)
+{
+    const uint32_t host = host_of_a_sensor(w);
+    seed_trace(&w->seed, "n%u is cut off", host);
+    for (uint32_t other = 0; other < w->server_count; other++) {
+        set_link(w, host, other, (struct rb_sim_link){ .cut = true });
+        set_link(w, other, host, (struct rb_sim_link){ .cut = true });
+    }
+    w->totals->faults[FAULT_CUT]++;
+    live(w, (12 + seed_below(&w->seed, 10)) * SECOND, false);
+}
+
+/* A reader returns to a backlog, and replaces its subscription by one with QoS 0. */
+static void lowered_qos(struct world *w)
+{
+    struct devices *d = w->devices;
+    struct device *reader = &d->all[READER_LEAST];
+    d->stay = true;
+    device_drop(w, reader, 3 * SECOND);
+    live(w, 2 * SECOND, true);
+    reader->lowered = true;
+    reader->subscribed = false;
+    await_clients(w, 20 * SECOND, "a SUBSCRIBE with QoS 0");
+    reader->lowered = reader->subscribed = false;
+    device_drop(w, reader, 0);
+    await_clients(w, 20 * SECOND, "a SUBSCRIBE with QoS 1");
+    d->stay = false;
+}
+
+void devices_scenario(struct world *w, uint64_t number)
+{
+    static void (*const scenarios[])(struct world *w) = { step_downs,  long_pauses, dead_server,
+                                                          long_pauses, cut_off,     lowered_qos };
+    scenarios[number % (sizeof(scenarios) / sizeof(scenarios[0]))](w);
+    w->devices->step_down = true;
+}
