@@ -10,6 +10,7 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
+#include "js/stream/mqtt_fence.h"
 #include "js/stream/stream_inside.h"
 
 #define SUBJECTS 4 /* with and without a subject at the end, with and without domain */
@@ -110,8 +111,8 @@ void rb_js_directs_close(struct rb_js_api *api)
 static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
 {
     struct rb_slice domain = api->account->js->settings->domain;
-    bool shared =
-        rb_js_in_cluster(api->account->js) || !rb_slice_equal(direct->name, direct->stream->name);
+    bool shared = (rb_js_in_cluster(api->account->js) && !rb_js_is_mqtt_stream(direct->stream)) ||
+                  !rb_slice_equal(direct->name, direct->stream->name);
     for (int i = 0; i < (domain.len > 0 ? SUBJECTS : 2); i++) {
         char subject[2 * RB_JS_NAME_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.DIRECT.GET.%.*s%s",
@@ -260,10 +261,12 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
 
 /* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
  * save nothing, and might name no object, or one whose chunks are gone. A follower cannot confirm a read while its
- * leader may be of release 0.2.0. */
+ * leader may be of release 0.2.0. An MQTT session must not wait for a silent replica: each server that takes itself
+ * for the leader gets its request. */
 static bool answers(const struct rb_js_stream *stream)
 {
     bool leader_only = rb_slice_starts(stream->name, RB_S("OBJ_")) ||
+                       rb_js_is_mqtt_stream(stream) ||
                        (stream->read_after_write && !rb_js_metadata_usable(stream->account->js));
     return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
 }

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
+#include "js/stream/mqtt_fence.h"
 #include "js/stream/stream_inside.h"
 #include "js/stream/tiers.h"
 #include "ringbus/check.h"
@@ -312,7 +313,8 @@ static bool prepare(struct plan *plan, bool pedantic)
         return true;
     }
     if (!rb_slice_equal(was->deliver_subject, config->deliver_subject) &&
-        rb_js_consumer_heard(stream, was)) {
+        !rb_js_mqtt_may_move(stream, was->deliver_subject, config->deliver_subject,
+                             rb_js_consumer_heard(stream, was))) {
         return refuse(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
     }
     if (find_plan(stream, config->name) == NULL &&

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "core/deliver/trace.h"
+#include "js/stream/mqtt_fence.h"
 #include "js/stream/publish.h"
 #include "js/stream/tiers.h"
 
@@ -137,7 +138,8 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
         rb_js_fast_add(stream, &command, reply, headers);
     } else if (err == RB_OK && atomic) {
         rb_js_batch_add(stream, &command, reply, headers);
-    } else if (err == RB_OK) {
+    } else if (err == RB_OK && (headers == NULL || !rb_js_is_mqtt_stream(stream) ||
+                                !rb_js_mqtt_propose(stream, &command, reply, &err))) {
         err = propose(stream, &command, reply);
     }
     if (err != RB_OK) {

@@ -6,74 +6,6 @@
 #include "js/stream/metadata.h"
 #include "js/stream/publish.h"
 
-/* Beyond these, the stream forgets the sender that has been silent longest. */
-#define SENDERS_MAX 65536u
-#define SENDERS_FIRST 4u
-
-/* ---- senders ---- */
-
-void rb_js_senders_deinit(struct rb_js_senders *senders, struct rb_budget *budget)
-{
-    rb_free(budget, senders->items, senders->cap * sizeof(*senders->items));
-    *senders = (struct rb_js_senders){ 0 };
-}
-
-/* Its index; `count`: it is not known. */
-static uint32_t find(const struct rb_js_senders *senders, uint64_t id)
-{
-    for (uint32_t at = senders->count; at > 0; at--) {
-        if (senders->items[at - 1].id == id) {
-            return at - 1;
-        }
-    }
-    return senders->count;
-}
-
-/* Replaces the sender at `at`, or adds one; it becomes the newest. False: memory refused. */
-static bool note(struct rb_js_senders *senders, struct rb_budget *budget, uint32_t at,
-                 struct rb_js_sender sender)
-{
-    at = at == SENDERS_MAX ? 0 : at;
-    if (at < senders->count) {
-        senders->count--;
-        memmove(&senders->items[at], &senders->items[at + 1],
-                (senders->count - at) * sizeof(sender));
-    } else if (senders->count == senders->cap &&
-               !RB_GROW(budget, senders->items, senders->cap, SENDERS_FIRST)) {
-        return false;
-    }
-    senders->items[senders->count++] = sender;
-    return true;
-}
-
-void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out)
-{
-    rb_js_put_number(out, senders->count);
-    for (uint32_t i = 0; i < senders->count; i++) {
-        rb_js_put_number(out, senders->items[i].id);
-        rb_js_put_number(out, senders->items[i].number);
-    }
-}
-
-enum rb_err rb_js_senders_load(struct rb_js_senders *senders, struct rb_budget *budget,
-                               struct rb_reader *reader)
-{
-    uint64_t count = rb_read_u64(reader);
-    if (count > SENDERS_MAX) {
-        return RB_ERR_CORRUPT;
-    }
-    for (; count > 0; count--) {
-        struct rb_js_sender sender = { .id = rb_read_u64(reader) };
-        sender.number = rb_read_u64(reader);
-        if (!note(senders, budget, senders->count, sender)) {
-            return RB_ERR_MEMORY;
-        }
-    }
-    return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
-}
-
-/* ---- letters ---- */
-
 /* Streams store subjects and header lines that are not valid, so this demands only what the protocol does. */
 static bool is_valid(const struct rb_command *letter)
 {
@@ -133,19 +65,19 @@ void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *co
 {
     struct rb_js_senders *senders = &stream->inside->senders;
     struct rb_reader name = rb_reader_over(command->name);
-    const struct rb_js_sender sender = { rb_read_u64(&name), command->seq };
-    uint32_t at = find(senders, sender.id);
-    uint64_t last = at < senders->count ? senders->items[at].number : 0;
-    if (sender.number <= last) {
+    const uint64_t sender = rb_read_u64(&name), last = rb_js_senders_last(senders, sender);
+    if (command->seq <= last) {
         return; /* rule 1 */
     }
     const char *why = refusal(stream, command, last);
     if (why != NULL) {
         rb_js_error_set(&outcome->error, RB_JS_E_STORE, why);
+        outcome->resend = true;
         return;
     }
     rb_js_publish_apply(stream, command, outcome);
-    if (outcome->error.code == 0 && !note(senders, stream->account->js->budget, at, sender)) {
+    if (outcome->error.code == 0 &&
+        !rb_js_senders_note(senders, stream->account->js->budget, sender, command->seq)) {
         rb_js_stream_go_offline(stream, "memory was refused while a dead letter was stored");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
     }

@@ -8,24 +8,11 @@
  *    the number never passes a letter that was refused or lost. */
 #pragma once
 
-#include "js/stream/stream.h"
+#include "js/stream/senders.h"
 
 /** The request's subject, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
 #define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."
 #define RB_JS_SENDER_BYTES 8
-
-/** State of the stream; zeroed at first. */
-struct rb_js_senders {
-    struct rb_js_sender {
-        uint64_t id, number;
-    } *items; /* by the time of their last letter, oldest first */
-    uint32_t count, cap;
-};
-
-void rb_js_senders_deinit(struct rb_js_senders *senders, struct rb_budget *budget);
-void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_senders_load(struct rb_js_senders *senders,
-                                             struct rb_budget *budget, struct rb_reader *reader);
 
 /** Checks the body of a request, and proposes it. change->done() follows, maybe before return. */
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,

@@ -1,0 +1,107 @@
+/* mqtt_fence.c - see mqtt_fence.h.
+ *
+ * 1. The answer to a write that was not above its sender's last number names that number. Only the session can tell
+ *    whether it is its own, so that the write is a repeated one, or another owner's.
+ * 2. An interest stream refuses a letter that no consumer wants, so such a message is proposed as a plain one. The
+ *    leader remembers it, and lets the next write follow the letter before it. If it has forgotten, the session
+ *    repeats that write.
+ */
+#include "js/stream/mqtt_fence.h"
+
+#include "js/stream/metadata.h"
+#include "js/stream/publish.h"
+
+/* Invariant 1. The sequence is at least that of the sender's last message. */
+static void answer_not_above(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq,
+                             uint64_t last)
+{
+    uint8_t digits[RB_MQTT_DIGITS];
+    struct rb_out out = { .budget = stream->account->js->budget };
+    rb_mqtt_put_digits(digits, last);
+    rb_out_put(&out, stream->inside->ack_head);
+    rb_out_printf(&out, "%llu,\"last\":\"%.*s\"}", (unsigned long long)seq, RB_MQTT_DIGITS,
+                  (const char *)digits);
+    if (!out.failed) {
+        rb_js_send_body(stream->account, reply, rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
+static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *given)
+{
+    const struct rb_js_replier *replier = RB_CONTAINER(waiter, struct rb_js_replier, waiter);
+    const struct rb_js_outcome *outcome = given;
+    struct rb_js_stream *stream = replier->ctx;
+    if (err != RB_OK) {
+        rb_js_stream_refuse(stream, replier->reply, err);
+        return;
+    }
+    if (outcome->error.code == 0 && outcome->seq == 0) {
+        struct rb_msgstore_state state;
+        rb_msgstore_state(stream->store, &state);
+        answer_not_above(stream, replier->reply, state.last_seq,
+                         rb_js_senders_last(&stream->inside->senders,
+                                            rb_mqtt_read_order(replier->reply).sender));
+    } else if (outcome->error.code != 0 && outcome->resend) {
+        /* An earlier write is missing, or invariant 2 holds since this one was proposed. */
+        rb_js_stream_refuse(stream, replier->reply, RB_ERR_LEADER);
+    } else {
+        rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
+    }
+}
+
+/* Invariant 2. True: the write is to be a plain message. */
+static bool passes(struct rb_js_stream *stream, struct rb_slice subject,
+                   struct rb_mqtt_order *order)
+{
+    struct rb_js_senders *senders = &stream->inside->senders;
+    const size_t at = order->sender % RB_JS_PASSED_COUNT;
+    if (senders->passed != NULL && senders->passed[at].sender == order->sender &&
+        senders->passed[at].number == order->previous) {
+        order->previous = senders->passed[at].previous;
+    }
+    if (senders->passed != NULL && senders->passed[at].sender == order->sender) {
+        senders->passed[at] = (struct rb_js_passed){ 0 };
+    }
+    if (stream->config->retention != RB_JS_INTEREST || rb_js_stream_wanted(stream, subject) ||
+        order->number <= rb_js_senders_last(senders, order->sender)) {
+        return false;
+    }
+    if (senders->passed == NULL) {
+        senders->passed =
+            rb_alloc(stream->account->js->budget, RB_JS_PASSED_COUNT * sizeof(*senders->passed));
+    }
+    if (senders->passed != NULL) {
+        senders->passed[at] =
+            (struct rb_js_passed){ order->sender, order->number, order->previous };
+    }
+    return true;
+}
+
+bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *command,
+                        struct rb_slice reply, enum rb_err *ret_err)
+{
+    struct rb_mqtt_order order = rb_mqtt_read_order(reply);
+    if (order.number == 0 || !rb_js_metadata_usable(stream->account->js) ||
+        stream->config->allow_msg_counter || passes(stream, command->subject, &order)) {
+        return false;
+    }
+    uint8_t sender[RB_JS_SENDER_BYTES];
+    struct rb_writer writer = rb_writer_over(sender, sizeof(sender));
+    struct rb_command letter = *command;
+    rb_write_u64(&writer, order.sender);
+    letter.type = RB_COMMAND_LETTER;
+    letter.name = rb_slice_of(sender, sizeof(sender));
+    letter.seq = order.number;
+    letter.value = order.previous;
+    rb_js_stream_stamp(stream, &letter);
+    *ret_err = rb_js_group_propose_reply(&stream->group, &letter, applied, stream, reply);
+    return true;
+}
+
+bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
+                         struct rb_slice to, bool heard)
+{
+    const uint64_t number = rb_js_is_mqtt_stream(stream) ? rb_mqtt_deliver_number(to) : 0;
+    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
+}

@@ -1,0 +1,23 @@
+/* mqtt_fence.h - the leader of one of MQTT's streams stores a session's numbered writes in order and once, and refuses
+ * those of an owner that was replaced (proto/mqtt_order.h).
+ *
+ * It proposes them as letters (letters.h), which replicas of release 0.3.0 apply in the same way. */
+#pragma once
+
+#include "js/stream/stream.h"
+#include "proto/mqtt_order.h"
+
+static inline bool rb_js_is_mqtt_stream(const struct rb_js_stream *stream)
+{
+    return rb_slice_starts(stream->name, RB_S(RB_MQTT_STREAM_PREFIX));
+}
+
+/** Proposes a PUBLISH command that has no stamp yet. False: it is to be proposed as any other. */
+bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *command,
+                        struct rb_slice reply, enum rb_err *ret_err);
+/**
+ * Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
+ * count against a session's later owner: the earlier one may stand still.
+ */
+bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
+                         struct rb_slice to, bool heard);
