@@ -57,6 +57,12 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
 
 void rb_conn_want_end(struct rb_conn *conn, enum rb_close_reason reason, bool drop_output)
 {
+    /* An MQTT client need not wait for answers, so what it sent before it closed is carried out. */
+    if (conn->mqtt != NULL && conn->held_head != NULL && rb_conn_open(conn) &&
+        (reason == RB_CLOSE_READ || reason == RB_CLOSE_WRITE) && conn->failed) {
+        conn->done = true;
+        return;
+    }
     if (conn->end_reason == RB_CLOSE_NONE) {
         conn->end_reason = (uint8_t)reason;
     }

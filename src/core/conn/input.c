@@ -18,6 +18,23 @@
  * payload that nats-server recommends, 8 MiB, takes 32. */
 #define BULK_RECEIVES 40
 
+#define AHEAD_BYTES (64u << 10)
+#define AHEAD_RECEIVES 32u
+
+/* True while a paused MQTT client's input is still read. If the client has closed, the answer that it is paused for
+ * resets the connection, and the transport reads no more. */
+static bool reads_ahead(const struct rb_conn *conn)
+{
+    uint32_t bytes = 0, count = 0;
+    if (conn->mqtt == NULL || !conn->paused || conn->done) {
+        return false;
+    }
+    for (const struct rb_buf *buf = conn->held_head; buf != NULL; buf = buf->next, count++) {
+        bytes += buf->len;
+    }
+    return bytes < AHEAD_BYTES && count < AHEAD_RECEIVES;
+}
+
 /* Invariant 2: keeps `input` for later and stops the transport. */
 static void hold_input(struct rb_conn *conn, struct rb_slice input)
 {
@@ -36,7 +53,9 @@ static void hold_input(struct rb_conn *conn, struct rb_slice input)
         conn->held_tail->next = buf;
     }
     conn->held_tail = buf;
-    rb_conn_stall(conn);
+    if (!reads_ahead(conn)) {
+        rb_conn_stall(conn);
+    }
 }
 
 void rb_conn_stall(struct rb_conn *conn)
@@ -55,6 +74,9 @@ void rb_conn_stall(struct rb_conn *conn)
 void rb_conn_unpause(struct rb_conn *conn)
 {
     conn->paused = false;
+    if (conn->held_head != NULL) {
+        rb_conn_stall(conn);
+    }
     if (!conn->credit && rb_list_empty(&conn->stalled_link)) {
         rb_list_append(&conn->core->stalled, &conn->stalled_link);
     }
@@ -187,6 +209,9 @@ void rb_conn_resume(struct rb_core *core)
                                : is_gated(conn, 0)     ? &core->gated
                                                        : &core->stalled,
                                link);
+            } else if (rb_conn_open(conn) && reads_ahead(conn)) {
+                conn->credit = true;
+                rb_transport_credit(core->transport, conn->id, true);
             }
         } else if (rb_conn_open(conn) && conn->done) {
             rb_conn_want_end(conn, RB_CLOSE_CLIENT, false);
