@@ -252,6 +252,9 @@ static void fire(struct rb_conn *conn)
     if (session->pubrel_ns != 0 && session->pubrel_ns <= core->now_ns) {
         rb_mqtt_repeat_pubrels(session);
     }
+    if (rb_mqtt_is_in_doubt(session)) {
+        rb_mqtt_wake(session);
+    }
     const uint64_t due_ns =
         silence_ns == 0 ? core->now_ns + 3600 * SECOND_NS : conn->last_in_ns + silence_ns;
     if (due_ns > core->now_ns) {

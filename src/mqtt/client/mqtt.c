@@ -22,6 +22,7 @@ enum rb_err rb_mqtt_create(struct rb_core *core, struct rb_mqtt **ret_mqtt)
     rb_out_init(&mqtt->scratch, core->budget);
     rb_mqtt_accounts_init(mqtt);
     rb_mqtt_sessions_init(mqtt);
+    rb_mqtt_search_init(mqtt);
     core->on_timer[RB_TIMER_MQTT] = fire;
     core->mqtt =
         (struct rb_core_mqtt){ .open = rb_mqtt_open, .imported = rb_mqtt_imported, .ctx = mqtt };
@@ -65,6 +66,7 @@ void rb_mqtt_destroy(struct rb_mqtt *mqtt)
     while (!rb_list_empty(&mqtt->due)) {
         rb_mqtt_session_free(RB_CONTAINER(mqtt->due.next, struct rb_mqtt_session, link));
     }
+    rb_wheel_disarm(&core->wheel, &mqtt->search.timer);
     rb_chore_cancel(&mqtt->chore);
     rb_map_deinit(&mqtt->sessions);
     rb_mqtt_accounts_deinit(mqtt);

@@ -7,6 +7,7 @@
 #include "core/account/account.h"
 #include "mqtt/options.h"
 #include "mqtt/wire/message.h"
+#include "proto/mqtt_order.h"
 
 #define RB_MQTT_INBOX "$MQTT.JSA."
 #define RB_MQTT_INBOX_LEN (sizeof(RB_MQTT_INBOX) - 1 + 16)
@@ -34,6 +35,7 @@ enum {
     RB_MQTT_E_STREAM_IN_USE = 10058,
     RB_MQTT_E_NO_STREAM = 10059,
     RB_MQTT_E_WRONG_SEQUENCE = 10071,
+    RB_MQTT_E_STORE = 10077,
     RB_MQTT_E_CONSUMER_EXISTS = 10148,
     RB_MQTT_E_BUSY = 10167,
 };
@@ -46,7 +48,7 @@ struct rb_mqtt_timer {
 
 enum rb_mqtt_result {
     RB_MQTT_DONE,
-    RB_MQTT_RETRY,   /* no answer came, or an error that passes; it may have taken effect */
+    RB_MQTT_RETRY, /* no answer came in time, or the state has changed; it may have taken effect */
     RB_MQTT_REFUSED, /* by a limit, for example */
 };
 
@@ -61,11 +63,46 @@ struct rb_mqtt_wait {
 /** Borrowed for the call. */
 struct rb_mqtt_answer {
     enum rb_mqtt_result result;
-    uint32_t error;   /* JetStream's code; 0: none */
-    uint64_t seq;     /* of a stored message */
+    uint32_t error; /* JetStream's code; 0: none */
+    uint64_t
+        seq; /* of a stored message; of a lane's repeated write, a later one of no other owner's */
+    uint64_t number;  /* of a lane's write */
+    bool repeated;    /* an earlier attempt may have taken effect */
     bool more;        /* a get has left messages out */
     bool by_leaf;     /* it came over a leaf node connection */
     json_t *document; /* of a request to the API; NULL: there is none */
+};
+
+/**
+ * Writes to one stream, which it stores in this order, and each once: it remembers the sender's last number, and
+ * stores only a write with a higher one, and only after the write before it.
+ */
+struct rb_mqtt_lane {
+    struct rb_list writes; /* without an answer */
+    struct rb_mqtt_writer *writer;
+    uint64_t sender;
+    bool goes_on; /* all are sent again with the first one */
+    bool broken;  /* its writes fail at once */
+};
+
+enum rb_mqtt_lane_name {
+    /* The writer numbers these. So the stream refuses those of an owner whose successor has written. */
+    RB_MQTT_LANE_MESSAGES,
+    RB_MQTT_LANE_HELD,
+    RB_MQTT_LANE_RETAINED,
+    /* Each owner gives these the same number, so the stream stores one of their writes. */
+    RB_MQTT_LANE_RELEASED,
+    RB_MQTT_LANE_WILL,
+    RB_MQTT_LANE_COUNT
+};
+
+/** The lanes of a session. */
+struct rb_mqtt_writer {
+    struct rb_mqtt_lane lanes[RB_MQTT_LANE_COUNT];
+    uint64_t number; /* the last one that it has given out */
+    /** A stream's number above those; 0: none. Writes then wait for rb_mqtt_writer_begin() or _break(). */
+    uint64_t ahead;
+    void (*overtaken)(struct rb_mqtt_writer *writer); /* says so */
 };
 
 /** What becomes of a request's answer. Both functions may be NULL, and may make requests. */
@@ -77,6 +114,10 @@ struct rb_mqtt_call {
     /** Takes each message of a get. Its subject lacks the stream's prefix. */
     void (*found)(void *item, uint64_t seq, const struct rb_mqtt_message *message);
     const struct rb_conn *publisher; /* whom a slow disk is to hold back; NULL: nobody */
+    struct rb_mqtt_lane *lane; /* of a message to be stored; NULL: it is safe to repeat as it is */
+    uint64_t number;           /* in a lane whose numbers are given */
+    uint32_t number_offset;    /* where the payload has the digits of its number; 0: nowhere */
+    bool once;                 /* it is not repeated */
 };
 
 struct rb_mqtt_js {
@@ -87,9 +128,10 @@ struct rb_mqtt_js {
     struct rb_internal_sub answers;
     struct rb_map requests;
     uint64_t request_count;
-    struct rb_slice domain; /* in the subjects of records; allocated */
-    bool remote;            /* the API's subjects have it, too */
-    char why[256];          /* of the last failure */
+    struct rb_mqtt_sent *sent; /* of request.c */
+    struct rb_slice domain;    /* in the subjects of records; allocated */
+    bool remote;               /* the API's subjects have it, too */
+    char why[256];             /* of the last failure */
 
     /* Of streams.c */
     bool ready;   /* the streams were found, and nothing has put that in doubt */
@@ -128,7 +170,8 @@ static inline void rb_mqtt_wait_release(struct rb_mqtt_wait *wait, enum rb_mqtt_
     }
 }
 
-/* request.c. Each request gets one answer, after js_api_timeout at the latest. */
+/* request.c. Each request gets one answer. It is repeated until JetStream has been silent or
+ * unavailable for js_api_timeout. */
 
 /** `js` is zeroed. RB_ERR_MEMORY: nothing is left to undo. */
 RB_MUST_CHECK enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account);
@@ -144,9 +187,9 @@ void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, st
 /** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);
-/** Removes the messages that match `filter`. */
+/** Removes the messages that match `filter`, up to `last_seq`; 0: all. */
 void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
-                      const struct rb_mqtt_call *call);
+                      uint64_t last_seq, const struct rb_mqtt_call *call);
 /** Sends `body`, and frees it, to "$JS.API.<verb>.<stream>[.<consumer>]". */
 void rb_mqtt_js_ask(struct rb_mqtt_js *js, const char *verb, enum rb_mqtt_stream stream,
                     const char *consumer, struct rb_out *body, const struct rb_mqtt_call *call);
@@ -157,6 +200,27 @@ void rb_mqtt_js_tell(struct rb_mqtt_js *js, struct rb_slice subject, struct rb_s
 void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
                             enum rb_mqtt_stream stream, struct rb_slice key);
 const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream);
+
+/* lane.c */
+
+void rb_mqtt_writer_init(struct rb_mqtt_writer *writer,
+                         void (*overtaken)(struct rb_mqtt_writer *writer));
+/** Call when the session's record has the epoch. Writes without an answer get new numbers. */
+void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js *js,
+                          struct rb_slice client_id, uint64_t epoch);
+/** Fails its writes, and later ones, with RB_MQTT_RETRY. */
+void rb_mqtt_writer_break(struct rb_mqtt_writer *writer);
+/** Lets it write again, when no write is left and none of the client's can follow a failed one. */
+void rb_mqtt_writer_mend(struct rb_mqtt_writer *writer);
+/** Returns the first epoch whose numbers are above this one. */
+uint64_t rb_mqtt_epoch_above(uint64_t number);
+/** Asserts its rules, and returns how many writes it has. */
+uint32_t rb_mqtt_check_writer(const struct rb_mqtt_writer *writer);
+
+static inline uint64_t rb_mqtt_writer_next(struct rb_mqtt_writer *writer)
+{
+    return ++writer->number;
+}
 
 /* streams.c */
 

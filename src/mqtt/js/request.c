@@ -3,8 +3,10 @@
  * 1. An answer may come inside the call that sends its request.
  * 2. The subjects of the streams cross leaf node connections, so another domain's stream may answer
  *    as well. Such an answer is ignored: it says nothing about this domain's disk.
+ * 3. The reply subject is the inbox, then "ID-ATTEMPT", then the numbers of a lane's write. An answer
+ *    to any attempt counts, and a get takes each message once.
  */
-#include "mqtt/js/js.h"
+#include "mqtt/js/request.h"
 
 #include <stdio.h>
 
@@ -16,6 +18,10 @@
 
 #define SUBJECT_MAX (RB_MQTT_TOPIC_MAX + RB_MQTT_DOMAIN_MAX + 64)
 #define BATCH_MAX 1024
+#define SILENCE_NS UINT64_C(500000000) /* before the next attempt, and as much again for each */
+#define SILENCE_BYTES (128u << 10)
+#define PAUSE_NS UINT64_C(20000000)    /* after an error */
+#define MISSING_NS UINT64_C(200000000) /* without responders, before the streams are checked */
 
 static const struct {
     const char *name;
@@ -27,17 +33,6 @@ static const struct {
     [RB_MQTT_HELD] = STREAM("$MQTT_qos2in", "$MQTT.qos2.in."),
     [RB_MQTT_RETAINED] = STREAM("$MQTT_rmsgs", "$MQTT.rmsgs."),
     [RB_MQTT_PUBRELS] = STREAM("$MQTT_out", "$MQTT.out."),
-};
-
-enum kind { STORE, GET, ASK, TELL };
-
-struct request {
-    struct rb_mqtt_timer timer;
-    struct rb_mqtt_js *js;
-    uint64_t number;
-    struct rb_mqtt_call call;
-    enum kind kind;
-    enum rb_mqtt_stream stream;
 };
 
 const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream)
@@ -66,22 +61,28 @@ void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
     rb_out_string(out, subject_of(js, stream, key, subject));
 }
 
-/* Answers */
+/* The life of a request */
+
+/** An attempt that is being delivered. */
+struct rb_mqtt_sent {
+    struct rb_mqtt_sent *outer;
+    const struct rb_mqtt_request *request;
+    bool ended; /* the request remains to be freed */
+};
 
 static uint64_t request_hash(const void *item)
 {
-    return rb_map_hash_number(((const struct request *)item)->number);
+    return rb_map_hash_number(((const struct rb_mqtt_request *)item)->id);
 }
 
 static bool request_equal(const void *item, struct rb_slice key)
 {
-    return memcmp(&((const struct request *)item)->number, key.ptr, sizeof(uint64_t)) == 0;
+    return memcmp(&((const struct rb_mqtt_request *)item)->id, key.ptr, sizeof(uint64_t)) == 0;
 }
 
-static struct request *find(const struct rb_mqtt_js *js, uint64_t number)
+struct rb_mqtt_request *rb_mqtt_request_find(const struct rb_mqtt_js *js, uint64_t id)
 {
-    return rb_map_find(&js->requests, rb_map_hash_number(number),
-                       rb_slice_of(&number, sizeof(number)));
+    return rb_map_find(&js->requests, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
 }
 
 static void answer_call(const struct rb_mqtt_call *call, const struct rb_mqtt_answer *answer)
@@ -90,61 +91,161 @@ static void answer_call(const struct rb_mqtt_call *call, const struct rb_mqtt_an
                                                             : call->answered(call->item, answer));
 }
 
-static void finish(struct request *request, const struct rb_mqtt_answer *answer)
+static void free_request(struct rb_mqtt_request *request)
 {
-    struct rb_mqtt_js *js = request->js;
+    rb_free(request->js->core->budget, request,
+            sizeof(*request) + request->subject_len + request->payload_len);
+}
+
+void rb_mqtt_request_end(struct rb_mqtt_request *request, const struct rb_mqtt_answer *answer)
+{
     const struct rb_mqtt_call call = request->call;
-    rb_wheel_disarm(&js->core->wheel, &request->timer.timer);
-    (void)rb_map_remove(&js->requests, rb_map_hash_number(request->number), request);
-    rb_free(js->core->budget, request, sizeof(*request));
+    rb_list_remove(&request->link);
+    (void)rb_map_remove(&request->js->requests, request_hash(request), request);
+    rb_wheel_disarm(&request->js->core->wheel, &request->timer.timer);
+    struct rb_mqtt_sent *sent = request->js->sent;
+    while (sent != NULL && sent->request != request) {
+        sent = sent->outer;
+    }
+    if (sent == NULL) {
+        free_request(request);
+    } else {
+        sent->ended = true;
+    }
     answer_call(&call, answer);
 }
 
-static void explain(const struct request *request, struct rb_slice why)
+static void explain(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice why)
 {
     uint8_t line[160];
-    (void)snprintf(request->js->why, sizeof(request->js->why), "stream %s: %.*s",
-                   streams[request->stream].name, (int)rb_format_line(line, sizeof(line), why),
-                   (const char *)line);
+    (void)snprintf(js->why, sizeof(js->why), "stream %s: %.*s", streams[stream].name,
+                   (int)rb_format_line(line, sizeof(line), why), (const char *)line);
 }
 
-static void fail(struct request *request, struct rb_slice why)
+static void give_up(struct rb_mqtt_request *request)
 {
-    if (request->kind != TELL) {
+    if (request->kind != RB_MQTT_TELL) {
         request->js->ready = false; /* a person may have deleted or changed the stream */
     }
-    explain(request, why);
-    finish(request, &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
+    if (request->call.lane != NULL) {
+        rb_mqtt_lane_break(request->call.lane);
+    } else {
+        rb_mqtt_request_end(request, &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
+    }
 }
 
-static void time_out(struct rb_mqtt_timer *timer)
+static void arm(struct rb_mqtt_request *request, uint64_t after_ns)
 {
-    fail(RB_CONTAINER(timer, struct request, timer), RB_S("no answer within js_api_timeout"));
+    struct rb_core *core = request->js->core;
+    const uint64_t due_ns = core->now_ns + after_ns,
+                   end_ns = request->since_ns + request->timeout_ns;
+    rb_wheel_arm(&core->wheel, &request->timer.timer,
+                 due_ns < end_ns && !request->call.once ? due_ns : end_ns);
 }
 
-static bool passes(uint32_t error)
+void rb_mqtt_request_await(struct rb_mqtt_request *request)
+{
+    const uint64_t part_ns = request->timeout_ns / 8;
+    request->silent = true;
+    arm(request,
+        (part_ns < SILENCE_NS ? part_ns : SILENCE_NS) * (1 + request->payload_len / SILENCE_BYTES));
+}
+
+/* An attempt has failed for a reason that passes, such as an election. */
+static void put_off(struct rb_mqtt_request *request, struct rb_slice why)
+{
+    explain(request->js, request->stream, why);
+    if (request->call.once) {
+        give_up(request);
+        return;
+    }
+    const uint64_t pause_ns = PAUSE_NS + (request->js->core->now_ns - request->since_ns) / 8;
+    request->silent = false;
+    arm(request, pause_ns < SILENCE_NS ? pause_ns : SILENCE_NS);
+}
+
+static void take_no_responders(struct rb_mqtt_request *request)
+{
+    struct rb_mqtt_js *js = request->js;
+    const bool checks = request->kind != RB_MQTT_ASK && !request->call.once &&
+                        js->core->now_ns - request->since_ns >= MISSING_NS;
+    if (request->kind == RB_MQTT_TELL) { /* its consumer or owner may be gone for good */
+        explain(js, request->stream, RB_S("no responders"));
+        give_up(request);
+        return;
+    }
+    put_off(request, RB_S("no responders"));
+    if (checks) {
+        rb_mqtt_js_check(js);
+    }
+}
+
+static void fire(struct rb_mqtt_timer *timer)
+{
+    struct rb_mqtt_request *request = RB_CONTAINER(timer, struct rb_mqtt_request, timer);
+    if (request->js->core->now_ns >= request->since_ns + request->timeout_ns) {
+        if (request->silent) {
+            explain(request->js, request->stream, RB_S("no answer within js_api_timeout"));
+        }
+        give_up(request);
+        return;
+    }
+    rb_mqtt_request_await(request);
+    if (request->call.lane != NULL) {
+        rb_mqtt_lane_repeat(request);
+    } else {
+        rb_mqtt_request_send(request, 0);
+    }
+}
+
+/* Answers */
+
+/* `last`: as for rb_mqtt_lane_answered(). */
+static void finish(struct rb_mqtt_request *request, struct rb_mqtt_answer *answer, uint32_t attempt,
+                   uint64_t last)
+{
+    answer->repeated = request->attempt > 1;
+    if (request->call.lane != NULL) {
+        rb_mqtt_lane_answered(request, answer, attempt, last);
+    } else {
+        rb_mqtt_request_end(request, answer);
+    }
+}
+
+/* True if the same request may succeed later. A stream that closes cancels what waits. */
+static bool passes(uint32_t error, struct rb_slice description)
 {
     return error == RB_MQTT_E_UNAVAILABLE || error == RB_MQTT_E_NOT_LEADER ||
-           error == RB_MQTT_E_CONSUMER_IN_USE || error == RB_MQTT_E_STREAM_IN_USE ||
-           error == RB_MQTT_E_NO_STREAM || error == RB_MQTT_E_WRONG_SEQUENCE ||
-           error == RB_MQTT_E_BUSY || error == RB_MQTT_E_NO_PEERS;
+           error == RB_MQTT_E_BUSY ||
+           (error == RB_MQTT_E_STORE &&
+            rb_slice_equal(description, rb_slice_text(rb_err_text(RB_ERR_CANCELED))));
 }
 
-static void take_document(struct request *request, struct rb_slice body, bool by_leaf)
+/* True if another one may, after a look at the state. */
+static bool conflicts(uint32_t error)
+{
+    return error == RB_MQTT_E_CONSUMER_IN_USE || error == RB_MQTT_E_STREAM_IN_USE ||
+           error == RB_MQTT_E_NO_STREAM || error == RB_MQTT_E_WRONG_SEQUENCE ||
+           error == RB_MQTT_E_NO_PEERS;
+}
+
+static void take_document(struct rb_mqtt_request *request, struct rb_slice body, bool by_leaf,
+                          uint32_t attempt)
 {
     struct rb_mqtt_answer answer = { .document = rb_json_load(body), .by_leaf = by_leaf };
     const json_t *error = json_object_get(answer.document, "error");
-    if (answer.document == NULL) {
-        fail(request, RB_S("its answer is no JSON"));
-        return;
+    const struct rb_slice description = rb_mqtt_json_text(json_object_get(error, "description"));
+    answer.error = (uint32_t)rb_mqtt_json_number(json_object_get(error, "err_code"));
+    if (answer.document == NULL || passes(answer.error, description)) {
+        put_off(request, answer.document == NULL ? RB_S("its answer is no JSON") : description);
+    } else {
+        if (error != NULL) {
+            answer.result = conflicts(answer.error) ? RB_MQTT_RETRY : RB_MQTT_REFUSED;
+            request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM;
+            explain(request->js, request->stream, description);
+        }
+        finish(request, &answer, attempt, 0);
     }
-    if (error != NULL) {
-        answer.error = (uint32_t)rb_mqtt_json_number(json_object_get(error, "err_code"));
-        answer.result = passes(answer.error) ? RB_MQTT_RETRY : RB_MQTT_REFUSED;
-        request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM;
-        explain(request, rb_mqtt_json_text(json_object_get(error, "description")));
-    }
-    finish(request, &answer);
     json_decref(answer.document);
 }
 
@@ -161,132 +262,206 @@ static struct rb_slice member(struct rb_slice body, struct rb_slice before, cons
 }
 
 /* One comes for each message, so a success is read without a JSON parser. */
-static void take_pub_ack(struct request *request, struct rb_slice body, bool by_leaf)
+static void take_pub_ack(struct rb_mqtt_request *request, struct rb_slice body, bool by_leaf,
+                         uint32_t attempt)
 {
     const struct rb_mqtt_js *js = request->js;
+    const bool stored = rb_slice_starts(body, RB_S("{\"stream\":"));
     struct rb_mqtt_answer answer = { .result = RB_MQTT_DONE };
-    if (by_leaf && !js->by_leaf) {
+    if ((by_leaf && !js->by_leaf) ||
+        (stored && js->domain.len > 0 &&
+         !rb_slice_equal(member(body, RB_S("\"domain\":\""), "\""), js->domain))) {
         return; /* invariant 2 */
     }
-    if (!rb_slice_starts(body, RB_S("{\"stream\":"))) {
-        take_document(request, body, by_leaf);
-    } else if (js->domain.len == 0 ||
-               rb_slice_equal(member(body, RB_S("\"domain\":\""), "\""), js->domain)) {
-        (void)rb_slice_decimal(member(body, RB_S("\"seq\":"), ",}"), 18, &answer.seq);
-        finish(request, &answer);
+    if (request->call.lane != NULL && !rb_mqtt_lane_hears(request, attempt)) {
+        return;
     }
+    if (!stored) {
+        take_document(request, body, by_leaf, attempt);
+        return;
+    }
+    (void)rb_slice_decimal(member(body, RB_S("\"seq\":"), ",}"), 18, &answer.seq);
+    finish(request, &answer, attempt,
+           body.ptr[body.len - 2] == '"'
+               ? rb_mqtt_read_digits(member(body, RB_S("\"last\":\""), "\""))
+               : 0);
 }
 
-static void take_found(struct request *request, const struct rb_msg *msg, uint32_t status)
+static void take_found(struct rb_mqtt_request *request, const struct rb_msg *msg, uint32_t status)
 {
     const struct rb_slice header = rb_slice_of(msg->payload.ptr, msg->header_len);
     uint8_t bytes[SUBJECT_MAX];
     uint64_t number = 0;
     if (status != 0) {
         (void)rb_slice_decimal(rb_header_get(header, RB_S("Nats-Num-Pending")), 18, &number);
-        finish(request, &(struct rb_mqtt_answer){ .more = number > 0 });
+        rb_mqtt_request_end(request, &(struct rb_mqtt_answer){ .more = number > 0 });
         return;
     }
     const struct rb_slice subject = rb_header_get(header, RB_S("Nats-Subject"));
     const struct rb_slice prefix = subject_of(request->js, request->stream, RB_S(""), bytes);
     if (subject.len > prefix.len && rb_slice_starts(subject, prefix) &&
-        rb_slice_decimal(rb_header_get(header, RB_S("Nats-Sequence")), 18, &number)) {
+        rb_slice_decimal(rb_header_get(header, RB_S("Nats-Sequence")), 18, &number) &&
+        number > request->found_seq) {
         const struct rb_mqtt_message message = {
             .subject = rb_slice_of(subject.ptr + prefix.len, subject.len - prefix.len),
             .payload = msg->payload,
             .header_len = msg->header_len,
         };
+        request->found_seq = number;
+        request->since_ns = request->js->core->now_ns;
+        rb_mqtt_request_await(request);
         request->call.found(request->call.item, number, &message);
     }
 }
 
-static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+/* Invariant 3. */
+static struct rb_mqtt_request *request_of(const struct rb_mqtt_js *js, struct rb_slice reply,
+                                          uint32_t *ret_attempt)
 {
     const size_t skip = RB_MQTT_INBOX_LEN + 1;
+    struct rb_slice rest = rb_slice_of(reply.ptr + skip, reply.len - skip), first, second;
+    uint64_t id, attempt;
+    if (!rb_slice_next_part(&rest, '-', &first) ||
+        !rb_slice_next_part(&rest, RB_MQTT_MARK, &second) || !rb_slice_decimal(first, 18, &id) ||
+        !rb_slice_decimal(second, 9, &attempt)) {
+        return NULL;
+    }
+    *ret_attempt = (uint32_t)attempt;
+    return rb_mqtt_request_find(js, id);
+}
+
+static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
     const struct rb_slice header = rb_slice_of(msg->payload.ptr, msg->header_len);
     const struct rb_slice body =
         rb_slice_of(msg->payload.ptr + header.len, msg->payload.len - header.len);
     const uint32_t status = header.len == 0 ? 0 : rb_header_status(header);
     const bool by_leaf = msg->origin.kind == RB_ORIGIN_LEAF;
-    uint64_t number = 0;
-    (void)rb_slice_decimal(rb_slice_of(msg->subject.ptr + skip, msg->subject.len - skip), 18,
-                           &number);
-    struct request *request = find(ctx, number);
+    uint32_t attempt;
+    struct rb_mqtt_request *request = request_of(ctx, msg->subject, &attempt);
     if (request == NULL) {
         return true;
     }
-    if (request->kind == GET && (status == 0 || status == 204 || status == 404)) {
+    if (request->kind == RB_MQTT_GET && (status == 0 || status == 204 || status == 404)) {
         take_found(request, msg, status);
-    } else if (status != 0) {
+    } else if (status == 0 && request->kind == RB_MQTT_STORE) {
+        take_pub_ack(request, body, by_leaf, attempt);
+    } else if (status == 0 && request->kind == RB_MQTT_ASK) {
+        take_document(request, body, by_leaf, attempt);
+    } else if (status == 0) {
+        rb_mqtt_request_end(request, &(struct rb_mqtt_answer){ .result = RB_MQTT_DONE });
+    } else if (request->call.lane != NULL && !rb_mqtt_lane_hears(request, attempt)) {
+        return true;
+    } else if (status == 503) {
+        take_no_responders(request);
+    } else {
         char why[32];
         (void)snprintf(why, sizeof(why), "status %u", status);
-        fail(request, status == 503 ? RB_S("no responders") : rb_slice_text(why));
-    } else if (request->kind == STORE) {
-        take_pub_ack(request, body, by_leaf);
-    } else if (request->kind == ASK) {
-        take_document(request, body, by_leaf);
-    } else {
-        finish(request, &(struct rb_mqtt_answer){ .result = RB_MQTT_DONE });
+        put_off(request, rb_slice_text(why));
     }
     return true;
 }
 
 /* Requests */
 
-/* `msg` NULL: there was no memory for it. */
-static void send_request(const struct request *model, struct rb_msg *msg, uint64_t timeout_ns)
+void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
+{
+    struct rb_mqtt_js *js = request->js;
+    const struct rb_mqtt_lane *lane = request->call.lane;
+    const uint64_t id = request->id;
+    const uint32_t attempt = ++request->attempt;
+    uint8_t reply[RB_MQTT_INBOX_LEN + 2 * 21 + RB_MQTT_ORDER_LEN];
+    uint8_t *at = mempcpy(reply, js->inbox, RB_MQTT_INBOX_LEN);
+    *at++ = '.';
+    at += rb_format_decimal(at, id);
+    *at++ = '-';
+    at += rb_format_decimal(at, attempt);
+    if (lane != NULL) {
+        rb_mqtt_put_order(at,
+                          (struct rb_mqtt_order){ lane->sender, request->call.number, previous });
+        at += RB_MQTT_ORDER_LEN;
+    }
+    const struct rb_msg msg = {
+        .subject = rb_slice_of(request->bytes, request->subject_len),
+        .reply = rb_slice_of(reply, (size_t)(at - reply)),
+        .payload = rb_slice_of(request->bytes + request->subject_len, request->payload_len),
+        .header_len = request->header_len,
+        .origin = request->origin,
+        .published_ns = js->core->now_ns,
+    };
+    /* Invariant 1: other subscribers may get the bytes after the answer. */
+    struct rb_mqtt_sent sent = { .outer = js->sent, .request = request };
+    js->sent = &sent;
+    const bool heard = rb_deliver_publish(js->account, &msg);
+    js->sent = sent.outer;
+    if (sent.ended) {
+        free_request(request);
+    } else if (!heard && (lane == NULL || rb_mqtt_lane_hears(request, attempt))) {
+        take_no_responders(request);
+    }
+}
+
+/* `message` NULL: there was no memory for it. */
+static void begin_request(const struct rb_mqtt_request *model,
+                          const struct rb_mqtt_message *message)
 {
     struct rb_mqtt_js *js = model->js;
     struct rb_core *core = js->core;
-    const uint64_t number = ++js->request_count;
-    struct request *request =
-        msg == NULL ? NULL : rb_realloc(core->budget, NULL, 0, sizeof(*request));
+    const size_t bytes =
+        message == NULL ? 0 : sizeof(*model) + message->subject.len + message->payload.len;
+    struct rb_mqtt_request *request = bytes == 0 ? NULL : rb_realloc(core->budget, NULL, 0, bytes);
     rb_mqtt_wait_hold(model->call.wait);
     if (request != NULL) {
         *request = *model;
-        request->number = number;
+        request->id = ++js->request_count;
     }
-    if (request == NULL ||
-        rb_map_insert(&js->requests, rb_map_hash_number(number), request) != RB_OK) {
-        rb_free(core->budget, request, sizeof(*request));
-        explain(model, RB_S("memory budget spent"));
+    if (request == NULL || rb_map_insert(&js->requests, request_hash(request), request) != RB_OK) {
+        rb_free(core->budget, request, bytes);
+        explain(js, model->stream, RB_S("memory budget spent"));
+        if (model->call.lane != NULL) {
+            rb_mqtt_lane_break(model->call.lane);
+        }
         answer_call(&model->call, &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
         return;
     }
-    rb_mqtt_timer_init(&request->timer, time_out);
-    rb_wheel_arm(&core->wheel, &request->timer.timer, core->now_ns + timeout_ns);
-    uint8_t reply[RB_MQTT_INBOX_LEN + 21];
-    memcpy(reply, js->inbox, RB_MQTT_INBOX_LEN);
-    reply[RB_MQTT_INBOX_LEN] = '.';
-    msg->reply = rb_slice_of(reply, RB_MQTT_INBOX_LEN + 1 +
-                                        rb_format_decimal(reply + RB_MQTT_INBOX_LEN + 1, number));
-    msg->published_ns = core->now_ns;
-    const bool heard = rb_deliver_publish(js->account, msg);
-    msg->reply = RB_S("");
-    if (!heard && (request = find(js, number)) != NULL) { /* invariant 1 */
-        fail(request, RB_S("no responders"));
+    struct rb_writer writer = rb_writer_over(request->bytes, bytes - sizeof(*model));
+    rb_write_slice(&writer, message->subject);
+    rb_write_slice(&writer, message->payload);
+    request->subject_len = (uint32_t)message->subject.len;
+    request->payload_len = (uint32_t)message->payload.len;
+    request->header_len = message->header_len;
+    request->first_attempt = 1;
+    request->since_ns = core->now_ns;
+    if (request->timeout_ns == 0) {
+        request->timeout_ns = rb_mqtt_api_timeout_ns(rb_mqtt_options(core));
+    }
+    rb_list_init(&request->link);
+    rb_mqtt_timer_init(&request->timer, fire);
+    if (request->call.lane != NULL) {
+        rb_mqtt_lane_add(request);
+    } else {
+        rb_mqtt_request_await(request);
+        rb_mqtt_request_send(request, 0);
     }
 }
 
 void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
                       const struct rb_mqtt_message *message, const struct rb_mqtt_call *call)
 {
-    const struct request model = { .js = js, .call = *call, .kind = STORE, .stream = stream };
-    const uint64_t timeout_ns = rb_mqtt_api_timeout_ns(rb_mqtt_options(js->core));
+    struct rb_mqtt_request model = {
+        .js = js, .call = *call, .kind = RB_MQTT_STORE, .stream = (uint8_t)stream
+    };
     uint8_t subject[SUBJECT_MAX];
-    if (message == NULL) {
-        send_request(&model, NULL, timeout_ns);
-        return;
-    }
-    struct rb_msg msg = { .subject = subject_of(js, stream, key, subject),
-                          .payload = message->payload,
-                          .header_len = message->header_len };
     if (call->publisher != NULL) {
-        msg.origin = (struct rb_origin){ .kind = RB_ORIGIN_CLIENT,
-                                         .cid = call->publisher->cid,
-                                         .shard = (uint16_t)js->core->options.shard_index };
+        model.origin = (struct rb_origin){ .kind = RB_ORIGIN_CLIENT,
+                                           .cid = call->publisher->cid,
+                                           .shard = (uint16_t)js->core->options.shard_index };
     }
-    send_request(&model, &msg, timeout_ns);
+    begin_request(&model, message == NULL ? NULL
+                                          : &(struct rb_mqtt_message){
+                                                .subject = subject_of(js, stream, key, subject),
+                                                .payload = message->payload,
+                                                .header_len = message->header_len });
 }
 
 void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
@@ -300,7 +475,7 @@ void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, st
     rb_out_deinit(lines);
 }
 
-static void send_to_api(const struct request *model, const char *verb, const char *consumer,
+static void send_to_api(const struct rb_mqtt_request *model, const char *verb, const char *consumer,
                         struct rb_out *body)
 {
     const struct rb_mqtt_js *js = model->js;
@@ -309,18 +484,20 @@ static void send_to_api(const struct request *model, const char *verb, const cha
         subject, sizeof(subject), "$JS.%.*s%sAPI.%s.%s%s%s", js->remote ? (int)js->domain.len : 0,
         js->remote ? (const char *)js->domain.ptr : "", js->remote ? "." : "", verb,
         streams[model->stream].name, consumer == NULL ? "" : ".", consumer == NULL ? "" : consumer);
-    struct rb_msg msg = { .subject = rb_slice_text(subject),
-                          .payload = body->len == 0 ? RB_S("") : rb_out_slice(body) };
-    send_request(model, body->failed ? NULL : &msg,
-                 rb_mqtt_api_timeout_ns(rb_mqtt_options(js->core)));
+    const struct rb_mqtt_message message = { .subject = rb_slice_text(subject),
+                                             .payload =
+                                                 body->len == 0 ? RB_S("") : rb_out_slice(body) };
+    begin_request(model, body->failed ? NULL : &message);
     rb_out_deinit(body);
 }
 
 void rb_mqtt_js_ask(struct rb_mqtt_js *js, const char *verb, enum rb_mqtt_stream stream,
                     const char *consumer, struct rb_out *body, const struct rb_mqtt_call *call)
 {
-    send_to_api(&(struct request){ .js = js, .call = *call, .kind = ASK, .stream = stream }, verb,
-                consumer, body);
+    send_to_api(
+        &(struct rb_mqtt_request){
+            .js = js, .call = *call, .kind = RB_MQTT_ASK, .stream = (uint8_t)stream },
+        verb, consumer, body);
 }
 
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
@@ -331,15 +508,18 @@ void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb
                   (unsigned long long)seq, BATCH_MAX, bytes_max);
     rb_mqtt_js_put_subject(js, &body, stream, filter);
     rb_out_put(&body, RB_S("}"));
-    send_to_api(&(struct request){ .js = js, .call = *call, .kind = GET, .stream = stream },
-                "DIRECT.GET", NULL, &body);
+    send_to_api(
+        &(struct rb_mqtt_request){
+            .js = js, .call = *call, .kind = RB_MQTT_GET, .stream = (uint8_t)stream },
+        "DIRECT.GET", NULL, &body);
 }
 
 void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
-                      const struct rb_mqtt_call *call)
+                      uint64_t last_seq, const struct rb_mqtt_call *call)
 {
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_put(&body, RB_S("{\"filter\":"));
+    rb_out_printf(&body,
+                  "{\"seq\":%llu,\"filter\":", (unsigned long long)last_seq + (last_seq > 0));
     rb_mqtt_js_put_subject(js, &body, stream, filter);
     rb_out_put(&body, RB_S("}"));
     rb_mqtt_js_ask(js, "STREAM.PURGE", stream, NULL, &body, call);
@@ -348,9 +528,12 @@ void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
 void rb_mqtt_js_tell(struct rb_mqtt_js *js, struct rb_slice subject, struct rb_slice body,
                      uint64_t timeout_ns, const struct rb_mqtt_call *call)
 {
-    send_request(
-        &(struct request){ .js = js, .call = *call, .kind = TELL, .stream = RB_MQTT_MESSAGES },
-        &(struct rb_msg){ .subject = subject, .payload = body }, timeout_ns);
+    begin_request(&(struct rb_mqtt_request){ .js = js,
+                                             .call = *call,
+                                             .timeout_ns = timeout_ns,
+                                             .kind = RB_MQTT_TELL,
+                                             .stream = RB_MQTT_MESSAGES },
+                  &(struct rb_mqtt_message){ .subject = subject, .payload = body });
 }
 
 /* Start and end */
@@ -394,9 +577,9 @@ enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account)
 void rb_mqtt_js_deinit(struct rb_mqtt_js *js)
 {
     uint32_t at = 0;
-    for (struct request *request; (request = rb_map_next(&js->requests, &at)) != NULL;) {
+    for (struct rb_mqtt_request *request; (request = rb_map_next(&js->requests, &at)) != NULL;) {
         rb_wheel_disarm(&js->core->wheel, &request->timer.timer);
-        rb_free(js->core->budget, request, sizeof(*request));
+        free_request(request);
     }
     rb_map_deinit(&js->requests);
     rb_slice_free(js->core->budget, &js->domain);

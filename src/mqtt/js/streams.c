@@ -16,7 +16,7 @@ static const struct needs {
     bool expires;      /* its messages have lifetimes */
 } needs[RB_MQTT_STREAM_COUNT] = {
     [RB_MQTT_SESSIONS] = { "\"max_msgs_per_subject\":1", true, true },
-    [RB_MQTT_MESSAGES] = { "\"retention\":\"interest\"" },
+    [RB_MQTT_MESSAGES] = { "\"retention\":\"interest\"", false, true },
     [RB_MQTT_HELD] = { "\"max_msgs_per_subject\":1", true },
     [RB_MQTT_RETAINED] = { "\"max_msgs_per_subject\":1", true, true },
     [RB_MQTT_PUBRELS] = { NULL, true },

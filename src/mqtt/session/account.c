@@ -25,14 +25,29 @@ void rb_mqtt_accounts_init(struct rb_mqtt *mqtt)
     rb_map_init(&mqtt->accounts, mqtt->core->budget, 0, account_equal, account_hash);
 }
 
-/* The body is the number of the session. */
+static void wake_sessions(const struct rb_mqtt_account *account)
+{
+    uint32_t at = 0;
+    for (struct rb_mqtt_session *session;
+         (session = rb_map_next(&account->mqtt->sessions, &at)) != NULL;) {
+        if (session->account == account && session->accepted) {
+            rb_mqtt_wake(session);
+        }
+    }
+}
+
+/* The body is the number of the session; 0: any may have been taken while this shard was not reached. */
 static bool take_eviction(struct rb_account *of, void *ctx, const struct rb_msg *msg)
 {
-    const struct rb_mqtt_account *account = ctx;
+    struct rb_mqtt_account *account = ctx;
     uint64_t number = 0;
     if (msg->reply.len == 0 || !rb_slice_starts(msg->reply, RB_S(RB_MQTT_INBOX)) ||
         !rb_slice_decimal(msg->payload, 18, &number)) {
         return false;
+    }
+    if (number == 0) {
+        account->doubt_count++;
+        wake_sessions(account);
     }
     struct rb_mqtt_session *session = rb_mqtt_session_find(account->mqtt, number);
     if (session != NULL && session->account == account) {
@@ -47,18 +62,12 @@ static bool take_eviction(struct rb_account *of, void *ctx, const struct rb_msg 
 static bool take_deletion(struct rb_account *of, void *ctx, const struct rb_msg *msg)
 {
     struct rb_mqtt_account *account = ctx;
-    const struct rb_mqtt *mqtt = account->mqtt;
-    uint32_t at = 0;
     if ((msg->origin.kind == RB_ORIGIN_LEAF) != account->js.by_leaf) {
         return true; /* of another domain */
     }
     account->js.ready = false;
-    account->deleted_number = mqtt->session_count;
-    for (struct rb_mqtt_session *session; (session = rb_map_next(&mqtt->sessions, &at)) != NULL;) {
-        if (session->account == account && session->accepted) {
-            rb_mqtt_wake(session);
-        }
-    }
+    account->deleted_number = account->mqtt->session_count;
+    wake_sessions(account);
     return true;
 }
 
@@ -100,6 +109,7 @@ struct rb_mqtt_account *rb_mqtt_account_of(struct rb_mqtt *mqtt, struct rb_accou
     account->js.checking.done = streams_checked;
     rb_list_init(&account->waiting);
     rb_mqtt_sweeps_init(account);
+    rb_mqtt_watch_init(account);
     return account;
 
 fail_insert:
@@ -118,6 +128,7 @@ static void destroy(struct rb_mqtt_account *account)
     struct rb_core *core = account->js.core;
     rb_assert(account->session_count == 0);
     rb_wheel_disarm(&core->wheel, &account->timer.timer);
+    rb_mqtt_watch_deinit(account);
     rb_account_unlisten(account->js.account, &account->evictions);
     rb_account_unlisten(account->js.account, &account->deletions);
     rb_mqtt_js_deinit(&account->js);
@@ -139,10 +150,14 @@ void rb_mqtt_accounts_deinit(struct rb_mqtt *mqtt)
     rb_map_deinit(&mqtt->accounts);
 }
 
+bool rb_mqtt_is_alone(const struct rb_mqtt *mqtt)
+{
+    const struct rb_core_settings *settings = mqtt->core->settings;
+    return settings->cluster == NULL && settings->leaf == NULL && settings->gateway == NULL;
+}
+
 /* A server without a name has another one at each start. If it is alone, all records are its own. */
 bool rb_mqtt_is_own_origin(const struct rb_mqtt *mqtt, struct rb_slice origin)
 {
-    const struct rb_core_settings *settings = mqtt->core->settings;
-    return rb_slice_equal(origin, rb_slice_text(mqtt->origin)) ||
-           (settings->cluster == NULL && settings->leaf == NULL && settings->gateway == NULL);
+    return rb_slice_equal(origin, rb_slice_text(mqtt->origin)) || rb_mqtt_is_alone(mqtt);
 }

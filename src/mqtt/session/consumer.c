@@ -9,20 +9,21 @@
  *    stream of the sessions, and the last one to quit deletes the consumer.
  * 3. A gap in the sequence of an own consumer shows that deliveries were lost with a link or a
  *    leader. Later ones must not overtake them, so it gets another deliver subject then, too.
- * 4. The answer to CREATE says where that sequence goes on. A delivery that comes before it may be a
- *    new leader's, ahead of the old one's, so it counts as a gap. Not twice in a row, since a
- *    JetStream may always be that fast.
+ * 4. The answer to CREATE says where that sequence goes on. The session listens only then, so no
+ *    delivery comes before it.
+ * 5. The deliver subject ends with a number of the session's writer. The leader takes only a higher
+ *    one, so a late CREATE cannot take the consumer from its next owner.
  */
 #include "mqtt/session/session.h"
 
 #include <stdio.h>
 
+#include "base/steps.h"
 #include "mqtt/wire/topic.h"
 
 #define DELIVER_PREFIX "$MQTT.sub."
 #define SHARED_QUEUE "mqtt"
 #define PUBREL_PREFIX RB_S("$MQTT_PUBREL_")
-#define TEXT_MAX (RB_MQTT_CONSUMER_NAME_MAX + RB_NUID_LEN + 16)
 #define REQUESTS_MAX 16 /* of one step */
 
 static void name_shared(const struct rb_mqtt_sub *sub, char out[RB_MQTT_CONSUMER_NAME_MAX])
@@ -33,20 +34,24 @@ static void name_shared(const struct rb_mqtt_sub *sub, char out[RB_MQTT_CONSUMER
     (void)snprintf(out, RB_MQTT_CONSUMER_NAME_MAX, "share_%s%s", subject, sid);
 }
 
-static struct rb_slice deliver_subject(const char *token, char out[TEXT_MAX])
+static struct rb_slice deliver_subject(const char *token, char out[RB_MQTT_INBOX_MAX])
 {
-    (void)snprintf(out, TEXT_MAX, DELIVER_PREFIX "%s", token);
+    (void)snprintf(out, RB_MQTT_INBOX_MAX, DELIVER_PREFIX "%s", token);
     return rb_slice_text(out);
 }
 
-static struct rb_slice inbox_of(const struct rb_mqtt_consumer *consumer, char out[TEXT_MAX])
+struct rb_slice rb_mqtt_consumer_inbox(const struct rb_mqtt_consumer *consumer,
+                                       char out[RB_MQTT_INBOX_MAX])
 {
-    return deliver_subject(consumer->shared.len > 0 ? consumer->name : consumer->token, out);
+    char token[RB_NODE_HASH_LEN + RB_MQTT_DIGITS + 2] = { [RB_NODE_HASH_LEN] = RB_MQTT_MARK };
+    memcpy(token, consumer->session->hash, RB_NODE_HASH_LEN);
+    rb_mqtt_put_digits((uint8_t *)token + RB_NODE_HASH_LEN + 1, consumer->number);
+    return deliver_subject(consumer->shared.len > 0 ? consumer->name : token, out);
 }
 
 bool rb_mqtt_group_consumes(const struct rb_mqtt_sub *sub)
 {
-    char name[RB_MQTT_CONSUMER_NAME_MAX], subject[TEXT_MAX];
+    char name[RB_MQTT_CONSUMER_NAME_MAX], subject[RB_MQTT_INBOX_MAX];
     name_shared(sub, name);
     return rb_account_has(sub->session->account->js.account, deliver_subject(name, subject),
                           RB_S(SHARED_QUEUE));
@@ -62,65 +67,77 @@ static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_st
 
 /* Deliveries */
 
-/* The subject ends with the count, the sequences of stream and consumer, the time, and what is pending. */
-static bool read_ack_subject(struct rb_slice ack, uint64_t *ret_count, uint64_t *ret_seq,
-                             uint64_t *ret_number)
+/** What the subject for a delivery's ack ends with; the time stands before the last one. */
+struct place {
+    uint64_t count, seq, number, pending;
+};
+
+static bool read_ack_subject(struct rb_slice ack, struct place *ret_place)
 {
-    struct rb_slice tokens[5];
+    uint64_t *const fields[] = { &ret_place->count, &ret_place->seq, &ret_place->number, NULL,
+                                 &ret_place->pending };
     for (size_t i = 5; i-- > 0;) {
         const uint8_t *dot = memrchr(ack.ptr, '.', ack.len);
-        if (dot == NULL) {
+        if (dot == NULL ||
+            (fields[i] != NULL &&
+             !rb_slice_decimal(rb_slice_of(dot + 1, (size_t)(ack.ptr + ack.len - dot - 1)), 18,
+                               fields[i]))) {
             return false;
         }
-        tokens[i] = rb_slice_of(dot + 1, (size_t)(ack.ptr + ack.len - dot - 1));
         ack.len = (size_t)(dot - ack.ptr);
     }
-    return rb_slice_decimal(tokens[0], 18, ret_count) && rb_slice_decimal(tokens[1], 18, ret_seq) &&
-           rb_slice_decimal(tokens[2], 18, ret_number);
+    return true;
 }
 
-/* Invariant 3. */
+/* Invariants 1 and 5. nats-server finds the deliver subject in the record. */
 static void start_anew(struct rb_mqtt_consumer *consumer)
 {
+    struct rb_mqtt_session *session = consumer->session;
     rb_mqtt_consumer_unlisten(consumer);
-    rb_nuid(consumer->session->mqtt->core->env, consumer->token);
-    consumer->next_number = 0;
+    consumer->number = rb_mqtt_writer_next(&session->writer);
+    session->dirty |= session->expiry_s > 0;
     set_step(consumer, RB_MQTT_CREATE);
-    rb_mqtt_wake(consumer->session);
 }
 
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_mqtt_consumer *consumer = ctx;
+    struct rb_mqtt_session *session = consumer->session;
     const struct rb_slice prefix = RB_S(RB_MQTT_MESSAGES_PREFIX);
-    uint64_t count, seq, number;
-    if (rb_slice_starts(msg->shown, prefix) && rb_slice_starts(msg->reply, RB_S("$JS.ACK.")) &&
-        read_ack_subject(msg->reply, &count, &seq, &number)) {
-        if (consumer->shared.len == 0 && consumer->next_number != 0 &&
-            number > consumer->next_number) {
-            start_anew(consumer);
-            return true;
-        }
-        if (consumer->shared.len == 0 && consumer->next_number == 0 && !consumer->came_early) {
-            consumer->came_early = true; /* invariant 4 */
-            start_anew(consumer);
-            return true;
-        }
-        consumer->came_early &= consumer->next_number == 0;
-        consumer->next_number = number + 1;
-        struct rb_mqtt_message message = {
-            .subject = rb_slice_of(msg->shown.ptr + prefix.len, msg->shown.len - prefix.len),
-            .payload = msg->payload,
-            .header_len = msg->header_len,
-        };
-        rb_mqtt_deliver_stored(consumer->sub, seq, count, msg->reply, &message);
+    struct place place;
+    if (!rb_slice_starts(msg->shown, prefix) || !rb_slice_starts(msg->reply, RB_S("$JS.ACK.")) ||
+        !read_ack_subject(msg->reply, &place)) {
+        return true;
     }
+    if (consumer->shared.len == 0 && consumer->next_number != 0 &&
+        place.number > consumer->next_number) { /* invariant 3 */
+        start_anew(consumer);
+        rb_mqtt_wake(session);
+        return true;
+    }
+    consumer->next_number = place.number + 1;
+    consumer->last_seq = place.seq;
+    consumer->behind = place.pending > 0;
+    if (session->merges) {
+        const bool last = consumer->awaited == 0 || (place.count == 1 && !consumer->behind);
+        consumer->awaited = last ? 0 : consumer->awaited - 1;
+        session->arrived = true;
+        rb_mqtt_wake(session);
+    } else {
+        consumer->awaited = 0;
+    }
+    struct rb_mqtt_message message = {
+        .subject = rb_slice_of(msg->shown.ptr + prefix.len, msg->shown.len - prefix.len),
+        .payload = msg->payload,
+        .header_len = msg->header_len,
+    };
+    rb_mqtt_deliver_stored(consumer->sub, place.seq, place.count, msg->reply, &message);
     return true;
 }
 
 static bool listen_to(struct rb_mqtt_consumer *consumer)
 {
-    char subject[TEXT_MAX];
+    char subject[RB_MQTT_INBOX_MAX];
     if (consumer->inbox.take != NULL) {
         return true;
     }
@@ -129,8 +146,8 @@ static bool listen_to(struct rb_mqtt_consumer *consumer)
                                   .ctx = consumer,
                                   .queue =
                                       consumer->shared.len > 0 ? RB_S(SHARED_QUEUE) : RB_S("") };
-    if (rb_account_listen(consumer->session->account->js.account, inbox_of(consumer, subject),
-                          &consumer->inbox) != RB_OK) {
+    if (rb_account_listen(consumer->session->account->js.account,
+                          rb_mqtt_consumer_inbox(consumer, subject), &consumer->inbox) != RB_OK) {
         consumer->inbox.take = NULL;
     }
     return consumer->inbox.take != NULL;
@@ -173,7 +190,11 @@ struct rb_mqtt_consumer *rb_mqtt_consumer_add(struct rb_mqtt_session *session,
     } else {
         consumer->sub = sub;
         sub->consumer = consumer;
-        set_step(consumer, shared.len > 0 ? RB_MQTT_JOIN : RB_MQTT_CREATE);
+        if (shared.len > 0) {
+            set_step(consumer, RB_MQTT_JOIN);
+        } else {
+            start_anew(consumer);
+        }
     }
     return consumer;
 }
@@ -192,6 +213,20 @@ void rb_mqtt_consumer_drop(struct rb_mqtt_consumer *consumer)
     set_step(consumer, consumer->shared.len > 0 ? RB_MQTT_QUIT : RB_MQTT_DELETE);
 }
 
+void rb_mqtt_consumer_review(struct rb_mqtt_sub *sub)
+{
+    struct rb_mqtt_session *session = sub->session;
+    const struct rb_mqtt_consumer *consumer = sub->consumer;
+    if (consumer == NULL || rb_mqtt_sub_qos(sub) > 0 || consumer->step != RB_MQTT_READY ||
+        consumer->behind || consumer->awaited > 0 || !rb_list_empty(&sub->queue) ||
+        sub->gave_back) {
+        return;
+    }
+    session->dirty = true;
+    rb_mqtt_consumer_drop(sub->consumer);
+    rb_steps_take(rb_mqtt_sub_drop_deliveries(sub, true)); /* nobody would confirm their acks */
+}
+
 void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
 {
     struct rb_budget *budget = rb_mqtt_budget(consumer->session);
@@ -206,10 +241,10 @@ void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
 static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consumer)
 {
     switch ((enum rb_mqtt_consumer_step)consumer->step) {
-    case RB_MQTT_CREATE: /* it may have started anew since the request */
-        return consumer->inbox.take == NULL ? RB_MQTT_CREATE : RB_MQTT_READY;
     case RB_MQTT_COUNT:
-        return consumer->has_members ? RB_MQTT_GONE : RB_MQTT_DELETE;
+        return !consumer->has_members ? RB_MQTT_DELETE
+               : consumer->in_doubt   ? RB_MQTT_RECREATE
+                                      : RB_MQTT_GONE;
     case RB_MQTT_DELETE:
         return consumer->shared.len > 0 ? RB_MQTT_RECOUNT : RB_MQTT_GONE;
     case RB_MQTT_RECOUNT:
@@ -219,22 +254,48 @@ static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consu
     }
 }
 
+/* Takes what the answer to CREATE says. */
+static void note_state(struct rb_mqtt_consumer *consumer, const json_t *info)
+{
+    struct rb_mqtt_sub *sub = consumer->sub;
+    struct rb_mqtt_session *session = consumer->session;
+    const json_t *last = json_object_get(json_object_get(info, "delivered"), "consumer_seq");
+    const uint64_t count = rb_mqtt_json_number(json_object_get(info, "num_pending")) +
+                           rb_mqtt_json_number(json_object_get(info, "num_ack_pending"));
+    consumer->next_number = last == NULL ? 0 : rb_mqtt_json_number(last) + 1;
+    consumer->last_seq = 0;
+    consumer->behind = count > 0 || last == NULL;
+    if (session->accepted || consumer->shared.len > 0) {
+        return;
+    }
+    rb_mqtt_release_gone(
+        sub, false,
+        rb_mqtt_json_number(json_object_get(json_object_get(info, "ack_floor"), "stream_seq")));
+    consumer->awaited = count;
+    session->merges |= count > 0;
+    if (count > 0 && rb_list_empty(&sub->backlog_link)) {
+        rb_list_append(&session->backlog, &sub->backlog_link);
+    }
+}
+
 static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_consumer *consumer = item;
     const bool gone = consumer->step == RB_MQTT_DELETE && (answer->error == RB_MQTT_E_NO_CONSUMER ||
                                                            answer->error == RB_MQTT_E_NO_STREAM);
     if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS || gone) {
-        const json_t *last =
-            json_object_get(json_object_get(answer->document, "delivered"), "consumer_seq");
         consumer->step = (uint8_t)next_step(consumer);
-        if (consumer->step == RB_MQTT_READY && consumer->next_number == 0 && last != NULL) {
-            consumer->next_number = rb_mqtt_json_number(last) + 1;
+        if (consumer->step == RB_MQTT_READY) {
+            note_state(consumer, answer->document);
         }
     } else if (answer->result == RB_MQTT_REFUSED && consumer->sub != NULL &&
                consumer->session->accepted) {
         consumer->step = RB_MQTT_DENIED;
     } else {
+        if (consumer->step == RB_MQTT_DELETE && consumer->shared.len > 0) {
+            consumer->step = RB_MQTT_COUNT;
+            consumer->in_doubt = true;
+        }
         return answer->result;
     }
     return RB_MQTT_DONE;
@@ -250,7 +311,7 @@ static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt
     struct rb_mqtt_js *js = &consumer->session->account->js;
     const struct rb_mqtt_options *options = rb_mqtt_options(js->core);
     const bool shared = consumer->shared.len > 0;
-    char inbox[TEXT_MAX];
+    char inbox[RB_MQTT_INBOX_MAX];
     struct rb_out body = { .budget = js->core->budget };
     rb_out_printf(
         &body,
@@ -260,9 +321,9 @@ static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt
         "\"mem_storage\":%s,\"filter_subject\":",
         rb_mqtt_stream_name(RB_MQTT_MESSAGES), shared ? "\"action\":\"create\"," : "",
         consumer->name, shared ? "\"deliver_group\":\"" SHARED_QUEUE "\"," : "",
-        RB_S_ARG(inbox_of(consumer, inbox)), (unsigned long long)rb_mqtt_ack_wait_ns(options),
-        rb_mqtt_max_ack_pending(options), (unsigned long long)options->consumer_inactive_ns,
-        consumer->memory ? "true" : "false");
+        RB_S_ARG(rb_mqtt_consumer_inbox(consumer, inbox)),
+        (unsigned long long)rb_mqtt_ack_wait_ns(options), rb_mqtt_max_ack_pending(options),
+        (unsigned long long)options->consumer_inactive_ns, consumer->memory ? "true" : "false");
     rb_mqtt_js_put_subject(js, &body, RB_MQTT_MESSAGES,
                            shared ? consumer->shared : consumer->sub->subject);
     rb_out_put(&body, RB_S("}}"));
@@ -274,7 +335,7 @@ static void send_request(struct rb_mqtt_consumer *consumer)
     struct rb_mqtt_js *js = &consumer->session->account->js;
     struct rb_mqtt_call call = rb_mqtt_call_of(consumer->session, consumer, answered);
     const bool counts = consumer->step == RB_MQTT_COUNT || consumer->step == RB_MQTT_RECOUNT;
-    char note[TEXT_MAX];
+    char note[RB_MQTT_INBOX_MAX];
     (void)snprintf(note, sizeof(note), "%s.%s", consumer->name, counts ? "*" : consumer->token);
     if (counts) {
         call.found = found_member;
@@ -283,12 +344,13 @@ static void send_request(struct rb_mqtt_consumer *consumer)
         rb_mqtt_js_store(js, RB_MQTT_SESSIONS, rb_slice_text(note),
                          &(struct rb_mqtt_message){ .payload = RB_S("") }, &call);
     } else if (consumer->step == RB_MQTT_QUIT) {
-        rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, rb_slice_text(note), &call);
+        rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, rb_slice_text(note), 0, &call);
     } else if (consumer->step == RB_MQTT_DELETE) {
+        call.once = consumer->shared.len > 0; /* each attempt needs a new count */
         const bool pubrels = rb_slice_starts(rb_slice_text(consumer->name), PUBREL_PREFIX);
         rb_mqtt_js_ask(js, "CONSUMER.DELETE", pubrels ? RB_MQTT_PUBRELS : RB_MQTT_MESSAGES,
                        consumer->name, &(struct rb_out){ 0 }, &call);
-    } else if (consumer->sub == NULL || listen_to(consumer)) {
+    } else if (consumer->sub == NULL || consumer->shared.len == 0 || listen_to(consumer)) {
         create(consumer, &call);
     } else {
         rb_mqtt_fail_memory(consumer->session);
@@ -316,6 +378,9 @@ void rb_mqtt_consumers_step(struct rb_mqtt_session *session)
                    (consumer->step == RB_MQTT_READY || session->conn == NULL)) {
             consumer->sub->consumes = true;
             rb_list_remove(&consumer->link);
+            if (session->conn != NULL && !listen_to(consumer)) { /* invariant 4 */
+                rb_mqtt_fail_memory(session);
+            }
         } else if (consumer->step == RB_MQTT_DENIED) {
             if (count == 0) { /* invariant 2 of session.h: it removes another one, too */
                 deny(consumer);

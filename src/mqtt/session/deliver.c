@@ -16,7 +16,6 @@
 #define ID_COUNT 65535u
 #define ID_STRIDE 7919u /* has no factor in common with it */
 #define EXACT_MAX 256u  /* deliveries of QoS 2 in one record */
-#define PUMP_MAX 512u   /* deliveries of one call */
 
 /* Tables */
 
@@ -71,6 +70,7 @@ void rb_mqtt_outbound_init(struct rb_mqtt_session *session)
     rb_list_init(&session->flights);
     rb_list_init(&session->outbox);
     rb_list_init(&session->backlog);
+    rb_mqtt_timer_init(&session->queue_timer, rb_mqtt_queues_tick);
 }
 
 /* The life of a delivery */
@@ -181,7 +181,7 @@ static void tell(const struct rb_mqtt_session *session, struct rb_slice ack, str
     (void)rb_account_publish(session->account->js.account, ack, RB_S(""), 0, verb);
 }
 
-static void tell_of(const struct rb_mqtt_delivery *delivery, struct rb_slice verb)
+void rb_mqtt_delivery_tell(const struct rb_mqtt_delivery *delivery, struct rb_slice verb)
 {
     if (!delivery->acked) {
         tell(delivery->session, rb_slice_of(delivery->ack, delivery->ack_len), verb);
@@ -190,7 +190,7 @@ static void tell_of(const struct rb_mqtt_delivery *delivery, struct rb_slice ver
 
 static void finish(struct rb_mqtt_delivery *delivery)
 {
-    tell_of(delivery, RB_S(""));
+    rb_mqtt_delivery_tell(delivery, RB_S(""));
     destroy(delivery);
 }
 
@@ -268,9 +268,11 @@ static void transmit(struct rb_mqtt_delivery *delivery, const struct rb_mqtt_mes
     if (sent && delivery->seq != 0) {
         count_sent(delivery->session, message);
     }
-    if (sent && delivery->qos > 0) {
+    if (sent && (delivery->qos > 0 || !delivery->retained)) {
         uint64_t *last = &sub->sent_seq[delivery->retained];
         *last = delivery->seq > *last ? delivery->seq : *last;
+    }
+    if (sent && delivery->qos > 0) {
         delivery->dup = true;
         drop_message(delivery);
         move_to(delivery, &delivery->session->flights, RB_MQTT_SENT);
@@ -287,6 +289,9 @@ static void start(struct rb_mqtt_delivery *delivery, const struct rb_mqtt_messag
     if (new_id && !take_id(delivery)) {
         rb_mqtt_fail_memory(session);
         return;
+    }
+    if (session->flight_count == 0) {
+        session->progress_ns = session->mqtt->core->now_ns;
     }
     set_counted(delivery, delivery->qos > 0);
     if (delivery->qos > 0 &&
@@ -339,7 +344,7 @@ static void release(struct rb_mqtt_delivery *delivery)
     }
 }
 
-static void flush_outbox(struct rb_mqtt_session *session, uint32_t *left)
+void rb_mqtt_flush_outbox(struct rb_mqtt_session *session, uint32_t *left)
 {
     for (; *left > 0 && !rb_list_empty(&session->outbox) && rb_mqtt_is_open(session); --*left) {
         struct rb_mqtt_delivery *first =
@@ -367,12 +372,25 @@ static void ask_again(struct rb_mqtt_sub *sub, uint32_t *left)
         --*left;
         bytes += delivery->bytes;
         delivery->asked = true;
-        tell_of(delivery, RB_S("-NAK"));
+        rb_mqtt_delivery_tell(delivery, RB_S("-NAK"));
     }
 }
 
-/* False: the client takes nothing more for now. */
-static bool drain(struct rb_mqtt_sub *sub, uint32_t *left)
+/* Frees the id of a delivery of QoS 2 whose message is gone; the client may have it. */
+static void release_id(struct rb_mqtt_delivery *delivery)
+{
+    set_counted(delivery, true);
+    await_record(delivery, RB_MQTT_RELEASING);
+}
+
+/* True if the stream has removed the message for its age, and cannot bring it again. */
+static bool is_gone(const struct rb_mqtt_delivery *delivery)
+{
+    return delivery->expires_ms != 0 && delivery->expires_ms + RB_MQTT_EXPIRED_S * UINT64_C(1000) <
+                                            rb_mqtt_wall_ms(delivery->session->mqtt->core);
+}
+
+bool rb_mqtt_drain(struct rb_mqtt_sub *sub, uint64_t last_seq, uint32_t *left)
 {
     struct rb_mqtt_session *session = sub->session;
     for (; !rb_mqtt_sub_is_held(sub); --*left) {
@@ -382,45 +400,29 @@ static bool drain(struct rb_mqtt_sub *sub, uint32_t *left)
             break;
         }
         struct rb_mqtt_delivery *first = RB_CONTAINER(list->next, struct rb_mqtt_delivery, link);
+        if (!first->retained && first->seq > last_seq) {
+            break;
+        }
         if (*left == 0 || !rb_mqtt_is_open(session) || !has_output_room(session) ||
             !has_quota(first)) {
             return false;
         }
-        if (first->message == NULL) {
+        if (first->message != NULL) {
+            start(first, first->message);
+        } else if (is_gone(first)) {
+            (first->id != 0 ? release_id : finish)(first);
+        } else {
+            if (first->expires_ms != 0) {
+                rb_mqtt_queues_watch(session);
+            }
             ask_again(sub, left);
             break;
         }
-        start(first, first->message);
     }
-    if (rb_list_empty(&sub->retained) && rb_list_empty(&sub->queue)) {
+    if (rb_list_empty(&sub->retained) && rb_list_empty(&sub->queue) && !rb_mqtt_sub_awaits(sub)) {
         rb_list_remove(&sub->backlog_link);
     }
     return true;
-}
-
-void rb_mqtt_pump(struct rb_mqtt_session *session)
-{
-    uint32_t left = PUMP_MAX;
-    if (!session->accepted ||
-        (rb_list_empty(&session->backlog) && rb_list_empty(&session->outbox))) {
-        return;
-    }
-    const bool was_due = rb_mqtt_retained_due(session);
-    flush_outbox(session, &left);
-    RB_LIST_EACH_SAFE (struct rb_mqtt_sub, sub, &session->backlog, backlog_link) {
-        const uint32_t before = left;
-        if (!drain(sub, &left)) {
-            if (left != before) { /* the others are next */
-                rb_list_remove(&sub->backlog_link);
-                rb_list_append(&session->backlog, &sub->backlog_link);
-            }
-            break;
-        }
-    }
-    rb_steps_take(PUMP_MAX - left);
-    if (left == 0 || (!was_due && rb_mqtt_retained_due(session))) {
-        rb_mqtt_wake(session);
-    }
 }
 
 /* Arrival */
@@ -457,10 +459,13 @@ static struct rb_mqtt_sub *own_sub(const struct rb_sub *core_sub)
 
 struct rb_mqtt_facts rb_mqtt_live_facts(const struct rb_msg *msg)
 {
-    const struct rb_mqtt_facts facts =
-        rb_mqtt_read_facts(rb_slice_of(msg->payload.ptr, msg->header_len));
-    /* Else a NATS client answers a request with the request's headers, and nobody stores that. */
-    return facts.reply.len == 0 || msg->reply.len > 0 ? facts : (struct rb_mqtt_facts){ 0 };
+    struct rb_mqtt_facts facts = rb_mqtt_read_facts(rb_slice_of(msg->payload.ptr, msg->header_len));
+    /* A NATS client answers a request with the request's headers, and nobody stores that. */
+    if (facts.reply.len > 0 && msg->reply.len == 0) {
+        return (struct rb_mqtt_facts){ 0 };
+    }
+    facts.qos = facts.republished ? 0 : facts.qos; /* nor this */
+    return facts;
 }
 
 bool rb_mqtt_selects(const struct rb_delivery *delivery, const struct rb_sub *core_sub)
@@ -519,14 +524,17 @@ bool rb_mqtt_write_msg(struct rb_delivery *delivery, struct rb_sub *core_sub)
 
 /* Returns the delivery that a message of a stream would be, and sets its reply subject. */
 static struct rb_mqtt_delivery model_of(struct rb_mqtt_sub *sub, uint64_t seq,
-                                        struct rb_mqtt_message *message, bool *ret_wanted)
+                                        struct rb_mqtt_message *message, bool retained,
+                                        bool *ret_wanted)
 {
     const struct rb_mqtt_facts facts = rb_mqtt_read_facts(rb_mqtt_header(message));
     message->reply = facts.reply;
-    *ret_wanted = seq != 0 && wants(sub, message->subject, &facts);
+    *ret_wanted = seq != 0 && (retained || facts.qos > 0) && wants(sub, message->subject, &facts);
     return (struct rb_mqtt_delivery){
         .sub = sub,
         .seq = seq,
+        .expires_ms = facts.expires_ms,
+        .retained = retained,
         .bytes = (uint32_t)(message->subject.len + message->payload.len),
         .qos = facts.qos < rb_mqtt_sub_qos(sub) ? facts.qos : rb_mqtt_sub_qos(sub),
     };
@@ -536,8 +544,7 @@ void rb_mqtt_deliver_retained(struct rb_mqtt_sub *sub, uint64_t seq,
                               struct rb_mqtt_message *message)
 {
     bool wanted;
-    struct rb_mqtt_delivery model = model_of(sub, seq, message, &wanted);
-    model.retained = true;
+    struct rb_mqtt_delivery model = model_of(sub, seq, message, true, &wanted);
     model.dup = model.qos > 0 && seq <= sub->resend_seq[true];
     struct rb_mqtt_delivery *delivery = find_like(&model);
     if (!wanted || (delivery != NULL && delivery->state != RB_MQTT_RESTORED)) {
@@ -574,7 +581,7 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
 {
     struct rb_mqtt_session *session = sub->session;
     bool wanted;
-    struct rb_mqtt_delivery model = model_of(sub, seq, message, &wanted);
+    struct rb_mqtt_delivery model = model_of(sub, seq, message, false, &wanted);
     struct rb_mqtt_delivery *delivery = find_like(&model);
     const bool full = session->queued_bytes >= room_bytes(session);
     if (!rb_mqtt_is_open(session) || (delivery == NULL && full && sub->group.len > 0)) {
@@ -590,23 +597,30 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
         take_again(delivery, message);
         return;
     }
-    if (delivery == NULL && (!wanted || model.qos == 0 || ack.len > RB_MQTT_ACK_SUBJECT_MAX)) {
+    const bool had = model.qos == 0 && sub->group.len == 0 && seq <= sub->sent_seq[false];
+    if (delivery == NULL && (!wanted || had || ack.len > RB_MQTT_ACK_SUBJECT_MAX)) {
         tell(session, ack, RB_S(""));
         return;
     }
     if (count == 1 && sub->resend_seq[false] >= seq) {
         sub->resend_seq[false] = seq - 1;
     }
-    model.dup = count > 1 && seq <= sub->resend_seq[false];
+    model.dup = model.qos > 0 && count > 1 && seq <= sub->resend_seq[false];
     model.indexed = true;
     if (delivery == NULL && (delivery = create(session, &model, ack)) == NULL) {
         rb_mqtt_fail_memory(session);
         return;
     }
     delivery->bytes = model.bytes;
+    delivery->expires_ms = model.expires_ms;
+    if (sub->group.len > 0) {
+        delivery->renewal = session->renewal;
+        rb_mqtt_queues_watch(session);
+    }
     /* Invariant 1: in the outbox it would keep its bytes. */
-    if (rb_list_empty(&sub->queue) && !is_behind_retained(sub) && has_quota(delivery) &&
-        has_output_room(session) && (!full || rb_list_empty(&session->outbox))) {
+    if (!session->merges && rb_list_empty(&sub->queue) && !is_behind_retained(sub) &&
+        has_quota(delivery) && has_output_room(session) &&
+        (!full || rb_list_empty(&session->outbox))) {
         move_to(delivery, &sub->queue, RB_MQTT_QUEUED);
         start(delivery, message);
         return;
@@ -624,6 +638,7 @@ void rb_mqtt_take_ack(struct rb_mqtt_session *session, const struct rb_mqtt_pack
     struct rb_mqtt_delivery *delivery = find_id(session, packet->id);
     const enum rb_mqtt_flight state = delivery == NULL ? RB_MQTT_QUEUED : delivery->state;
     const bool failed = packet->code >= RB_MQTT_FAILED;
+    session->progress_ns = session->mqtt->core->now_ns;
     if (packet->type == RB_MQTT_PUBACK) {
         if (state == RB_MQTT_SENT && delivery->qos == 1) {
             finish(delivery);
@@ -690,13 +705,13 @@ static void rewind_retained(const struct rb_mqtt_delivery *delivery)
     }
 }
 
-void rb_mqtt_release_replaced(const struct rb_mqtt_sub *sub)
+void rb_mqtt_release_gone(const struct rb_mqtt_sub *sub, bool retained, uint64_t last_seq)
 {
     rb_steps_take(sub->session->by_id.count / 4);
     RB_LIST_EACH_SAFE (struct rb_mqtt_delivery, delivery, &sub->session->flights, link) {
-        if (delivery->state == RB_MQTT_RESTORED && delivery->retained && delivery->sub == sub) {
-            set_counted(delivery, true);
-            await_record(delivery, RB_MQTT_RELEASING);
+        if (delivery->state == RB_MQTT_RESTORED && delivery->retained == retained &&
+            delivery->sub == sub && delivery->seq <= last_seq) {
+            release_id(delivery);
         }
     }
 }
@@ -732,13 +747,13 @@ bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqt
     return true;
 }
 
-/* Gives up a delivery that the client has not acknowledged. */
-static void put_back(struct rb_mqtt_delivery *delivery, bool removed)
+void rb_mqtt_delivery_put_back(struct rb_mqtt_delivery *delivery, bool removed)
 {
     struct rb_mqtt_sub *sub = delivery->sub;
     rewind_retained(delivery);
+    sub->gave_back |= !delivery->acked;
     if (sub->group.len > 0) {
-        tell_of(delivery, RB_S("-NAK"));
+        rb_mqtt_delivery_tell(delivery, RB_S("-NAK"));
     }
     if (delivery->qos == 2 && delivery->id != 0 && !removed) {
         drop_message(delivery);
@@ -760,7 +775,7 @@ void rb_mqtt_flights_leave(struct rb_mqtt_session *session)
                        link);
         if (delivery->state <= RB_MQTT_SENT && delivery->sub != NULL) {
             rb_mqtt_consumer_unlisten(delivery->sub->consumer);
-            put_back(delivery, false);
+            rb_mqtt_delivery_put_back(delivery, false);
         }
     }
 }
@@ -769,7 +784,7 @@ void rb_mqtt_flights_leave(struct rb_mqtt_session *session)
 static void part_from(struct rb_mqtt_delivery *delivery)
 {
     if (delivery->state < RB_MQTT_SENT) {
-        put_back(delivery, true);
+        rb_mqtt_delivery_put_back(delivery, true);
     } else if (delivery->state == RB_MQTT_COMPLETED) {
         destroy(delivery);
     } else {
@@ -788,7 +803,7 @@ uint32_t rb_mqtt_sub_drop_deliveries(struct rb_mqtt_sub *sub, bool removed)
         RB_LIST_EACH_SAFE (struct rb_mqtt_delivery, delivery, lists[i], link) {
             count++;
             if (i < 2) {
-                put_back(delivery, removed);
+                rb_mqtt_delivery_put_back(delivery, removed);
             } else if (delivery->sub == sub) {
                 part_from(delivery);
             }
@@ -800,6 +815,7 @@ uint32_t rb_mqtt_sub_drop_deliveries(struct rb_mqtt_sub *sub, bool removed)
 
 void rb_mqtt_outbound_deinit(struct rb_mqtt_session *session)
 {
+    rb_wheel_disarm(&session->mqtt->core->wheel, &session->queue_timer.timer);
     rb_list_splice(&session->flights, &session->outbox);
     RB_LIST_EACH_SAFE (struct rb_mqtt_delivery, delivery, &session->flights, link) {
         delivery->id = 0; /* no record follows */

@@ -15,6 +15,8 @@
 #include "proto/subject.h"
 
 #define WILL_HEADER_MIN 12 /* the status line and the empty one */
+#define EPOCH_MAX (UINT64_MAX >> 21)
+#define LAST_WILL_BYTES_MAX (128u << 10) /* of a living connection's, which each write repeats */
 
 static uint64_t number_of(const json_t *object, const char *key)
 {
@@ -81,6 +83,26 @@ struct rb_slice rb_mqtt_record_owner(const struct rb_mqtt_account *account, cons
                : RB_S("");
 }
 
+bool rb_mqtt_owns(const struct rb_mqtt_session *session, const json_t *record)
+{
+    const json_t *owner = json_object_get(record, "owner");
+    return number_at(owner, 1) == session->number &&
+           rb_slice_equal(rb_mqtt_json_text(json_array_get(owner, 0)),
+                          rb_slice_text(session->account->js.inbox));
+}
+
+/* 0: it has no owner, or one of release 0.3.0, which keeps the members that it does not know. */
+static uint64_t owner_epoch(const json_t *record)
+{
+    return number_at(json_object_get(record, "owner"), 2);
+}
+
+/* The will of its owner's connection; NULL: there is none. */
+static json_t *last_will_of(const json_t *record)
+{
+    return owner_epoch(record) == 0 ? NULL : json_object_get(record, "last_will");
+}
+
 static uint32_t expiry_of(const json_t *record)
 {
     const uint64_t expiry_s = number_of(record, "expiry");
@@ -96,20 +118,41 @@ uint64_t rb_mqtt_expiry_ms(uint64_t left_ms, uint32_t expiry_s)
                                                          : left_ms + expiry_s * UINT64_C(1000);
 }
 
-/* True if the owner has gone without writing the record. Only its own server can tell that from a
- * broken link. */
-static bool is_orphan(const struct rb_mqtt_account *account, const json_t *record)
+static bool outlasts_owner(const json_t *record)
+{
+    return expiry_of(record) == RB_MQTT_FOREVER && json_object_get(record, "will") == NULL &&
+           last_will_of(record) == NULL;
+}
+
+/* An owner of release 0.3.0 would not notice that its sessions were taken. */
+struct rb_slice rb_mqtt_record_watched(const json_t *record)
+{
+    return owner_epoch(record) == 0 || outlasts_owner(record)
+               ? RB_S("")
+               : rb_mqtt_json_text(json_array_get(json_object_get(record, "owner"), 0));
+}
+
+/* When an owner that has not written the record at its end was gone, at the latest. 0: it may live. */
+static uint64_t orphaned_ms(const struct rb_mqtt_account *account, const json_t *record)
 {
     uint64_t number;
-    return rb_mqtt_record_owner(account, record, &number).len == 0 &&
-           rb_mqtt_is_own_origin(account->mqtt, text_of(record, "origin"));
+    if (rb_mqtt_record_owner(account, record, &number).len > 0) {
+        return 0;
+    }
+    if (rb_mqtt_is_own_origin(account->mqtt, text_of(record, "origin"))) {
+        return account->mqtt->start_ms;
+    }
+    const struct rb_core *core = account->js.core;
+    return rb_mqtt_is_lost(account, rb_mqtt_record_watched(record))
+               ? rb_mqtt_wall_ms(core) - rb_mqtt_grace_ns(core) / RB_MQTT_MS_NS
+               : 0;
 }
 
 /* When its connection ended, at the latest; 0: that is not known. */
 static uint64_t left_of(const struct rb_mqtt_account *account, const json_t *record)
 {
     const uint64_t left_ms = number_of(record, "left");
-    return left_ms == 0 && is_orphan(account, record) ? account->mqtt->start_ms : left_ms;
+    return left_ms == 0 ? orphaned_ms(account, record) : left_ms;
 }
 
 uint64_t rb_mqtt_record_due_ms(const struct rb_mqtt_account *account, const json_t *record)
@@ -120,11 +163,37 @@ uint64_t rb_mqtt_record_due_ms(const struct rb_mqtt_account *account, const json
         return UINT64_MAX;
     }
     if (left_ms == 0 || json_object_get(record, "owner") != NULL) {
-        const bool ends = expiry_of(record) != RB_MQTT_FOREVER || will != NULL;
-        return ends && is_orphan(account, record) ? 0 : UINT64_MAX;
+        const uint64_t gone_ms = outlasts_owner(record) ? 0 : orphaned_ms(account, record);
+        return gone_ms == 0 ? UINT64_MAX
+               : last_will_of(record) == NULL
+                   ? 0
+                   : gone_ms + rb_mqtt_grace_ns(account->js.core) / RB_MQTT_MS_NS;
     }
     const uint64_t expiry_ms = rb_mqtt_expiry_ms(left_ms, expiry_of(record));
     return will != NULL && number_of(will, "due") < expiry_ms ? number_of(will, "due") : expiry_ms;
+}
+
+bool rb_mqtt_record_spare_consumers(struct rb_mqtt_session *session)
+{
+    json_t *const consumers = json_object_get(session->record, "cons");
+    json_t *named = json_object(), *config;
+    const char *sid;
+    bool ok = named != NULL;
+    json_object_foreach(consumers, sid, config)
+    {
+        const json_t *member = json_object_get(config, "member");
+        const char *name =
+            json_string_value(member != NULL ? member : json_object_get(config, "durable_name"));
+        ok = ok && (name == NULL || json_object_set(named, name, config) == 0);
+    }
+    RB_LIST_EACH_SAFE (struct rb_mqtt_consumer, consumer, &session->changing, link) {
+        if (json_object_get(named, consumer->shared.len > 0 ? consumer->token : consumer->name) !=
+            NULL) {
+            rb_mqtt_consumer_free(consumer);
+        }
+    }
+    json_decref(named);
+    return ok;
 }
 
 /* Writing it */
@@ -135,11 +204,16 @@ static enum rb_mqtt_result written(void *item, const struct rb_mqtt_answer *answ
     if (answer->result == RB_MQTT_DONE) {
         session->record_seq = answer->seq;
         session->saved_count = session->save_count;
-        session->released = session->state == RB_MQTT_LEAVE;
-    } else {
-        session->dirty = session->unsure = true;
+        session->released = session->releases;
+        session->sure_ns = session->mqtt->core->now_ns;
+        return RB_MQTT_DONE;
     }
-    return answer->result;
+    /* A full stream must not keep the session from deleting its consumers, which makes room. */
+    const bool goes_on = answer->result == RB_MQTT_REFUSED && session->state == RB_MQTT_LEAVE &&
+                         !session->releases && session->epoch == session->writer_epoch;
+    session->unsure = true;
+    session->dirty = !goes_on;
+    return goes_on ? RB_MQTT_DONE : answer->result;
 }
 
 static void begin_message(const struct rb_mqtt_session *session, struct rb_out *out, bool removes)
@@ -164,24 +238,82 @@ static void store(struct rb_mqtt_session *session, struct rb_out *out, size_t he
 /* Returns the members that say who has the session, and for how long. NULL: no memory. */
 static json_t *head_of(const struct rb_mqtt_session *session, uint32_t expiry_s, bool owned)
 {
-    json_t *head = json_pack("{s:s,s:s%,s:b,s:I,s:I}", "origin", session->mqtt->origin, "id",
+    json_t *head = json_pack("{s:s,s:s%,s:b,s:I,s:I,s:I}", "origin", session->mqtt->origin, "id",
                              (const char *)session->id.ptr, session->id.len, "clean", expiry_s == 0,
-                             "expiry", (json_int_t)expiry_s, "left", (json_int_t)session->left_ms);
+                             "expiry", (json_int_t)expiry_s, "left", (json_int_t)session->left_ms,
+                             "epoch", (json_int_t)session->epoch);
     if (owned && json_object_set_new(head, "owner",
-                                     json_pack("[s,I]", session->account->js.inbox,
-                                               (json_int_t)session->number)) != 0) {
+                                     json_pack("[s,I,I]", session->account->js.inbox,
+                                               (json_int_t)session->number,
+                                               (json_int_t)session->epoch)) != 0) {
         json_decref(head);
         return NULL;
     }
     return head;
 }
 
+/* Leaves the object open. */
 static void put_document(struct rb_out *out, const json_t *document)
 {
     char *text = json_dumps(document, JSON_COMPACT);
     out->failed |= text == NULL;
     rb_out_put(out, rb_slice_text(text));
+    out->len -= !out->failed;
     free(text);
+}
+
+/* Leaves the object open. */
+static void put_will(struct rb_out *out, const char *key, const struct rb_mqtt_will *will)
+{
+    rb_out_printf(
+        out, ",\"%s\":{\"due\":%llu,\"epoch\":%llu,\"sent\":%d,\"header_len\":%u,\"subject\":", key,
+        (unsigned long long)will->due_ms, (unsigned long long)will->epoch,
+        will->step != RB_MQTT_WILL_WAITS, will->message->header_len);
+    rb_out_string(out, will->message->subject);
+    rb_out_printf(out, ",\"expires\":%llu,\"scope\":%llu,\"by_default\":%d",
+                  (unsigned long long)will->expires_s, (unsigned long long)will->scope,
+                  will->by_default);
+    rb_out_printf(out, ",\"issued\":%llu,\"user\":", (unsigned long long)will->issued_s);
+    rb_out_string(out, will->user.len > 0 ? will->user : RB_S(""));
+    rb_out_put(out, RB_S(",\"issuer\":"));
+    rb_out_string(out, will->issuer.len > 0 ? will->issuer : RB_S(""));
+    rb_out_put(out, RB_S(",\"payload\":"));
+    rb_out_base64(out, will->message->payload);
+}
+
+/* Ends the document. */
+static void put_last_will(struct rb_out *out, const struct rb_mqtt_session *session)
+{
+    uint8_t mapped[RB_MAPPED_MAX];
+    struct rb_mqtt_message message;
+    struct rb_mqtt_will will;
+    if (rb_mqtt_will_preview(session, mapped, &message, &will) &&
+        message.payload.len <= LAST_WILL_BYTES_MAX) {
+        put_will(out, "last_will", &will);
+        if (session->will_expires) {
+            rb_out_printf(out, ",\"lifetime\":%u", session->will_expiry_s);
+        }
+        rb_out_put(out, RB_S("}"));
+    }
+    rb_out_put(out, RB_S("}"));
+}
+
+/* The last connection's will is dropped if its client is back. Else its delay begins. False: no memory. */
+static bool pass_on_will(const struct rb_mqtt_session *session, json_t *record, uint64_t now_ms)
+{
+    json_t *const last = last_will_of(record);
+    const json_t *will = json_object_get(record, "will");
+    bool ok = true;
+    if (session->unattended && will == NULL && json_is_object(last)) {
+        const uint64_t due_ms = session->left_ms + (number_of(last, "due") & UINT64_MAX >> 16);
+        ok = json_object_set_new(last, "due", json_integer((json_int_t)due_ms)) == 0 &&
+             json_object_set(record, "will", last) == 0;
+    } else if (!session->unattended && session->present && number_of(will, "due") > now_ms &&
+               number_of(will, "sent") == 0) {
+        (void)json_object_del(record, "will");
+    }
+    (void)json_object_del(record, "last_will");
+    return ok;
 }
 
 void rb_mqtt_record_claim(struct rb_mqtt_session *session)
@@ -198,18 +330,21 @@ void rb_mqtt_record_claim(struct rb_mqtt_session *session)
         (session->unattended ||
          (!session->clean_start && rb_mqtt_expiry_ms(left_ms, expiry_of(record)) > now_ms));
     session->clearing = record != NULL && !session->present;
-    if (session->present && !session->unattended &&
-        number_of(json_object_get(record, "will"), "due") > now_ms) {
-        (void)json_object_del(record, "will");
-    }
+    /* The clock orders the owners of sessions whose records are gone. */
+    const uint64_t epoch = (number_of(record, "epoch") & EPOCH_MAX) + 1;
+    session->epoch = epoch > now_ms ? epoch : now_ms;
+    session->releases = false;
+    const bool passed = pass_on_will(session, record, now_ms);
     /* Until it is cleared, the old state must not look like that of the new session. */
     json_t *head = head_of(session, session->clearing ? 0 : session->expiry_s, true);
     struct rb_out out;
     begin_message(session, &out, false);
     const size_t header_len = out.len;
-    out.failed |= head == NULL || (record != NULL && json_object_update_missing(head, record) != 0);
+    out.failed |= !passed || head == NULL ||
+                  (record != NULL && json_object_update_missing(head, record) != 0);
     put_document(&out, head);
     json_decref(head);
+    put_last_will(&out, session);
     store(session, &out, header_len);
 }
 
@@ -237,6 +372,10 @@ static void put_consumer(struct rb_out *out, struct rb_slice key,
     if (consumer->shared.len > 0) {
         rb_out_printf(out, ",\"member\":\"%s\",\"shared\":", consumer->token);
         rb_out_string(out, consumer->shared);
+    } else if (consumer->sub != NULL && consumer->number != 0) {
+        char inbox[RB_MQTT_INBOX_MAX];
+        rb_out_put(out, RB_S(",\"deliver_subject\":"));
+        rb_out_string(out, rb_mqtt_consumer_inbox(consumer, inbox));
     }
     rb_out_put(out, consumer->memory ? RB_S(",\"mem_storage\":true}") : RB_S("}"));
 }
@@ -324,45 +463,31 @@ static void put_flights(struct rb_out *out, const struct rb_mqtt_session *sessio
     }
 }
 
-static void put_will(struct rb_out *out, const struct rb_mqtt_will *will)
+void rb_mqtt_record_save(struct rb_mqtt_session *session, bool releases)
 {
-    rb_out_printf(out, ",\"will\":{\"due\":%llu,\"header_len\":%u,\"subject\":",
-                  (unsigned long long)will->due_ms, will->message->header_len);
-    rb_out_string(out, will->message->subject);
-    rb_out_printf(out, ",\"expires\":%llu,\"scope\":%llu,\"by_default\":%d",
-                  (unsigned long long)will->expires_s, (unsigned long long)will->scope,
-                  will->by_default);
-    rb_out_printf(out, ",\"issued\":%llu,\"user\":", (unsigned long long)will->issued_s);
-    rb_out_string(out, will->user);
-    rb_out_put(out, RB_S(",\"issuer\":"));
-    rb_out_string(out, will->issuer);
-    rb_out_put(out, RB_S(",\"payload\":"));
-    rb_out_base64(out, will->message->payload);
-    rb_out_put(out, RB_S("}"));
-}
-
-void rb_mqtt_record_save(struct rb_mqtt_session *session, bool removes)
-{
-    const bool left = session->state == RB_MQTT_LEAVE;
+    const bool removes = releases && session->clearing;
+    /* The next owner must not resume what this one is about to remove. */
+    const uint32_t expiry_s = session->clearing || session->purges ? 0 : session->expiry_s;
     struct rb_out out;
+    session->releases = releases;
     begin_message(session, &out, removes);
     const size_t header_len = out.len;
     if (!removes) {
-        json_t *head = head_of(session, session->expiry_s, !left);
+        json_t *head = head_of(session, expiry_s, !releases);
         put_document(&out, head);
         json_decref(head);
-        out.len -= !out.failed; /* the brace */
         put_consumers(&out, session);
-        if (session->expiry_s > 0) {
-            put_subs(&out, session, left);
+        if (expiry_s > 0) {
+            put_subs(&out, session, session->state == RB_MQTT_LEAVE);
             rb_out_put(&out, RB_S(",\"flights\":["));
             put_flights(&out, session);
             rb_out_put(&out, RB_S("]"));
         }
-        if (left && session->will.message != NULL) {
-            put_will(&out, &session->will);
+        if (session->will.message != NULL) {
+            put_will(&out, "will", &session->will);
+            rb_out_put(&out, RB_S("}"));
         }
-        rb_out_put(&out, RB_S("}"));
+        put_last_will(&out, session);
     }
     store(session, &out, header_len);
 }
@@ -386,8 +511,10 @@ static bool restore_consumer(struct rb_mqtt_session *session, struct rb_mqtt_sub
     if (!is_token(name, RB_MQTT_CONSUMER_NAME_MAX)) {
         return true;
     }
-    if (sub != NULL && (rb_mqtt_sub_qos(sub) == 0 || is_shared != (sub->group.len > 0))) {
+    if (sub != NULL && is_shared != (sub->group.len > 0)) {
         sub = NULL;
+    } else if (sub != NULL) {
+        sub->consumes = true;
     }
     struct rb_mqtt_consumer *consumer =
         rb_mqtt_consumer_add(session, sub, name, is_shared ? shared : RB_S(""));
@@ -395,6 +522,9 @@ static bool restore_consumer(struct rb_mqtt_session *session, struct rb_mqtt_sub
         return false;
     }
     consumer->memory = json_is_true(json_object_get(config, "mem_storage"));
+    if (session->unattended) { /* it does not move the consumer */
+        consumer->number = rb_mqtt_deliver_number(text_of(config, "deliver_subject"));
+    }
     if (is_shared) {
         (void)snprintf(consumer->token, sizeof(consumer->token), "%.*s", RB_S_ARG(member));
     }
@@ -475,18 +605,23 @@ static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
     bool ok = true;
     if (valid) {
         message.payload = rb_out_slice(&payload);
-        rb_mqtt_will_drop(session);
-        session->will = (struct rb_mqtt_will){
-            .message = rb_mqtt_message_copy(payload.budget, &message, RB_S("")),
+        const json_t *lifetime = json_object_get(will, "lifetime");
+        const struct rb_mqtt_will model = {
+            .message = &message,
+            .user = text_of(will, "user"),
+            .issuer = text_of(will, "issuer"),
             .issued_s = number_of(will, "issued"),
             .expires_s = number_of(will, "expires"),
             .scope = number_of(will, "scope"),
             .by_default = number_of(will, "by_default") != 0,
-            .due_ms = session->unattended ? number_of(will, "due") : 0,
+            .step = number_of(will, "sent") != 0 ? RB_MQTT_WILL_SENT : RB_MQTT_WILL_WAITS,
+            .due_ms = number_of(will, "due"),
+            .epoch = number_of(will, number_of(will, "epoch") != 0 ? "epoch" : "due"),
         };
-        ok = session->will.message != NULL &&
-             rb_slice_set(payload.budget, &session->will.user, text_of(will, "user")) &&
-             rb_slice_set(payload.budget, &session->will.issuer, text_of(will, "issuer"));
+        ok = rb_mqtt_will_set(session, &model,
+                              lifetime == NULL ? UINT64_MAX
+                                               : (uint32_t)rb_mqtt_json_number(lifetime));
+        session->will.due_ms = session->unattended ? session->will.due_ms : 0;
     }
     rb_out_deinit(&payload);
     return ok;
@@ -505,7 +640,7 @@ bool rb_mqtt_record_restore(struct rb_mqtt_session *session)
     session->held_seq = session->present && !session->unattended;
     session->pubrel_seq = session->present && pubrels;
     session->purges = session->clearing;
-    session->dirty = session->clearing || pubrels || json_object_get(record, "will") != NULL;
+    session->dirty |= session->clearing || pubrels || json_object_get(record, "will") != NULL;
     json_decref(record);
     session->record = NULL;
     return ok;

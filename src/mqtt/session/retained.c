@@ -27,6 +27,15 @@ static struct rb_slice publisher_of(const struct rb_mqtt_session *session,
                : RB_S("");
 }
 
+void rb_mqtt_put_lifetime(struct rb_out *lines, const struct rb_core *core, uint64_t expires_ms,
+                          uint32_t more_s)
+{
+    const uint64_t now_ms = rb_mqtt_wall_ms(core);
+    rb_out_printf(lines, "Nats-TTL: %llu\r\n",
+                  more_s +
+                      (unsigned long long)(expires_ms > now_ms ? expires_ms - now_ms : 0) / 1000);
+}
+
 void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                     const struct rb_mqtt_facts *facts, const struct rb_mqtt_call *call)
 {
@@ -42,14 +51,12 @@ void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_messag
     if (removes) {
         rb_out_put(&lines, RB_S(RB_MQTT_TOMBSTONE));
     } else if (facts->expires_ms != 0) {
-        const uint64_t now_ms = rb_mqtt_wall_ms(session->mqtt->core);
-        rb_out_printf(
-            &lines, "Nats-TTL: %llu\r\n",
-            1 + (unsigned long long)(facts->expires_ms > now_ms ? facts->expires_ms - now_ms : 0) /
-                    1000);
+        rb_mqtt_put_lifetime(&lines, session->mqtt->core, facts->expires_ms, 1);
     }
+    struct rb_mqtt_call numbered = *call;
+    numbered.lane = &session->writer.lanes[RB_MQTT_LANE_RETAINED];
     rb_mqtt_js_store_with(&session->account->js, RB_MQTT_RETAINED, message->subject, message,
-                          &lines, call);
+                          &lines, &numbered);
 }
 
 static enum rb_mqtt_result removed(void *item, const struct rb_mqtt_answer *answer)
@@ -81,7 +88,8 @@ void rb_mqtt_retained_review(struct rb_mqtt_account *account, uint64_t seq,
         js, RB_MQTT_RETAINED, message->subject,
         &(struct rb_mqtt_message){
             .subject = message->subject, .payload = empty, .header_len = (uint32_t)empty.len },
-        &lines, &(struct rb_mqtt_call){ .wait = &account->sweeping, .answered = removed });
+        &lines,
+        &(struct rb_mqtt_call){ .wait = &account->sweeping, .answered = removed, .once = true });
 }
 
 /* Loading */
@@ -137,7 +145,7 @@ static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answe
     if (answer->result == RB_MQTT_DONE && !answer->more && rb_mqtt_is_open(sub->session)) {
         sub->retained_seq = 0;
         rb_list_remove(&sub->loading_link);
-        rb_mqtt_release_replaced(sub);
+        rb_mqtt_release_gone(sub, true, UINT64_MAX);
     }
     return answer->result;
 }

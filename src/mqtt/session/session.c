@@ -8,7 +8,6 @@
 #define STEP_STEPS 32 /* of the chore, for a step that sends a request */
 #define SUB_STEPS 4   /* for one subscription */
 #define CLAIMS_MAX 32 /* of one CONNECT, while others take the same client id */
-#define EVICT_NS (2 * UINT64_C(1000000000)) /* an owner that stands still is replaced after it */
 #define RETRY_MIN_NS (10 * RB_MQTT_MS_NS)
 #define RETRY_MAX_NS (5000 * RB_MQTT_MS_NS)
 #define ANSWER_BYTES_MAX (4u << 20) /* of one client's messages on their way to the disk */
@@ -95,6 +94,7 @@ static void end_replaced(struct rb_mqtt_session *session)
 static void abandon(struct rb_mqtt_session *session)
 {
     session->state = RB_MQTT_END;
+    rb_mqtt_writer_break(&session->writer);
     rb_mqtt_wake(session);
 }
 
@@ -119,14 +119,6 @@ static enum rb_mqtt_result evicted(void *item, const struct rb_mqtt_answer *answ
     return RB_MQTT_DONE; /* invariant 1 holds for an owner that has not answered */
 }
 
-static bool owns_record(const struct rb_mqtt_session *session)
-{
-    uint64_t number = 0;
-    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
-    return number == session->number &&
-           rb_slice_equal(inbox, rb_slice_text(session->account->js.inbox));
-}
-
 /* True: the record has an owner that has not been asked to leave yet. */
 static bool evict_owner(struct rb_mqtt_session *session)
 {
@@ -140,8 +132,8 @@ static bool evict_owner(struct rb_mqtt_session *session)
     }
     const struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
     session->evicted = owner;
-    rb_mqtt_js_tell(js, inbox, rb_slice_of(digits, rb_format_decimal(digits, number)), EVICT_NS,
-                    &call);
+    rb_mqtt_js_tell(js, inbox, rb_slice_of(digits, rb_format_decimal(digits, number)),
+                    RB_MQTT_EVICT_NS, &call);
     return true;
 }
 
@@ -164,10 +156,15 @@ static void decide(struct rb_mqtt_session *session)
 {
     const struct rb_slice id = rb_mqtt_json_text(json_object_get(session->record, "id"));
     session->loaded = false;
-    session->unsure = owns_record(session);
-    if (session->unsure) {
-        /* The claim has taken effect without an answer, so this session has to go on. */
-    } else if (session->unattended) {
+    session->unsure = false;
+    if (session->claim_count > 0 && rb_mqtt_owns(session, session->record)) {
+        /* A claim has taken effect without an answer, so this session has to go on. */
+        session->epoch = rb_mqtt_json_number(json_object_get(session->record, "epoch"));
+        session->state = RB_MQTT_CLAIM;
+        rb_mqtt_wake(session);
+        return;
+    }
+    if (session->unattended) {
         const uint64_t due_ms = rb_mqtt_record_due_ms(session->account, session->record);
         if (due_ms > rb_mqtt_wall_ms(session->mqtt->core)) {
             /* Who has written another time waits for that. */
@@ -190,6 +187,8 @@ static void decide(struct rb_mqtt_session *session)
         return;
     }
     session->state = RB_MQTT_CLAIM;
+    session->doubt_count = session->account->doubt_count;
+    rb_mqtt_greet(session->account);
     rb_mqtt_record_claim(session);
 }
 
@@ -209,10 +208,18 @@ static void step_load(struct rb_mqtt_session *session)
     }
 }
 
+/* Call when the record has `epoch`. */
+static void begin_epoch(struct rb_mqtt_session *session)
+{
+    session->writer_epoch = session->epoch;
+    rb_mqtt_writer_begin(&session->writer, &session->account->js, session->id, session->epoch);
+}
+
 static void begin_restore(struct rb_mqtt_session *session)
 {
     session->state = RB_MQTT_RESTORE;
-    session->unsure = false;
+    session->unsure = session->dirty = session->failing = false;
+    begin_epoch(session);
     if (!rb_mqtt_record_restore(session)) {
         rb_mqtt_fail_memory(session);
         session->state = RB_MQTT_END;
@@ -313,6 +320,7 @@ static bool pass_over_subs(struct rb_mqtt_session *session, uint32_t *steps)
         } else {
             rb_mqtt_consumer_unlisten(sub->consumer);
             spend(steps, rb_mqtt_sub_drop_deliveries(sub, false));
+            rb_mqtt_consumer_review(sub);
         }
     }
     return session->sub_at != &session->sub_list;
@@ -328,6 +336,15 @@ static bool take_filters(struct rb_mqtt_session *session, uint32_t *steps)
     return job != NULL && job->filters.len > 0;
 }
 
+/* Nothing tells an owner that was replaced while it was not reached, if all who noticed have ended. */
+bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session)
+{
+    return session->state == RB_MQTT_ACTIVE && session->accepted &&
+           (session->doubt_count != session->account->doubt_count ||
+            (!rb_mqtt_is_alone(session->mqtt) &&
+             session->mqtt->core->now_ns > session->sure_ns + RB_MQTT_SWEEP_MS * RB_MQTT_MS_NS));
+}
+
 /* Finds out whether a failed write has taken effect, and whether the session is still the owner. */
 static bool make_sure(struct rb_mqtt_session *session)
 {
@@ -335,36 +352,60 @@ static bool make_sure(struct rb_mqtt_session *session)
         return false;
     }
     if (!session->loaded) {
+        session->doubt_count = session->account->doubt_count;
         rb_mqtt_record_load(session);
         return true;
     }
-    const bool owns = owns_record(session);
-    json_decref(session->record);
-    session->record = NULL;
     session->loaded = session->unsure = false;
-    if (!owns) {
-        end_replaced(session);
-        abandon(session);
+    session->sure_ns = session->mqtt->core->now_ns;
+    if (rb_mqtt_owns(session, session->record)) {
+        json_decref(session->record);
+        session->record = NULL;
+        return false;
     }
-    return !owns;
+    rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "client closed",
+                 "another server has taken its session");
+    session->disowned = true;
+    abandon(session);
+    return true;
 }
 
-/* Brings the streams in line with the session. Invariant 4 gives the order. */
+/* A stream has a higher number than the session's. If a write of the record succeeds, that is not a later owner's,
+ * but one of a server whose clock was ahead. */
+static void step_overtaken(struct rb_mqtt_session *session)
+{
+    const uint64_t epoch = rb_mqtt_epoch_above(session->writer.ahead);
+    if (make_sure(session)) {
+        return;
+    }
+    if (session->epoch < epoch || session->saved_count != session->save_count) {
+        session->epoch = epoch > session->epoch ? epoch : session->epoch;
+        rb_mqtt_record_save(session, false);
+    } else {
+        begin_epoch(session);
+        rb_mqtt_wake(session);
+    }
+}
+
+/* Brings the streams in line with the session. Invariants 1 and 4 give the order. */
 static bool settle(struct rb_mqtt_session *session)
 {
-    if (make_sure(session) || rb_mqtt_will_store(session)) {
+    const bool leaves = session->state == RB_MQTT_LEAVE;
+    session->unsure |= rb_mqtt_is_in_doubt(session);
+    if (make_sure(session) || rb_mqtt_will_step(session)) {
         return true;
     }
-    if (session->purges) {
+    const bool saves =
+        session->dirty &&
+        (leaves ? session->purges || !rb_list_empty(&session->changing) : !session->purges);
+    if (session->purges && !saves) {
         rb_mqtt_held_purge(session);
         return true;
     }
-    const bool ends = session->state == RB_MQTT_LEAVE && session->clearing;
-    const bool saves = session->dirty && session->state == RB_MQTT_ACTIVE;
     const bool changes = !saves && !rb_list_empty(&session->changing);
-    const bool loads = rb_list_empty(&session->changing) && session->state == RB_MQTT_ACTIVE &&
-                       rb_mqtt_retained_due(session);
-    const bool confirms = session->acks_due && !ends;
+    const bool loads =
+        rb_list_empty(&session->changing) && !leaves && rb_mqtt_retained_due(session);
+    const bool confirms = session->acks_due && !(leaves && session->clearing);
     rb_mqtt_wait_hold(&session->requests);
     if (confirms) {
         rb_mqtt_confirm_acks(session);
@@ -435,15 +476,39 @@ static void step_leave(struct rb_mqtt_session *session, uint32_t *steps)
         return;
     }
     if (!session->clearing && expiry_ms <= rb_mqtt_wall_ms(session->mqtt->core)) {
-        session->clearing = true;
+        session->clearing = session->dirty = true;
         session->purges |= session->unattended || session->stored_held;
         session->will.due_ms = 0;
-        rb_mqtt_will_publish(session);
     }
     if (session->clearing ? clear(session, steps) : pass_over_subs(session, steps)) {
         rb_mqtt_wake(session);
     } else if (session->answer_count == 0 && !settle(session)) {
-        rb_mqtt_record_save(session, session->clearing);
+        rb_mqtt_record_save(session, true);
+    }
+}
+
+/* A late CREATE of an owner that was replaced may have made a consumer that the next one has deleted. Names are not
+ * used again, so this one deletes those that the record lacks. */
+static void step_end(struct rb_mqtt_session *session, uint32_t *steps)
+{
+    if (session->conn != NULL || session->answer_count > 0) {
+        return;
+    }
+    if (clear(session, steps)) {
+        rb_mqtt_wake(session);
+        return;
+    }
+    answer_evictor(session);
+    if (!session->disowned || session->requests.result != RB_MQTT_DONE || session->mqtt->stopping ||
+        !rb_mqtt_record_spare_consumers(session)) {
+        rb_mqtt_session_free(session);
+    } else if (!rb_list_empty(&session->changing)) {
+        rb_mqtt_wait_hold(&session->requests);
+        rb_mqtt_consumers_step(session);
+        rb_mqtt_wait_release(&session->requests, RB_MQTT_DONE);
+    } else { /* the record may be its own last write, whose answer was lost */
+        session->disowned = false;
+        rb_mqtt_session_sleep(session, rb_mqtt_record_due_ms(session->account, session->record));
     }
 }
 
@@ -460,18 +525,24 @@ static void retry(struct rb_mqtt_session *session)
                           waited_ns >= rb_mqtt_api_timeout_ns(rb_mqtt_options(core));
     session->requests.result = RB_MQTT_DONE;
     session->failing = true;
-    session->loaded = session->will.storing = false;
+    session->loaded = false;
+    session->unsure |= session->state == RB_MQTT_ACTIVE || session->state == RB_MQTT_LEAVE;
     if (session->state == RB_MQTT_CLAIM) {
         session->state = RB_MQTT_LOAD;
     }
     /* Sweeps pass over a record whose owner's shard lives. */
     const bool owns = session->state != RB_MQTT_LOAD || session->unsure;
-    if (hopeless) {
+    const bool waits = !session->accepted || session->job != NULL || session->dirty ||
+                       session->acks_due || !rb_list_empty(&session->changing) ||
+                       !rb_list_empty(&session->loading) || session->writer.ahead != 0;
+    if (hopeless && waits) {
         rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "session not stored",
                      js->why);
+        rb_mqtt_writer_break(&session->writer);
+        answer_evictor(session);
     }
     if (session->mqtt->stopping || js->account->policy == NULL ||
-        (hopeless && (session->evictor.len > 0 || (session->unattended && !owns)))) {
+        (hopeless && session->unattended && !owns)) {
         abandon(session);
         return;
     }
@@ -494,7 +565,7 @@ static void begin_unattended(struct rb_mqtt_session *session)
     rb_mqtt_wake(session);
 }
 
-static void step(struct rb_mqtt_session *session, uint32_t *steps)
+static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
 {
     struct rb_core *core = session->mqtt->core;
     if (session->mqtt->stopping && rb_mqtt_is_open(session)) {
@@ -504,7 +575,8 @@ static void step(struct rb_mqtt_session *session, uint32_t *steps)
         rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "client closed",
                      "its stream was deleted");
     }
-    rb_mqtt_will_publish(session);
+    rb_mqtt_answers_flush(session, steps);
+    rb_mqtt_queues_step(session);
     rb_mqtt_pump(session);
     if (session->requests.count > 0 || rb_timer_armed(&session->timer.timer)) {
         return;
@@ -515,6 +587,13 @@ static void step(struct rb_mqtt_session *session, uint32_t *steps)
     }
     if (!session->failing) {
         session->round_ns = core->now_ns;
+    }
+    if (session->writer.ahead != 0) {
+        step_overtaken(session);
+        return;
+    }
+    if (session->stores.count > 0) {
+        return;
     }
     switch ((enum rb_mqtt_state)session->state) {
     case RB_MQTT_HELLO:
@@ -530,7 +609,8 @@ static void step(struct rb_mqtt_session *session, uint32_t *steps)
         break;
     case RB_MQTT_ACTIVE:
         step_active(session, steps);
-        session->failing &= session->requests.count > 0 || !rb_list_empty(&session->link);
+        session->failing &=
+            session->requests.count + session->stores.count > 0 || !rb_list_empty(&session->link);
         break;
     case RB_MQTT_LEAVE:
         step_leave(session, steps);
@@ -543,17 +623,24 @@ static void step(struct rb_mqtt_session *session, uint32_t *steps)
         }
         break;
     case RB_MQTT_END:
-        if (session->conn != NULL || session->answer_count > 0) {
-            break;
-        }
-        if (clear(session, steps)) {
-            rb_mqtt_wake(session);
-            break;
-        }
-        answer_evictor(session);
-        rb_mqtt_session_free(session);
+        step_end(session, steps);
         break;
     }
+}
+
+static void step(struct rb_mqtt_session *session, uint32_t *steps)
+{
+#ifdef RB_SLOW_CHECKS
+    const struct rb_mqtt *mqtt = session->mqtt;
+    const uint64_t number = session->number;
+    rb_mqtt_check_session(session);
+    take_step(session, steps);
+    if (rb_mqtt_session_find(mqtt, number) != NULL) {
+        rb_mqtt_check_session(session);
+    }
+#else
+    take_step(session, steps);
+#endif
 }
 
 static bool step_some(struct rb_chore *chore, uint32_t steps)
@@ -580,6 +667,19 @@ static void requests_done(struct rb_mqtt_wait *wait)
     rb_mqtt_wake(RB_CONTAINER(wait, struct rb_mqtt_session, requests));
 }
 
+static void stores_done(struct rb_mqtt_wait *wait)
+{
+    struct rb_mqtt_session *session = RB_CONTAINER(wait, struct rb_mqtt_session, stores);
+    rb_mqtt_wait_hold(&session->requests);
+    rb_mqtt_wait_release(&session->requests, wait->result);
+    wait->result = RB_MQTT_DONE;
+}
+
+static void overtaken(struct rb_mqtt_writer *writer)
+{
+    rb_mqtt_wake(RB_CONTAINER(writer, struct rb_mqtt_session, writer));
+}
+
 static void timer_fired(struct rb_mqtt_timer *timer)
 {
     rb_mqtt_wake(RB_CONTAINER(timer, struct rb_mqtt_session, timer));
@@ -599,6 +699,8 @@ struct rb_mqtt_session *rb_mqtt_session_create(struct rb_mqtt *mqtt)
         return NULL;
     }
     session->requests.done = requests_done;
+    session->stores.done = stores_done;
+    rb_mqtt_writer_init(&session->writer, overtaken);
     rb_list_init(&session->link);
     rb_out_init(&session->partial, budget);
     rb_mqtt_timer_init(&session->timer, timer_fired);

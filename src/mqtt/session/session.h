@@ -5,8 +5,10 @@
  *                     |   evicted first                                            |
  *                     `------------ SLEEP <--- its will or expiry is due soon -----'
  *
- * 1. The record in the stream names the session's owner, and each write of it expects the sequence
- *    of the one before. So an owner that was replaced without hearing of it changes nothing.
+ * 1. The record in the stream names the session's owner and its epoch, and each write of it expects
+ *    the sequence of the one before. Other writes have numbers of that epoch (js.h), or follow a
+ *    write of the record that makes them harmless to later owners. So an owner that was replaced
+ *    without hearing of it undoes nothing.
  * 2. A session takes steps only in the shard's chore, and only while none of `requests` is open.
  *    Answers just note their result, so a subscription or consumer outlives the requests about it.
  * 3. A step looks at what is left to do, and every request may be repeated. After a failure the
@@ -28,7 +30,12 @@
 #define RB_MQTT_SWEEP_MS (10 * 60 * UINT64_C(1000))
 #define RB_MQTT_SLEEP_MS (RB_MQTT_SWEEP_MS + RB_MQTT_SWEEP_MS / 4) /* the longest */
 #define RB_MQTT_MS_NS UINT64_C(1000000)
+#define RB_MQTT_EVICT_NS                                                                           \
+    (2000 * RB_MQTT_MS_NS) /* an owner that stands still is replaced after it */
+/** The stream keeps an expired message at most that much longer, for a delivery that has begun. */
+#define RB_MQTT_EXPIRED_S 3
 #define RB_MQTT_CONSUMER_NAME_MAX 64
+#define RB_MQTT_INBOX_MAX (RB_MQTT_CONSUMER_NAME_MAX + RB_NUID_LEN + 16)
 #define RB_MQTT_ACK_SUBJECT_MAX 1024
 
 struct rb_mqtt {
@@ -40,12 +47,26 @@ struct rb_mqtt {
     struct rb_list due;     /* sessions that take a step */
     struct rb_chore chore;
     struct rb_out scratch;
+    struct rb_mqtt_timer search; /* for accounts that have the streams, and no client here */
+    uint32_t search_at;
     char origin[RB_NODE_HASH_LEN + 1];
     uint64_t start_ms;
     bool stopping;
 };
 
-/** Lives from the account's first MQTT client on this shard until the account is removed. */
+/** Of watch.c. */
+struct rb_mqtt_watch {
+    struct rb_internal_sub greetings; /* listens while it has `take` */
+    struct rb_map owners;
+    struct rb_mqtt_timer timer;
+    struct rb_mqtt_wait requests;
+    uint64_t due_ns;           /* of the timer */
+    uint64_t ask_ns, pause_ns; /* the next question for the leader, and the time before it */
+    bool leads;                /* this server led the stream of the sessions at the last one */
+    bool wants_sweep;
+};
+
+/** Lives from the account's first MQTT client on this shard, or its search, until the account is removed. */
 struct rb_mqtt_account {
     struct rb_mqtt *mqtt;
     struct rb_mqtt_js js;
@@ -54,12 +75,17 @@ struct rb_mqtt_account {
     uint32_t session_count;
     struct rb_internal_sub deletions; /* of the stream that has the consumers */
     uint64_t deleted_number;          /* of the last session that was made before one */
+    uint64_t greeting_ns;             /* the earliest time of its next one */
+    uint32_t doubt_count;             /* times that its sessions may have been taken */
+    struct rb_mqtt_watch watch;
 
     /* Of sweep.c */
     struct rb_mqtt_timer timer;
     struct rb_mqtt_wait sweeping;
     enum rb_mqtt_stream swept;
     uint64_t sweep_seq; /* 0: no sweep is under way */
+    uint64_t sweep_ns;  /* of the next full one; 0: another shard makes them, or none so far */
+    bool full;          /* the one under way is not just for the watch */
 };
 
 enum rb_mqtt_state {
@@ -83,6 +109,15 @@ struct rb_mqtt_job {
     uint8_t codes[];
 };
 
+/** will.c has the diagram. */
+enum rb_mqtt_will_step {
+    RB_MQTT_WILL_WAITS,
+    RB_MQTT_WILL_MARKED,
+    RB_MQTT_WILL_CHECKED,
+    RB_MQTT_WILL_SENT,
+    RB_MQTT_WILL_STORED,
+};
+
 /** The will of a connection that has ended. */
 struct rb_mqtt_will {
     struct rb_mqtt_message *message; /* NULL: there is none */
@@ -91,10 +126,10 @@ struct rb_mqtt_will {
     uint64_t issued_s, expires_s; /* of that JWT */
     uint64_t scope;               /* identifies the scope of the issuer; 0: unknown */
     bool by_default;              /* the user has the account's default permissions */
+    uint8_t step;
     uint64_t due_ms;
-    bool published; /* it remains to be stored */
-    bool storing;
-    bool withdrawn; /* it counts as published, and goes nowhere */
+    uint64_t epoch;     /* of its connection: tells it from the session's other wills */
+    uint64_t marked_ns; /* when it became MARKED */
 };
 
 struct rb_mqtt_session {
@@ -125,6 +160,9 @@ struct rb_mqtt_session {
 
     /* Steps */
     struct rb_mqtt_wait requests;
+    struct rb_mqtt_wait
+        stores; /* the same for a step's numbered writes, which may need the record */
+    struct rb_mqtt_writer writer;
     struct rb_mqtt_timer timer; /* no step is taken while it is armed */
     uint64_t round_ns;          /* when the requests began that have failed since; 0: none failed */
     struct rb_mqtt_job *job;    /* NULL: none */
@@ -139,6 +177,9 @@ struct rb_mqtt_session {
     /* The record */
     json_t *record; /* from LOAD to RESTORE; NULL: there is none */
     uint64_t record_seq;
+    uint64_t epoch, writer_epoch;     /* for its next write; of the writer's numbers */
+    uint64_t sure_ns;                 /* when it last showed this session as the owner */
+    uint32_t doubt_count;             /* the account's, then */
     uint64_t left_ms;                 /* when the last connection ended; 0: it has not */
     uint64_t evicted;                 /* hash of the last owner that was asked to leave */
     uint64_t held_seq, pubrel_seq;    /* where RESTORE reads on; 0: it is done */
@@ -149,7 +190,9 @@ struct rb_mqtt_session {
     bool clearing;                    /* its subscriptions are being removed */
     bool purges;                      /* so are its messages that wait for a PUBREL */
     bool dirty;                       /* the record has to be written */
-    bool unsure;                      /* a write has failed: `record_seq` has to be read again */
+    bool unsure;                      /* a request has failed: `record_seq` has to be read again */
+    bool releases;                    /* the write under way gives up the ownership */
+    bool disowned;                    /* in END: `record` is another owner's */
     bool released;                    /* the record names no owner, or is removed */
 
     /* Subscriptions */
@@ -162,6 +205,8 @@ struct rb_mqtt_session {
     /* From the client (publish.c) */
     struct rb_list answers;
     struct rb_map held;
+    struct rb_list held_list; /* oldest first */
+    uint64_t released_number; /* of the last one of them that was released in order */
     uint32_t answer_count;
     uint64_t answer_bytes, held_bytes;
     bool stored_held; /* the stream has had some of `held` */
@@ -176,6 +221,16 @@ struct rb_mqtt_session {
     uint64_t queued_bytes, retained_bytes, live_bytes; /* of messages that wait, by their source */
     uint64_t pubrel_ns; /* when a PUBREL may have to be repeated; 0: none */
     bool acks_due;      /* JetStream has to confirm acks of QoS 2 deliveries */
+
+    /* Of queues.c */
+    struct rb_mqtt_timer queue_timer;
+    uint64_t
+        progress_ns; /* when the client last acknowledged a message, or had none to acknowledge */
+    uint64_t renewal_ns; /* when the next renewal is due */
+    uint8_t renewal;     /* counts them */
+    bool merges;         /* stored messages leave in the order of the stream */
+    bool arrived;        /* one has come since the last tick */
+    bool ticked;
 };
 
 /**
@@ -186,7 +241,7 @@ struct rb_mqtt_sub {
     struct rb_list link, loading_link, backlog_link;
     struct rb_list retained, queue; /* deliveries that wait; retained ones go first */
     struct rb_mqtt_session *session;
-    struct rb_mqtt_consumer *consumer; /* NULL: its QoS is 0 */
+    struct rb_mqtt_consumer *consumer; /* NULL: its QoS is 0, and no backlog is left */
     struct rb_slice sid, subject, group;
     uint64_t hash;         /* of the sid */
     uint64_t retained_seq; /* where the loading of retained messages goes on; 0: nowhere */
@@ -198,6 +253,7 @@ struct rb_mqtt_sub {
     uint32_t record_bytes; /* its part of the session's */
     uint32_t live_count;   /* in `queue` */
     uint8_t options;       /* RB_MQTT_O_* */
+    bool gave_back;        /* stored messages that its client has not acknowledged */
     bool parent;           /* it is the second one */
     bool consumes;         /* its consumer brings the messages of QoS 1 and 2 */
 };
@@ -221,13 +277,16 @@ struct rb_mqtt_consumer {
     struct rb_mqtt_sub *sub;      /* NULL: it is to be deleted */
     struct rb_internal_sub inbox; /* listens while it has `take` */
     struct rb_slice shared;       /* the subject of a shared one, allocated; else empty */
-    /** Of a shared one, names the member; else the subject of its deliveries. */
-    char token[RB_NUID_LEN + 1];
+    char token[RB_NUID_LEN + 1];  /* of a shared one, names the member */
     char name[RB_MQTT_CONSUMER_NAME_MAX];
     uint64_t next_number; /* the consumer sequence of its next delivery; 0: not known yet */
+    uint64_t number;   /* of the writer, in the subject of an own one's deliveries; 0: none yet */
+    uint64_t awaited;  /* messages that were waiting when the session resumed, and have not come */
+    uint64_t last_seq; /* of its last delivery */
     uint8_t step;
     bool memory, has_members;
-    bool came_early; /* its last start was given up for a delivery before the answer */
+    bool in_doubt; /* a DELETE has had no answer */
+    bool behind;   /* it had more messages at its last delivery */
 };
 
 /*           QoS 1                     PUBACK
@@ -256,10 +315,12 @@ struct rb_mqtt_delivery {
     struct rb_mqtt_message *message; /* NULL: sent, or JetStream has to bring it again */
     uint64_t seq;                    /* in its stream; 0: a live message */
     uint64_t pubrel_ns;              /* when to repeat its PUBREL */
+    uint64_t expires_ms;             /* of a stored message; 0: never */
     uint32_t bytes;                  /* of the message */
     uint32_t save_number;            /* that it waits for in the outbox */
     uint16_t id, ack_len;
     uint8_t state, qos;
+    uint8_t renewal; /* the session's, when it was last renewed */
     bool retained, dup;
     bool counted, indexed; /* in flight_count; in by_seq */
     bool asked;            /* for its message */
@@ -294,6 +355,16 @@ static inline uint8_t rb_mqtt_sub_qos(const struct rb_mqtt_sub *sub)
     return sub->options & RB_MQTT_O_QOS;
 }
 
+static inline bool rb_mqtt_sub_awaits(const struct rb_mqtt_sub *sub)
+{
+    return sub->consumer != NULL && sub->consumer->awaited > 0;
+}
+
+static inline bool rb_mqtt_is_internal(struct rb_slice subject)
+{
+    return rb_slice_starts(subject, RB_S("$MQTT."));
+}
+
 /** True if its filter begins with a wildcard, which matches no topic that begins with "$". */
 static inline bool rb_mqtt_sub_is_wide(const struct rb_mqtt_sub *sub)
 {
@@ -318,6 +389,8 @@ void rb_mqtt_accounts_deinit(struct rb_mqtt *mqtt);
 /** Made when needed. NULL: memory refused. */
 struct rb_mqtt_account *rb_mqtt_account_of(struct rb_mqtt *mqtt, struct rb_account *of);
 void rb_mqtt_account_free(struct rb_mqtt_account *account);
+/** True if no other server can have sessions in its streams. */
+bool rb_mqtt_is_alone(const struct rb_mqtt *mqtt);
 /** True if the server that `origin` names is this one, also in an earlier run. */
 bool rb_mqtt_is_own_origin(const struct rb_mqtt *mqtt, struct rb_slice origin);
 
@@ -337,6 +410,8 @@ void rb_mqtt_session_detach(struct rb_mqtt_session *session);
 void rb_mqtt_session_evict(struct rb_mqtt_session *session, struct rb_slice reply);
 /** Frees it at once; its requests have been dropped, or it has none. */
 void rb_mqtt_session_free(struct rb_mqtt_session *session);
+/** True if it has to find out whether it is still the owner, though none of its writes has failed. */
+bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session);
 /** Lets it take a step soon. */
 void rb_mqtt_wake(struct rb_mqtt_session *session);
 /** Pauses the input, or lets it go on, as the session's state demands. */
@@ -345,6 +420,10 @@ void rb_mqtt_review_pause(struct rb_mqtt_session *session);
 void rb_mqtt_fail(struct rb_mqtt_session *session, uint8_t code, enum rb_close_reason reason,
                   const char *what, const char *why);
 void rb_mqtt_fail_memory(struct rb_mqtt_session *session);
+
+/* check.c */
+
+void rb_mqtt_check_session(const struct rb_mqtt_session *session);
 
 /* record.c */
 
@@ -355,14 +434,20 @@ json_t *rb_mqtt_record_parse(const struct rb_mqtt_message *message);
 /** Returns the subject at which a record's owner listens, if it lives. Else empty. */
 struct rb_slice rb_mqtt_record_owner(const struct rb_mqtt_account *account, const json_t *record,
                                      uint64_t *ret_number);
+/** `record` may be NULL. */
+bool rb_mqtt_owns(const struct rb_mqtt_session *session, const json_t *record);
+/** Returns its owner's inbox if something is left to do when that is lost. Else empty. */
+struct rb_slice rb_mqtt_record_watched(const json_t *record);
+/** Frees the consumers of `changing` that `record` names. False: memory refused. */
+bool rb_mqtt_record_spare_consumers(struct rb_mqtt_session *session);
 /** When the session of a record ends, or its will is due. UINT64_MAX: never, or it has an owner. */
 uint64_t rb_mqtt_record_due_ms(const struct rb_mqtt_account *account, const json_t *record);
 /** Decides whether the stored state goes on, and writes the record with this session as its owner. */
 void rb_mqtt_record_claim(struct rb_mqtt_session *session);
 /** Takes the state of `record`, and frees that. False: memory refused. */
 bool rb_mqtt_record_restore(struct rb_mqtt_session *session);
-/** Writes the session's state, or removes the record. One that has left gives up its ownership. */
-void rb_mqtt_record_save(struct rb_mqtt_session *session, bool removes);
+/** Writes the session's state. `releases`: gives up the ownership, or removes a record that is cleared. */
+void rb_mqtt_record_save(struct rb_mqtt_session *session, bool releases);
 /** When the session ends; UINT64_MAX: never. */
 uint64_t rb_mqtt_expiry_ms(uint64_t left_ms, uint32_t expiry_s);
 
@@ -371,6 +456,26 @@ uint64_t rb_mqtt_expiry_ms(uint64_t left_ms, uint32_t expiry_s);
 void rb_mqtt_sweeps_init(struct rb_mqtt_account *account);
 /** Begins a sweep soon, if one is due. */
 void rb_mqtt_sweep_soon(struct rb_mqtt_account *account);
+
+/** Lets the shard look for accounts whose sessions nobody on this server sees to. */
+void rb_mqtt_search_init(struct rb_mqtt *mqtt);
+
+/* watch.c */
+
+void rb_mqtt_watch_init(struct rb_mqtt_account *account);
+/** Call on the shard that sweeps. Harmless when it has begun. */
+void rb_mqtt_watch_begin(struct rb_mqtt_account *account);
+void rb_mqtt_watch_deinit(struct rb_mqtt_account *account);
+/** Tells the servers that this shard has sessions. */
+void rb_mqtt_greet(struct rb_mqtt_account *account);
+/** Call when a sweep of the records begins, and when it has ended. */
+void rb_mqtt_watch_sweep(struct rb_mqtt_account *account, bool ended);
+/** Call with what rb_mqtt_record_watched() returns in a sweep. */
+void rb_mqtt_watch_note(struct rb_mqtt_account *account, struct rb_slice inbox);
+/** True if this shard may take the sessions of that owner. */
+bool rb_mqtt_is_lost(const struct rb_mqtt_account *account, struct rb_slice inbox);
+/** How long the clients of a server that is gone have to come back, before their wills are due. */
+uint64_t rb_mqtt_grace_ns(const struct rb_core *core);
 
 /* subscribe.c */
 
@@ -398,6 +503,11 @@ void rb_mqtt_job_end(struct rb_mqtt_session *session);
 struct rb_mqtt_consumer *rb_mqtt_consumer_add(struct rb_mqtt_session *session,
                                               struct rb_mqtt_sub *sub, struct rb_slice name,
                                               struct rb_slice shared);
+/** Returns the subject of its deliveries. */
+struct rb_slice rb_mqtt_consumer_inbox(const struct rb_mqtt_consumer *consumer,
+                                       char out[RB_MQTT_INBOX_MAX]);
+/** Deletes the consumer of a subscription with QoS 0 if that has had its backlog. */
+void rb_mqtt_consumer_review(struct rb_mqtt_sub *sub);
 void rb_mqtt_consumer_unlisten(struct rb_mqtt_consumer *consumer);
 /** Takes it from its subscription, to be deleted. */
 void rb_mqtt_consumer_drop(struct rb_mqtt_consumer *consumer);
@@ -409,6 +519,9 @@ bool rb_mqtt_group_consumes(const struct rb_mqtt_sub *sub);
 
 /* retained.c */
 
+/** Adds the header that lets a stream remove a message, up to `more_s` after it has expired. */
+void rb_mqtt_put_lifetime(struct rb_out *lines, const struct rb_core *core, uint64_t expires_ms,
+                          uint32_t more_s);
 /** Stores or removes the retained message of its subject. */
 void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                     const struct rb_mqtt_facts *facts, const struct rb_mqtt_call *call);
@@ -432,10 +545,17 @@ void rb_mqtt_will_cancel(struct rb_mqtt_session *session);
 void rb_mqtt_will_drop(struct rb_mqtt_session *session);
 /** Call when the connection ends, whose mappings and permissions decide. */
 void rb_mqtt_will_arm(struct rb_mqtt_session *session);
-/** Gives it to subscribers, if it is due. */
-void rb_mqtt_will_publish(struct rb_mqtt_session *session);
-/** Stores one that is published. False: nothing is left to do. */
-bool rb_mqtt_will_store(struct rb_mqtt_session *session);
+/**
+ * Fills a will for the record, as the connection would leave it now. Its message is `*message`, whose subject may lie
+ * in `mapped`. It borrows all. False: there is none.
+ */
+bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[RB_MAPPED_MAX],
+                          struct rb_mqtt_message *message, struct rb_mqtt_will *ret_will);
+/** Sets the will to a copy of `model`. `lifetime_s` UINT64_MAX: its headers say when it expires, if ever. False: no memory. */
+bool rb_mqtt_will_set(struct rb_mqtt_session *session, const struct rb_mqtt_will *model,
+                      uint64_t lifetime_s);
+/** Takes the next step of a will that is due. True: the session has to wait for it. */
+bool rb_mqtt_will_step(struct rb_mqtt_session *session);
 
 /* publish.c */
 
@@ -456,19 +576,37 @@ uint8_t rb_mqtt_admit(struct rb_mqtt_session *session, struct rb_mqtt_message *m
 /** Gives a message to the subscribers that are connected. `buf` has its payload, or is NULL. */
 void rb_mqtt_publish_live(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                           struct rb_buf *buf, uint8_t flags);
-/** Stores a message as its QoS demands. `once`: its id for duplicate detection; may be empty. */
+/**
+ * Stores a message as its QoS demands. `once`: its id for duplicate detection; may be empty. The lane of `call` is for
+ * the stream of the messages; NULL: the usual one.
+ */
 void rb_mqtt_publish_stored(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
                             const char *once, const struct rb_mqtt_call *call);
 struct rb_mqtt_fault rb_mqtt_take_publish(struct rb_mqtt_session *session,
                                           const struct rb_mqtt_packet *packet);
-void rb_mqtt_take_pubrel(struct rb_mqtt_session *session, uint16_t id);
 /** Sends a packet behind the answers to earlier ones. */
 void rb_mqtt_answer(struct rb_mqtt_session *session, uint8_t type, uint16_t id, uint8_t code);
+/** Sends the answers that are ready. `steps` NULL: none for which a message is to be published. */
+void rb_mqtt_answers_flush(struct rb_mqtt_session *session, uint32_t *steps);
+/** For rb_core_mqtt. */
+void rb_mqtt_imported(struct rb_account *account, const struct rb_msg *msg);
+
+/* held.c */
+
+void rb_mqtt_take_pubrel(struct rb_mqtt_session *session, uint16_t id);
 /** Reads the next stored messages that wait for a PUBREL, from `held_seq` on. */
 void rb_mqtt_held_load(struct rb_mqtt_session *session);
 void rb_mqtt_held_purge(struct rb_mqtt_session *session);
-/** For rb_core_mqtt. */
-void rb_mqtt_imported(struct rb_account *account, const struct rb_msg *msg);
+
+/* queues.c */
+
+/** Sends what waits, as far as the client takes it. Not inside a delivery of the core. */
+void rb_mqtt_pump(struct rb_mqtt_session *session);
+/** Lets rb_mqtt_queues_tick() fire within a second. */
+void rb_mqtt_queues_watch(struct rb_mqtt_session *session);
+void rb_mqtt_queues_tick(struct rb_mqtt_timer *timer);
+/** Does what a tick has left to do. */
+void rb_mqtt_queues_step(struct rb_mqtt_session *session);
 
 /* deliver.c */
 
@@ -484,8 +622,14 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
                             struct rb_slice ack, struct rb_mqtt_message *message);
 void rb_mqtt_deliver_retained(struct rb_mqtt_sub *sub, uint64_t seq,
                               struct rb_mqtt_message *message);
-/** Sends what waits, as far as the client takes it. Not inside a delivery of the core. */
-void rb_mqtt_pump(struct rb_mqtt_session *session);
+/** Sends at most *left packets whose write of the record is done, and counts them off. */
+void rb_mqtt_flush_outbox(struct rb_mqtt_session *session, uint32_t *left);
+/** The same for what waits for a subscription, up to `last_seq`. False: the client takes nothing more for now. */
+bool rb_mqtt_drain(struct rb_mqtt_sub *sub, uint64_t last_seq, uint32_t *left);
+/** Sends JetStream an acknowledgement with that body, if it needs any. */
+void rb_mqtt_delivery_tell(const struct rb_mqtt_delivery *delivery, struct rb_slice verb);
+/** Gives up a delivery that the client has not acknowledged. `removed`: so is its subscription. */
+void rb_mqtt_delivery_put_back(struct rb_mqtt_delivery *delivery, bool removed);
 /** Takes a PUBACK, PUBREC or PUBCOMP. */
 void rb_mqtt_take_ack(struct rb_mqtt_session *session, const struct rb_mqtt_packet *packet);
 /** Repeats the PUBRELs that a client of 3.1.1 has not answered within ack_wait. */
@@ -495,8 +639,8 @@ void rb_mqtt_confirm_acks(struct rb_mqtt_session *session);
 /** Adds a QoS 2 delivery of a record. False: memory refused. */
 bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqtt_delivery *model,
                             struct rb_slice ack);
-/** Call when its retained messages are loaded: frees the ids of restored ones that were not found. */
-void rb_mqtt_release_replaced(const struct rb_mqtt_sub *sub);
+/** Frees the ids of its restored deliveries up to `last_seq`, whose retained or stored messages are gone. */
+void rb_mqtt_release_gone(const struct rb_mqtt_sub *sub, bool retained, uint64_t last_seq);
 /** Call when the connection has ended: notes which retained messages are to be sent again. */
 void rb_mqtt_flights_leave(struct rb_mqtt_session *session);
 /** Drops what waits for a subscription; returns how much that was. `removed`: so is its consumer. */

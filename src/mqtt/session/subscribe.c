@@ -1,5 +1,6 @@
 /* subscribe.c - a session's subscriptions. Each is one of the core, which brings the messages of QoS 0,
- * and from QoS 1 on has a consumer for the others. */
+ * and from QoS 1 on has a consumer for the others. One whose QoS is lowered to 0 keeps that for its
+ * backlog. */
 #include "mqtt/session/session.h"
 
 #include "base/steps.h"
@@ -11,7 +12,7 @@
 #define GROUP_MARK RB_S(" /")
 #define SID_MAX (RB_MQTT_SUBJECT_MAX + 300)
 /* Of the subscriptions in a record, which a shard reads in one step. */
-#define RECORD_BYTES_MAX (256u << 10)
+#define RECORD_BYTES_MAX (512u << 10)
 
 static uint64_t sub_hash(const void *item)
 {
@@ -71,10 +72,15 @@ static struct rb_mqtt_sub *find(const struct rb_mqtt_session *session, const str
     return rb_mqtt_sub_find(session, sid_of(name, sid));
 }
 
-static uint32_t record_bytes(const struct rb_mqtt_session *session, size_t sid_len, uint8_t qos)
+static uint32_t record_bytes(const struct rb_mqtt_sub *sub)
 {
-    const size_t bytes = qos > 0 ? 3 * sid_len + 96 : session->expiry_s > 0 ? 2 * sid_len + 16 : 0;
-    return (uint32_t)bytes;
+    const size_t len = sub->sid.len;
+    if (rb_mqtt_sub_qos(sub) > 0 || sub->consumer != NULL) {
+        return (uint32_t)(3 * len + 160);
+    }
+    return sub->session->expiry_s == 0
+               ? 0
+               : (uint32_t)(len + 5 + (sub->options != 0 || sub->id != 0 ? len + 16 : 0));
 }
 
 static struct rb_mqtt_sub *add(struct rb_mqtt_session *session, const struct name *name)
@@ -108,11 +114,11 @@ void rb_mqtt_sub_set_options(struct rb_mqtt_sub *sub, uint8_t options, uint32_t 
     struct rb_mqtt_session *session = sub->session;
     session->no_local_count -= (sub->options & RB_MQTT_O_NO_LOCAL) != 0;
     session->no_local_count += (options & RB_MQTT_O_NO_LOCAL) != 0;
-    session->record_bytes -= sub->record_bytes;
-    sub->record_bytes = record_bytes(session, sub->sid.len, options & RB_MQTT_O_QOS);
-    session->record_bytes += sub->record_bytes;
     sub->options = options & (RB_MQTT_O_QOS | RB_MQTT_O_NO_LOCAL | RB_MQTT_O_RETAIN_AS_PUBLISHED);
     sub->id = id;
+    session->record_bytes -= sub->record_bytes;
+    sub->record_bytes = record_bytes(sub);
+    session->record_bytes += sub->record_bytes;
 }
 
 static struct rb_sub *core_sub_of(const struct rb_mqtt_sub *sub)
@@ -194,18 +200,11 @@ static uint8_t attach(struct rb_mqtt_sub *sub)
         }
     }
     struct rb_sub *core_sub = core_sub_of(sub);
-    if (core_sub != NULL && (sub->options != 0 || sub->group.len > 0 || rb_mqtt_sub_is_wide(sub))) {
+    if (core_sub != NULL && (sub->options != 0 || sub->consumer != NULL || sub->group.len > 0 ||
+                             rb_mqtt_sub_is_wide(sub))) {
         core_sub->flags |= RB_SUB_SELECTS;
     }
-    if (rb_mqtt_sub_qos(sub) == 0 && sub->consumer != NULL) {
-        session->dirty = true;
-        rb_mqtt_consumer_drop(sub->consumer);
-        /* Nobody would bring their messages again, or confirm their acks. */
-        rb_steps_take(rb_mqtt_sub_drop_deliveries(sub, true));
-        if (sub->retained_seq != 0) {
-            rb_mqtt_retained_want(sub, sub->retained_seq);
-        }
-    } else if (rb_mqtt_sub_qos(sub) > 0 && sub->consumer == NULL) {
+    if (rb_mqtt_sub_qos(sub) > 0 && sub->consumer == NULL) {
         session->dirty = true;
         if (rb_mqtt_consumer_add(session, sub, RB_S(""),
                                  sub->group.len > 0 ? sub->subject : RB_S("")) == NULL) {

@@ -1,14 +1,24 @@
-/* will.c - wills. One lies in memory while its connection lives, and in the record while its delay
- * runs. */
+/* will.c - wills. The record has that of a living connection, so that another server can publish it, and that of an
+ * ended one until it is out.
+ *
+ *   WAITS --due--> MARKED --the record says so--> [CHECKED] --subscribers, streams--> SENT --> STORED
+ *
+ * 1. Only an owner whose write of the record has marked the will gives it to connected subscribers. So they get it once
+ *    at most, and not from a server that its client has left for another one.
+ * 2. Each owner that finds a marked will stores it, before it serves a client. The stream of the messages takes one of
+ *    these writes, since the will is a sender of its own.
+ */
 #include "mqtt/session/session.h"
 
 #include <stdio.h>
 
+#include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/client/shared.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
 #include "mqtt/wire/topic.h"
+#include "proto/reserved.h"
 
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
                                        const struct rb_mqtt_packet *packet)
@@ -59,23 +69,24 @@ static uint64_t scope_of(uint64_t scope_hash)
     return (scope_hash >> 16) + 1;
 }
 
-/* False: memory refused. */
-static bool name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
+/* The names are borrowed. */
+static void name_user(struct rb_mqtt_will *will, const struct rb_conn *conn)
 {
-    struct rb_budget *budget = conn->core->budget;
     if (conn->claims == NULL) {
         const struct rb_slice single =
             rb_policy_login_of(conn->core->settings->policy, conn->type)->user;
-        return conn->identity_kind != RB_IDENTITY_USER || rb_slice_equal(conn->identity, single) ||
-               rb_slice_set(budget, &will->user, conn->identity);
+        if (conn->identity_kind == RB_IDENTITY_USER && !rb_slice_equal(conn->identity, single)) {
+            will->user = conn->identity;
+        }
+        return;
     }
     const struct rb_jwt *jwt = &conn->claims->jwt;
     will->issued_s = (uint64_t)jwt->issued_s;
     will->expires_s = (uint64_t)jwt->expires_s;
     will->scope = scope_of(conn->claims->scope_hash);
     will->by_default = conn->claims->permissions == NULL;
-    return rb_slice_set(budget, &will->user, jwt->subject) &&
-           rb_slice_set(budget, &will->issuer, jwt->issuer);
+    will->user = jwt->subject;
+    will->issuer = jwt->issuer;
 }
 
 static bool is_denied_by_default(const struct rb_account *account, struct rb_slice subject)
@@ -113,26 +124,75 @@ static bool is_withdrawn(const struct rb_mqtt_will *will, struct rb_account *acc
            (will->by_default && is_denied_by_default(account, will->message->subject));
 }
 
+bool rb_mqtt_will_set(struct rb_mqtt_session *session, const struct rb_mqtt_will *model,
+                      uint64_t lifetime_s)
+{
+    struct rb_budget *budget = rb_mqtt_budget(session);
+    struct rb_mqtt_will *will = &session->will;
+    char lines[64] = "";
+    if (lifetime_s != UINT64_MAX) {
+        (void)snprintf(lines, sizeof(lines), RB_MQTT_H_EXPIRES ": %llu\r\n",
+                       (unsigned long long)model->due_ms + lifetime_s * 1000ull);
+    }
+    rb_mqtt_will_drop(session);
+    *will = *model;
+    will->user = will->issuer = (struct rb_slice){ NULL, 0 };
+    will->message = rb_mqtt_message_copy(budget, model->message, rb_slice_text(lines));
+    if (will->message == NULL || !rb_slice_set(budget, &will->user, model->user) ||
+        !rb_slice_set(budget, &will->issuer, model->issuer)) {
+        rb_mqtt_will_drop(session);
+    }
+    return will->message != NULL;
+}
+
+/* Its `due_ms` is the delay. */
+static struct rb_mqtt_will will_of(const struct rb_mqtt_session *session,
+                                   struct rb_mqtt_message *message)
+{
+    const uint32_t delay_s =
+        session->will_delay_s < session->expiry_s ? session->will_delay_s : session->expiry_s;
+    struct rb_mqtt_will will = { .message = message,
+                                 .due_ms = delay_s * UINT64_C(1000),
+                                 .epoch = session->epoch };
+    name_user(&will, session->conn);
+    if (delay_s == 0) { /* the will reports the end of a connection whose JWT has expired, too */
+        will.expires_s = 0;
+    }
+    return will;
+}
+
+/* As rb_mqtt_admit(), which would count the message, and log it if it is denied. */
+bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[RB_MAPPED_MAX],
+                          struct rb_mqtt_message *message, struct rb_mqtt_will *ret_will)
+{
+    const struct rb_conn *conn = session->conn;
+    size_t len = 0;
+    if (conn == NULL || session->conn_will == NULL) {
+        return false;
+    }
+    *message = *session->conn_will;
+    const enum rb_mapped mapping =
+        rb_mappings_apply(conn->account->mappings, message->subject, rb_env_random(conn->core->env),
+                          mapped, RB_MAPPED_MAX, &len);
+    message->subject = mapping == RB_MAPPED ? rb_slice_of(mapped, len) : message->subject;
+    *ret_will = will_of(session, message);
+    return mapping != RB_MAPPED_DROPPED && message->payload.len <= conn->max_payload &&
+           !rb_mqtt_is_internal(message->subject) && !rb_mqtt_is_internal(message->reply) &&
+           !rb_reserved_gateway(message->subject) &&
+           !rb_slice_starts(message->subject, RB_S("$NRG.")) &&
+           !rb_reserved_reply(message->reply) && rb_perms_publish(conn->perms, message->subject);
+}
+
 static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
 {
     uint8_t mapped[RB_MAPPED_MAX], flags;
-    char lines[64] = "";
-    if (rb_mqtt_admit(session, &message, mapped, &flags) != RB_MQTT_SUCCESS ||
-        message.subject.len == 0 || !name_user(&session->will, session->conn)) {
-        return;
+    if (rb_mqtt_admit(session, &message, mapped, &flags) == RB_MQTT_SUCCESS &&
+        message.subject.len > 0) {
+        struct rb_mqtt_will will = will_of(session, &message);
+        will.due_ms += session->left_ms;
+        (void)rb_mqtt_will_set(session, &will,
+                               session->will_expires ? session->will_expiry_s : UINT64_MAX);
     }
-    const uint32_t delay_s =
-        session->will_delay_s < session->expiry_s ? session->will_delay_s : session->expiry_s;
-    if (delay_s == 0) { /* the will reports the end of a connection whose JWT has expired, too */
-        session->will.expires_s = 0;
-    }
-    session->will.due_ms = session->left_ms + delay_s * UINT64_C(1000);
-    if (session->will_expires) {
-        (void)snprintf(lines, sizeof(lines), RB_MQTT_H_EXPIRES ": %llu\r\n",
-                       (unsigned long long)session->will.due_ms + session->will_expiry_s * 1000ull);
-    }
-    session->will.message =
-        rb_mqtt_message_copy(rb_mqtt_budget(session), &message, rb_slice_text(lines));
 }
 
 void rb_mqtt_will_arm(struct rb_mqtt_session *session)
@@ -146,58 +206,79 @@ void rb_mqtt_will_arm(struct rb_mqtt_session *session)
     rb_mqtt_will_cancel(session);
 }
 
-void rb_mqtt_will_publish(struct rb_mqtt_session *session)
-{
-    struct rb_mqtt_will *will = &session->will;
-    if (will->message == NULL || will->published) {
-        return;
-    }
-    /* Once a delayed one may be in the record, only who claims that publishes it. */
-    const bool mine = will->due_ms <= session->left_ms ||
-                      (session->unattended && session->requests.count == 0 && !session->released);
-    if (mine && will->due_ms <= rb_mqtt_wall_ms(session->mqtt->core)) {
-        will->published = true;
-        if (is_withdrawn(will, session->account->js.account)) {
-            will->withdrawn = true;
-            return;
-        }
-        struct rb_mqtt_message message = *will->message;
-        message.reply = rb_mqtt_read_facts(rb_mqtt_header(&message)).reply;
-        rb_mqtt_publish_live(session, &message, NULL, 0);
-    }
-}
-
 /* A full stream must not keep the session from deleting its consumers, which makes room. */
 static enum rb_mqtt_result stored(void *item, const struct rb_mqtt_answer *answer)
 {
-    const struct rb_mqtt_js *js = item;
-    if (answer->result != RB_MQTT_REFUSED) {
-        return answer->result;
+    struct rb_mqtt_session *session = item;
+    const struct rb_mqtt_js *js = &session->account->js;
+    if (answer->result == RB_MQTT_RETRY) {
+        session->will.step = RB_MQTT_WILL_SENT;
+        return RB_MQTT_RETRY;
     }
-    if (rb_core_may_log(js->core, &js->core->err_limit)) {
+    if (answer->result == RB_MQTT_REFUSED && rb_core_may_log(js->core, &js->core->err_limit)) {
         rb_log_err(js->core->log, "MQTT will of account \"%.*s\" not stored: %s",
                    RB_S_ARG(js->account->name), js->why);
     }
     return RB_MQTT_DONE;
 }
 
-bool rb_mqtt_will_store(struct rb_mqtt_session *session)
+/* Invariant 2. */
+static void store(struct rb_mqtt_session *session)
 {
     struct rb_mqtt_will *will = &session->will;
-    if (!will->published) {
-        return false;
-    }
-    if (will->storing || will->withdrawn) {
-        rb_mqtt_will_drop(session);
-        return false;
-    }
+    struct rb_mqtt_lane *lane = &session->writer.lanes[RB_MQTT_LANE_WILL];
     char once[RB_NODE_HASH_LEN + 32];
-    const struct rb_mqtt_call call = rb_mqtt_call_of(session, &session->account->js, stored);
     (void)snprintf(once, sizeof(once), "will-%s-%llu", session->hash,
-                   (unsigned long long)session->record_seq);
-    will->storing = true;
-    rb_mqtt_wait_hold(&session->requests);
-    rb_mqtt_publish_stored(session, will->message, once, &call);
-    rb_mqtt_wait_release(&session->requests, RB_MQTT_DONE);
+                   (unsigned long long)will->epoch);
+    rb_mqtt_writer_mend(&session->writer);
+    lane->sender = rb_slice_hash(rb_slice_text(once));
+    will->step = RB_MQTT_WILL_STORED; /* unless an answer objects */
+    rb_mqtt_wait_hold(&session->stores);
+    rb_mqtt_publish_stored(session, will->message, once,
+                           &(struct rb_mqtt_call){ .wait = &session->stores,
+                                                   .item = session,
+                                                   .answered = stored,
+                                                   .lane = lane,
+                                                   .number = 1 });
+    rb_mqtt_wait_release(&session->stores, RB_MQTT_DONE);
+}
+
+static void publish(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_message message = *session->will.message;
+    message.reply = rb_mqtt_read_facts(rb_mqtt_header(&message)).reply;
+    store(session);
+    rb_mqtt_publish_live(session, &message, NULL, 0);
+}
+
+bool rb_mqtt_will_step(struct rb_mqtt_session *session)
+{
+    struct rb_mqtt_will *will = &session->will;
+    const struct rb_core *core = session->mqtt->core;
+    if (will->message == NULL ||
+        (will->step == RB_MQTT_WILL_WAITS && will->due_ms > rb_mqtt_wall_ms(core))) {
+        return false;
+    }
+    if (will->step == RB_MQTT_WILL_STORED || is_withdrawn(will, session->account->js.account)) {
+        rb_mqtt_will_drop(session);
+        session->dirty = true;
+        return false;
+    }
+    if (will->step == RB_MQTT_WILL_WAITS) {
+        will->step = RB_MQTT_WILL_MARKED;
+        will->marked_ns = core->now_ns;
+        rb_mqtt_record_save(session, false);
+    } else if (will->step == RB_MQTT_WILL_SENT) {
+        store(session);
+    } else if (session->dirty) { /* the write of the mark has failed */
+        rb_mqtt_record_save(session, false);
+    } else if (will->step == RB_MQTT_WILL_MARKED &&
+               core->now_ns > will->marked_ns + RB_MQTT_EVICT_NS / 2) {
+        will->step = RB_MQTT_WILL_CHECKED; /* the server may have stood still since that write */
+        session->unsure = true;
+        rb_mqtt_wake(session);
+    } else {
+        publish(session);
+    }
     return true;
 }

@@ -224,6 +224,8 @@ struct rb_mqtt_facts rb_mqtt_read_facts(struct rb_slice header)
             facts.session = value;
         } else if (rb_slice_equal(name, RB_S(RB_MQTT_H_EXPIRES))) {
             (void)rb_slice_decimal(value, 18, &facts.expires_ms);
+        } else if (rb_slice_equal(name, RB_S("Nats-Stream"))) {
+            facts.republished = true;
         }
     }
     return facts;

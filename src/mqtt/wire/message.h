@@ -23,6 +23,7 @@ struct rb_mqtt_message {
 struct rb_mqtt_facts {
     uint8_t qos;
     bool retain;
+    bool republished;        /* by a stream */
     uint64_t expires_ms;     /* since 1970; 0: never */
     struct rb_slice reply;   /* the response topic, as a subject */
     struct rb_slice session; /* the hash of the publisher's client id, if it uses No Local */

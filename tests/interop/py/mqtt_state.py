@@ -83,9 +83,9 @@ def many_subscriptions(t):
 
 def record_limit(t):
     """It holds for new filters, and for those whose QoS is raised."""
-    node, filters = t.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(40)]
+    node, filters = t.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(80)]
     raised = t.client()
-    same(raised.try_subscribe([(one, 0) for one in filters]), [0] * 40)
+    same(raised.try_subscribe([(one, 0) for one in filters]), [0] * 80)
     for client in (raised, t.session()):
         codes = client.try_subscribe([(one, 1) for one in filters])
         same((codes[0], codes[-1]), (1, QUOTA))

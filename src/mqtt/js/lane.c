@@ -1,0 +1,217 @@
+/* lane.c - a session's numbered writes; js.h says what a stream's leader makes of them.
+ *
+ * 1. Only an answer to a lane's first write counts. Any other write that is answered is repeated in its turn, so the
+ *    last attempts have the lane's order also at a leader that ignores the numbers.
+ * 2. After a silence only the first write is repeated, since a slow disk needs no more load. If an attempt like that
+ *    is the one that succeeds, the writes behind it were lost as well.
+ * 3. No write follows one whose outcome is unknown, nor a refused one whose number another owner may use again: the
+ *    stream would take that one for stored.
+ */
+#include "mqtt/js/request.h"
+
+#define COUNT_BITS 20 /* of a number, below the epoch */
+
+static struct rb_mqtt_request *write_at(const struct rb_mqtt_lane *lane, struct rb_list *link)
+{
+    return link == &lane->writes ? NULL : RB_CONTAINER(link, struct rb_mqtt_request, link);
+}
+
+static bool has_given_numbers(const struct rb_mqtt_lane *lane)
+{
+    return lane >= &lane->writer->lanes[RB_MQTT_LANE_RELEASED];
+}
+
+static void take_number(struct rb_mqtt_request *write)
+{
+    write->call.number = rb_mqtt_writer_next(write->call.lane->writer);
+    if (write->call.number_offset != 0) {
+        rb_mqtt_put_digits(write->bytes + write->subject_len + write->call.number_offset,
+                           write->call.number);
+    }
+}
+
+static void send_write(struct rb_mqtt_request *write)
+{
+    const struct rb_mqtt_request *before = write_at(write->call.lane, write->link.prev);
+    write->waits = false;
+    rb_mqtt_request_send(write, before == NULL ? 0 : before->call.number);
+}
+
+/* `goes_on`: the writes behind it are sent with it. */
+static void make_first(struct rb_mqtt_request *write, bool goes_on)
+{
+    struct rb_core *core = write->js->core;
+    write->since_ns = core->now_ns;
+    write->call.lane->goes_on = goes_on;
+    if (write->waits) {
+        rb_wheel_arm(&core->wheel, &write->timer.timer, core->now_ns);
+    } else {
+        rb_mqtt_request_await(write);
+    }
+}
+
+void rb_mqtt_lane_add(struct rb_mqtt_request *write)
+{
+    struct rb_mqtt_lane *lane = write->call.lane;
+    const struct rb_mqtt_request *before = write_at(lane, lane->writes.prev);
+    if (lane->broken) {
+        rb_mqtt_request_end(write, &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
+        return;
+    }
+    if (!has_given_numbers(lane)) {
+        take_number(write);
+    }
+    rb_list_append(&lane->writes, &write->link);
+    write->waits = before != NULL && before->waits;
+    if (before == NULL) {
+        make_first(write, false);
+    }
+    if (!write->waits) {
+        send_write(write);
+    }
+}
+
+bool rb_mqtt_lane_hears(struct rb_mqtt_request *write, uint32_t attempt)
+{
+    const bool first = write->call.lane->writes.next == &write->link;
+    write->waits |= !first && attempt == write->attempt; /* invariant 1 */
+    return first && attempt >= write->first_attempt;
+}
+
+/* True if the stream's number is one that this session has sent before. */
+static bool is_own(const struct rb_mqtt_request *write, uint64_t last)
+{
+    const struct rb_mqtt_lane *lane = write->call.lane;
+    return has_given_numbers(lane) || (write->attempt > write->first_attempt &&
+                                       last <= write_at(lane, lane->writes.prev)->call.number);
+}
+
+void rb_mqtt_lane_answered(struct rb_mqtt_request *write, struct rb_mqtt_answer *answer,
+                           uint32_t attempt, uint64_t last)
+{
+    struct rb_mqtt_lane *lane = write->call.lane;
+    struct rb_mqtt_writer *writer = lane->writer;
+    struct rb_mqtt_request *next = write_at(lane, write->link.next);
+    const bool done = answer->result == RB_MQTT_DONE;
+    if (last != 0 && !is_own(write, last)) {
+        rb_wheel_disarm(&write->js->core->wheel, &write->timer.timer);
+        write->first_attempt = write->attempt + 1;
+        writer->ahead = last > writer->ahead ? last : writer->ahead;
+        writer->overtaken(writer);
+        return;
+    }
+    if (answer->result == RB_MQTT_RETRY || (!done && attempt != write->attempt)) {
+        rb_mqtt_lane_break(lane); /* invariant 3 */
+        return;
+    }
+    const bool breaks = !done && has_given_numbers(lane);
+    if (next != NULL) {
+        next->waits |= done && write->lone_attempt != 0 && attempt >= write->lone_attempt;
+        make_first(next, done); /* invariant 2 */
+    }
+    answer->number = write->call.number;
+    lane->broken |= breaks;
+    rb_mqtt_request_end(write, answer);
+    if (breaks) {
+        rb_mqtt_lane_break(lane);
+    }
+}
+
+void rb_mqtt_lane_repeat(struct rb_mqtt_request *first)
+{
+    struct rb_mqtt_lane *lane = first->call.lane;
+    const struct rb_mqtt_js *js = first->js;
+    const bool all = first->waits && lane->goes_on;
+    lane->goes_on = false;
+    if (!all && first->lone_attempt == 0) {
+        first->lone_attempt = first->attempt + 1;
+    }
+    for (struct rb_mqtt_request *write = first; write != NULL;) {
+        const struct rb_mqtt_request *next = all ? write_at(lane, write->link.next) : NULL;
+        const uint64_t next_id = next == NULL ? 0 : next->id;
+        send_write(write);
+        write = rb_mqtt_request_find(js, next_id);
+    }
+}
+
+void rb_mqtt_lane_break(struct rb_mqtt_lane *lane)
+{
+    lane->broken = true;
+    while (!rb_list_empty(&lane->writes)) {
+        rb_mqtt_request_end(write_at(lane, lane->writes.next),
+                            &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
+    }
+}
+
+void rb_mqtt_writer_init(struct rb_mqtt_writer *writer,
+                         void (*overtaken)(struct rb_mqtt_writer *writer))
+{
+    *writer = (struct rb_mqtt_writer){ .overtaken = overtaken };
+    for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
+        writer->lanes[i].writer = writer;
+        rb_list_init(&writer->lanes[i].writes);
+    }
+}
+
+uint64_t rb_mqtt_epoch_above(uint64_t number)
+{
+    return (number >> COUNT_BITS) + 1;
+}
+
+void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js *js,
+                          struct rb_slice client_id, uint64_t epoch)
+{
+    /* Another domain's streams may store the writes, too. Two owners with one epoch differ by chance. */
+    const uint64_t sender = rb_slice_hash(client_id) + 2 * rb_slice_hash(js->domain);
+    const uint64_t first = epoch << COUNT_BITS | rb_env_random(js->core->env) >> (65 - COUNT_BITS);
+    writer->number = first > writer->number ? first : writer->number;
+    writer->ahead = writer->ahead >= first ? writer->ahead : 0;
+    writer->lanes[RB_MQTT_LANE_RELEASED].sender = sender + 1;
+    for (size_t i = 0; i < RB_MQTT_LANE_RELEASED; i++) {
+        struct rb_mqtt_lane *lane = &writer->lanes[i];
+        lane->sender = sender;
+        RB_LIST_EACH (struct rb_mqtt_request, write, &lane->writes, link) {
+            take_number(write);
+            write->waits = true;
+            write->first_attempt = write->attempt + 1;
+            write->lone_attempt = 0;
+        }
+        if (!rb_list_empty(&lane->writes)) {
+            make_first(write_at(lane, lane->writes.next), true);
+        }
+    }
+}
+
+void rb_mqtt_writer_break(struct rb_mqtt_writer *writer)
+{
+    writer->ahead = 0;
+    for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
+        rb_mqtt_lane_break(&writer->lanes[i]);
+    }
+}
+
+void rb_mqtt_writer_mend(struct rb_mqtt_writer *writer)
+{
+    for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
+        rb_assert(rb_list_empty(&writer->lanes[i].writes));
+        writer->lanes[i].broken = false;
+    }
+}
+
+uint32_t rb_mqtt_check_writer(const struct rb_mqtt_writer *writer)
+{
+    uint32_t count = 0;
+    for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
+        const struct rb_mqtt_lane *lane = &writer->lanes[i];
+        uint64_t before = 0;
+        RB_LIST_EACH (const struct rb_mqtt_request, write, &lane->writes, link) {
+            rb_assert(write->call.lane == lane && !lane->broken && write->call.number > before);
+            rb_assert(has_given_numbers(lane) || write->call.number <= writer->number);
+            /* Something will move the lane on. */
+            rb_assert(before != 0 || rb_timer_armed(&write->timer.timer) || writer->ahead != 0);
+            before = write->call.number;
+            count++;
+        }
+    }
+    return count;
+}
