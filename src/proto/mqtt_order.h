@@ -7,7 +7,8 @@
 #include "ringbus/slice.h"
 
 #define RB_MQTT_STREAM_PREFIX "$MQTT_"
-#define RB_MQTT_DIGITS 16 /* of a number: hexadecimal, in lower case */
+#define RB_MQTT_INBOX "$MQTT.JSA." /* the reply subjects of sessions begin with it */
+#define RB_MQTT_DIGITS 16          /* of a number: hexadecimal, in lower case */
 #define RB_MQTT_MARK '~'
 /** Ends the reply subject of a write: the mark, then the three numbers. */
 #define RB_MQTT_ORDER_LEN (1 + 3 * RB_MQTT_DIGITS)

@@ -8,6 +8,7 @@
 #include "js/doc/short_hash.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
+#include "js/stream/mqtt_fence.h"
 #include "proto/header.h"
 
 #define GROUP_NAME_MAX 16
@@ -399,7 +400,9 @@ void rb_js_api_consumer_delete(struct rb_js_request *request)
         return;
     }
     struct rb_js_consumer *consumer = rb_js_request_consumer(request);
-    if (consumer != NULL) {
+    if (consumer != NULL && rb_js_mqtt_keeps(consumer, request->reply)) {
+        rb_js_answer_code(request, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
+    } else if (consumer != NULL) {
         rb_js_consumer_delete(consumer, rb_js_request_change(request, rb_js_finish_success));
     }
 }

@@ -8,6 +8,7 @@
  */
 #include "js/stream/mqtt_fence.h"
 
+#include "js/consumer/consumer.h"
 #include "js/stream/metadata.h"
 #include "js/stream/publish.h"
 
@@ -44,7 +45,7 @@ static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *gi
                                             rb_mqtt_read_order(replier->reply).sender));
     } else if (outcome->error.code != 0 && outcome->resend) {
         /* An earlier write is missing, or invariant 2 holds since this one was proposed. */
-        rb_js_stream_refuse(stream, replier->reply, RB_ERR_LEADER);
+        rb_js_stream_reject(stream, replier->reply, RB_JS_E_UNAVAILABLE, NULL);
     } else {
         rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
     }
@@ -99,9 +100,11 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
     return true;
 }
 
-bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
-                         struct rb_slice to, bool heard)
+bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply)
 {
-    const uint64_t number = rb_js_is_mqtt_stream(stream) ? rb_mqtt_deliver_number(to) : 0;
-    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
+    const struct rb_js_consumer_config *config = consumer->config;
+    return rb_js_is_mqtt_stream(consumer->stream) && config->deliver_group.len > 0 &&
+           rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
+           rb_account_has(consumer->stream->account->account, config->deliver_subject,
+                          config->deliver_group);
 }

@@ -19,5 +19,12 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
  * Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
  * count against a session's later owner: the earlier one may stand still.
  */
-bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
-                         struct rb_slice to, bool heard);
+static inline bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
+                                       struct rb_slice to, bool heard)
+{
+    const uint64_t number = rb_js_is_mqtt_stream(stream) ? rb_mqtt_deliver_number(to) : 0;
+    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
+}
+
+/** True if a session asks to delete the consumer of a shared subscription that a member listens to. */
+bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply);

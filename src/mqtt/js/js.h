@@ -9,7 +9,6 @@
 #include "mqtt/wire/message.h"
 #include "proto/mqtt_order.h"
 
-#define RB_MQTT_INBOX "$MQTT.JSA."
 #define RB_MQTT_INBOX_LEN (sizeof(RB_MQTT_INBOX) - 1 + 16)
 
 /** Names, subjects and contents are those of nats-server. */
@@ -35,7 +34,6 @@ enum {
     RB_MQTT_E_STREAM_IN_USE = 10058,
     RB_MQTT_E_NO_STREAM = 10059,
     RB_MQTT_E_WRONG_SEQUENCE = 10071,
-    RB_MQTT_E_STORE = 10077,
     RB_MQTT_E_CONSUMER_EXISTS = 10148,
     RB_MQTT_E_BUSY = 10167,
 };

@@ -3,7 +3,8 @@
  * 1. Only an answer to a lane's first write counts. Any other write that is answered is repeated in its turn, so the
  *    last attempts have the lane's order also at a leader that ignores the numbers.
  * 2. After a silence only the first write is repeated, since a slow disk needs no more load. If an attempt like that
- *    is the one that succeeds, the writes behind it were lost as well.
+ *    is the one that succeeds, the writes behind it were lost as well. Retained messages are all repeated: at a
+ *    leader that ignores the numbers, the first would replace a later value.
  * 3. No write follows one whose outcome is unknown, nor a refused one whose number another owner may use again: the
  *    stream would take that one for stored.
  */
@@ -94,6 +95,10 @@ void rb_mqtt_lane_answered(struct rb_mqtt_request *write, struct rb_mqtt_answer 
     struct rb_mqtt_request *next = write_at(lane, write->link.next);
     const bool done = answer->result == RB_MQTT_DONE;
     if (last != 0 && !is_own(write, last)) {
+        if (last > INT64_MAX) { /* no session has given it, and no epoch is above it */
+            rb_mqtt_lane_break(lane);
+            return;
+        }
         rb_wheel_disarm(&write->js->core->wheel, &write->timer.timer);
         write->first_attempt = write->attempt + 1;
         writer->ahead = last > writer->ahead ? last : writer->ahead;
@@ -121,8 +126,11 @@ void rb_mqtt_lane_repeat(struct rb_mqtt_request *first)
 {
     struct rb_mqtt_lane *lane = first->call.lane;
     const struct rb_mqtt_js *js = first->js;
-    const bool all = first->waits && lane->goes_on;
+    const bool all = first->waits
+                         ? lane->goes_on
+                         : first->silent && lane == &lane->writer->lanes[RB_MQTT_LANE_RETAINED];
     lane->goes_on = false;
+    rb_mqtt_request_await(first);
     if (!all && first->lone_attempt == 0) {
         first->lone_attempt = first->attempt + 1;
     }

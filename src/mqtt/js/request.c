@@ -190,10 +190,10 @@ static void fire(struct rb_mqtt_timer *timer)
         give_up(request);
         return;
     }
-    rb_mqtt_request_await(request);
     if (request->call.lane != NULL) {
         rb_mqtt_lane_repeat(request);
     } else {
+        rb_mqtt_request_await(request);
         rb_mqtt_request_send(request, 0);
     }
 }
@@ -212,13 +212,11 @@ static void finish(struct rb_mqtt_request *request, struct rb_mqtt_answer *answe
     }
 }
 
-/* True if the same request may succeed later. A stream that closes cancels what waits. */
-static bool passes(uint32_t error, struct rb_slice description)
+/* True if the same request may succeed later. */
+static bool passes(uint32_t error)
 {
     return error == RB_MQTT_E_UNAVAILABLE || error == RB_MQTT_E_NOT_LEADER ||
-           error == RB_MQTT_E_BUSY ||
-           (error == RB_MQTT_E_STORE &&
-            rb_slice_equal(description, rb_slice_text(rb_err_text(RB_ERR_CANCELED))));
+           error == RB_MQTT_E_BUSY;
 }
 
 /* True if another one may, after a look at the state. */
@@ -236,7 +234,7 @@ static void take_document(struct rb_mqtt_request *request, struct rb_slice body,
     const json_t *error = json_object_get(answer.document, "error");
     const struct rb_slice description = rb_mqtt_json_text(json_object_get(error, "description"));
     answer.error = (uint32_t)rb_mqtt_json_number(json_object_get(error, "err_code"));
-    if (answer.document == NULL || passes(answer.error, description)) {
+    if (answer.document == NULL || passes(answer.error)) {
         put_off(request, answer.document == NULL ? RB_S("its answer is no JSON") : description);
     } else {
         if (error != NULL) {

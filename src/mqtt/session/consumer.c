@@ -6,7 +6,8 @@
  * 1. Each connection gives a session's own consumers another deliver subject. JetStream then sends
  *    what is not acknowledged first and in order, and nothing more to the connection before.
  * 2. The members of a shared subscription are a queue group at one consumer. Each has a note in the
- *    stream of the sessions, and the last one to quit deletes the consumer.
+ *    stream of the sessions, and the last one to quit deletes the consumer. The leader refuses
+ *    that while a member listens, who may have joined since the count.
  * 3. A gap in the sequence of an own consumer shows that deliveries were lost with a link or a
  *    leader. Later ones must not overtake them, so it gets another deliver subject then, too.
  * 4. The answer to CREATE says where that sequence goes on. The session listens only then, so no

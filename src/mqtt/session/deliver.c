@@ -383,13 +383,6 @@ static void release_id(struct rb_mqtt_delivery *delivery)
     await_record(delivery, RB_MQTT_RELEASING);
 }
 
-/* True if the stream has removed the message for its age, and cannot bring it again. */
-static bool is_gone(const struct rb_mqtt_delivery *delivery)
-{
-    return delivery->expires_ms != 0 && delivery->expires_ms + RB_MQTT_EXPIRED_S * UINT64_C(1000) <
-                                            rb_mqtt_wall_ms(delivery->session->mqtt->core);
-}
-
 bool rb_mqtt_drain(struct rb_mqtt_sub *sub, uint64_t last_seq, uint32_t *left)
 {
     struct rb_mqtt_session *session = sub->session;
@@ -409,10 +402,10 @@ bool rb_mqtt_drain(struct rb_mqtt_sub *sub, uint64_t last_seq, uint32_t *left)
         }
         if (first->message != NULL) {
             start(first, first->message);
-        } else if (is_gone(first)) {
+        } else if (first->gone_ms != 0 && first->gone_ms < rb_mqtt_wall_ms(session->mqtt->core)) {
             (first->id != 0 ? release_id : finish)(first);
         } else {
-            if (first->expires_ms != 0) {
+            if (first->gone_ms != 0) {
                 rb_mqtt_queues_watch(session);
             }
             ask_again(sub, left);
@@ -533,7 +526,9 @@ static struct rb_mqtt_delivery model_of(struct rb_mqtt_sub *sub, uint64_t seq,
     return (struct rb_mqtt_delivery){
         .sub = sub,
         .seq = seq,
-        .expires_ms = facts.expires_ms,
+        .gone_ms = facts.expires_ms == 0
+                       ? 0
+                       : facts.expires_ms + rb_mqtt_expired_s(facts.qos) * UINT64_C(1000),
         .retained = retained,
         .bytes = (uint32_t)(message->subject.len + message->payload.len),
         .qos = facts.qos < rb_mqtt_sub_qos(sub) ? facts.qos : rb_mqtt_sub_qos(sub),
@@ -612,7 +607,7 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
         return;
     }
     delivery->bytes = model.bytes;
-    delivery->expires_ms = model.expires_ms;
+    delivery->gone_ms = model.gone_ms;
     if (sub->group.len > 0) {
         delivery->renewal = session->renewal;
         rb_mqtt_queues_watch(session);

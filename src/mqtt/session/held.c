@@ -252,14 +252,16 @@ static enum rb_mqtt_result copied(void *item, const struct rb_mqtt_answer *answe
     return answer->result;
 }
 
+/* With the message id, a repeated write has one sequence also at a leader that ignores its number. */
 static void store_copy(struct rb_mqtt_owed *owed, const struct rb_mqtt_held *held)
 {
     struct rb_mqtt_session *session = owed->session;
     const struct rb_mqtt_message *message = held->message;
     uint8_t key[KEY_MAX];
     struct rb_out lines = { .budget = rb_mqtt_budget(session) };
-    rb_out_printf(&lines, H_SUBJECT ":%.*s\r\n" H_ONCE ":%s\r\n" H_NUMBER ":%0*d\r\n",
-                  RB_S_ARG(message->subject), held->once, RB_MQTT_DIGITS, 0);
+    rb_out_printf(&lines,
+                  H_SUBJECT ":%.*s\r\n" H_ONCE ":%s\r\nNats-Msg-Id: %s\r\n" H_NUMBER ":%0*d\r\n",
+                  RB_S_ARG(message->subject), held->once, held->once, RB_MQTT_DIGITS, 0);
     const struct rb_mqtt_call call = {
         .wait = &owed->stores,
         .item = owed,

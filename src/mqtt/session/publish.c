@@ -197,7 +197,7 @@ static void store_message(struct rb_mqtt_session *session, const struct rb_mqtt_
         rb_out_printf(&lines, "Nats-Msg-Id: %s\r\n", once);
     }
     if (facts->expires_ms != 0) {
-        rb_mqtt_put_lifetime(&lines, js->core, facts->expires_ms, RB_MQTT_EXPIRED_S);
+        rb_mqtt_put_lifetime(&lines, js->core, facts->expires_ms, rb_mqtt_expired_s(facts->qos));
     }
     rb_mqtt_js_store_with(js, RB_MQTT_MESSAGES, message->subject, message, &lines, &call);
 }

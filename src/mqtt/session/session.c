@@ -130,7 +130,8 @@ static bool evict_owner(struct rb_mqtt_session *session)
     if (inbox.len == 0 || owner == session->evicted) {
         return false;
     }
-    const struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
+    struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
+    call.once = true; /* the owner would take a second one for another connection's */
     session->evicted = owner;
     rb_mqtt_js_tell(js, inbox, rb_slice_of(digits, rb_format_decimal(digits, number)),
                     RB_MQTT_EVICT_NS, &call);

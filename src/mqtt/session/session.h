@@ -32,8 +32,6 @@
 #define RB_MQTT_MS_NS UINT64_C(1000000)
 #define RB_MQTT_EVICT_NS                                                                           \
     (2000 * RB_MQTT_MS_NS) /* an owner that stands still is replaced after it */
-/** The stream keeps an expired message at most that much longer, for a delivery that has begun. */
-#define RB_MQTT_EXPIRED_S 3
 #define RB_MQTT_CONSUMER_NAME_MAX 64
 #define RB_MQTT_INBOX_MAX (RB_MQTT_CONSUMER_NAME_MAX + RB_NUID_LEN + 16)
 #define RB_MQTT_ACK_SUBJECT_MAX 1024
@@ -315,9 +313,9 @@ struct rb_mqtt_delivery {
     struct rb_mqtt_message *message; /* NULL: sent, or JetStream has to bring it again */
     uint64_t seq;                    /* in its stream; 0: a live message */
     uint64_t pubrel_ns;              /* when to repeat its PUBREL */
-    uint64_t expires_ms;             /* of a stored message; 0: never */
-    uint32_t bytes;                  /* of the message */
-    uint32_t save_number;            /* that it waits for in the outbox */
+    uint64_t gone_ms;     /* when its stream has removed the message for its age; 0: never */
+    uint32_t bytes;       /* of the message */
+    uint32_t save_number; /* that it waits for in the outbox */
     uint16_t id, ack_len;
     uint8_t state, qos;
     uint8_t renewal; /* the session's, when it was last renewed */
@@ -358,6 +356,12 @@ static inline uint8_t rb_mqtt_sub_qos(const struct rb_mqtt_sub *sub)
 static inline bool rb_mqtt_sub_awaits(const struct rb_mqtt_sub *sub)
 {
     return sub->consumer != NULL && sub->consumer->awaited > 0;
+}
+
+/** How much longer the stream keeps an expired message, at most: a delivery that has begun is to be repeated. */
+static inline uint32_t rb_mqtt_expired_s(uint8_t qos)
+{
+    return qos == 2 ? 3600 : 3;
 }
 
 static inline bool rb_mqtt_is_internal(struct rb_slice subject)

@@ -11,7 +11,8 @@
 #define PARENT_MARK RB_S(" fwc")
 #define GROUP_MARK RB_S(" /")
 #define SID_MAX (RB_MQTT_SUBJECT_MAX + 300)
-/* Of the subscriptions in a record, which a shard reads in one step. */
+/* Of the subscriptions in a record, which a shard reads in one step. Each counts for more than its
+ * bytes, since short ones take as long. */
 #define RECORD_BYTES_MAX (512u << 10)
 
 static uint64_t sub_hash(const void *item)
@@ -80,7 +81,7 @@ static uint32_t record_bytes(const struct rb_mqtt_sub *sub)
     }
     return sub->session->expiry_s == 0
                ? 0
-               : (uint32_t)(len + 5 + (sub->options != 0 || sub->id != 0 ? len + 16 : 0));
+               : (uint32_t)(len + 20 + (sub->options != 0 || sub->id != 0 ? len + 16 : 0));
 }
 
 static struct rb_mqtt_sub *add(struct rb_mqtt_session *session, const struct name *name)
