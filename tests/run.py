@@ -60,7 +60,7 @@ CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rul
 REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
     js_api_streams js_api_consumers js_snapshot""".split()
 SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_encryption js_stores js_leafs gateway_js jwt_accounts takeover js_settings js_letter_rights mqtt311 mqtt5 mqtt_cluster mqtt_state""".split()
+    js_encryption js_stores js_leafs gateway_js jwt_accounts takeover js_settings js_letter_rights mqtt311 mqtt5 mqtt_cluster mqtt_state mqtt_faults""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):

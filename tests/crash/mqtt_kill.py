@@ -6,7 +6,6 @@
 All sessions are persistent. Publishers repeat what is unanswered. A round is a second of faults of clients, then one of a server.
 At the end each subscription has every message, once if its QoS is 2, and first arrivals are in the order of their topic. The last
 values are retained, and when the sessions are cleaned the streams are empty. It runs on one server with four shards, then on three.
-There a message that was lost on its way to the stream can be overtaken until its publisher repeats it, so those are in any order.
 """
 
 import argparse
@@ -99,7 +98,7 @@ class Publisher(Actor):
 
     def __init__(self, nodes, chance, name, version, qos):
         super().__init__(nodes, chance, name, version)
-        self.qos, self.limit, self.repeated = qos, 0, set()
+        self.qos, self.limit = qos, 0
         self.open = {}  # packet id: the number, and whether PUBREC has come
 
     def topic(self, number):
@@ -112,7 +111,6 @@ class Publisher(Actor):
 
     def resume(self, client):
         for packet_id, (number, _) in self.open.items():
-            self.repeated.add((self.topic(number), number))
             self.send(client, packet_id, True)
 
     def act(self, client):
@@ -155,7 +153,7 @@ class Subscriber(Actor):
             client.send(ack(PUBCOMP, got.number))
 
 
-def judge(name, qos, got, publishers, unordered):
+def judge(name, qos, got, publishers, ordered=True):
     counts = collections.Counter(got)
     for publisher in publishers:
         sent = [(publisher.topic(number), number) for number in range(publisher.count)]
@@ -163,7 +161,7 @@ def judge(name, qos, got, publishers, unordered):
         if qos == publisher.qos == 2:
             same([one for one in sent if counts[one] > 1], [], name + " got twice")
     last = {}
-    for topic, number in (one for one in counts if one not in unordered):
+    for topic, number in counts if ordered else ():
         expect(number > last.get(topic, -1), "%s got %d of %s after %s" % (name, number, topic, last.get(topic)))
         last[topic] = number
 
@@ -212,12 +210,11 @@ def play(t, nodes, options):
         actor.join()
     print("     %d messages" % sum(one.count for one in publishers))
 
-    overtaken = {one for publisher in publishers for one in publisher.repeated if len(nodes) > 1}
     for subscriber in subscribers:
         for one, qos in subscriber.filters.items():
-            judge("%s at %s" % (subscriber.name, one), qos, subscriber.got[one], publishers, overtaken)
+            judge("%s at %s" % (subscriber.name, one), qos, subscriber.got[one], publishers)
     shared = [one for member in members for got in member.got.values() for one in got]
-    judge("the group", 1, shared, publishers, set(shared))
+    judge("the group", 1, shared, publishers, ordered=False)
     client = again(lambda: t.client("last", node=nodes[0]))
     for publisher in publishers:
         same(client.subscribe(publisher.topic(0)).message().payload, str((publisher.count - 1) // TOPICS * TOPICS), "the retained value")

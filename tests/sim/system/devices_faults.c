@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "devices.h"
+#include "js/stream/stream.h"
 
 #define STEP_NS (10 * MS)
 #define WILLS_NS (30 * SECOND) /* after a server's end */
@@ -74,7 +75,10 @@ static void long_pauses(struct world *w)
         w->servers[d->faulty].node.paused_until_ns = w->now_ns + pause_ns;
         w->totals->faults[FAULT_PAUSE]++;
         live(w, pause_ns - SECOND, true);
-        live(w, 2 * SECOND, seed_chance(&w->seed, 500));
+        live(w, 3 * SECOND, seed_chance(&w->seed, 250));
+        for (uint32_t k = 0; k < SENSOR_COUNT; k++) { /* their next server reads what is stored */
+            device_drop(w, &d->all[k], 0);
+        }
         await_clients(w, 20 * SECOND, "a pause");
         d->calm = false;
     }
@@ -85,7 +89,10 @@ static void dead_server(struct world *w)
 {
     struct devices *d = w->devices;
     const uint32_t host = host_of_a_sensor(w);
-    const enum fault how = seed_chance(&w->seed, 500) ? FAULT_KILL : FAULT_POWER_LOSS;
+    static const enum fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
+    const enum fault how = ends[seed_below(&w->seed, 3)];
+    d->calm = true;
+    d->faulty = host;
     w->totals->faults[how]++;
     server_end(w, &w->servers[host], how, seed_chance(&w->seed, 300) ? 0 : UINT64_MAX);
     for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
@@ -99,6 +106,7 @@ static void dead_server(struct world *w)
     }
     live(w, 2 * SECOND, true);
     await_clients(w, WILLS_NS, "a server's end");
+    d->calm = false;
     for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
         d->all[i].away_ns = 0;
     }
@@ -138,6 +146,20 @@ void devices_scenario(struct world *w, uint64_t number)
 {
     static void (*const scenarios[])(struct world *w) = { step_downs,  long_pauses, dead_server,
                                                           long_pauses, cut_off,     lowered_qos };
+    /* No promise may depend on the duplicate window. */
+    static const char config[] =
+        "{\"name\":\"$MQTT_msgs\",\"subjects\":[\"$MQTT.msgs.>\"],\"num_replicas\":3,"
+        "\"retention\":\"interest\",\"allow_msg_ttl\":true,\"duplicate_window\":100000000}";
+    client_say(&w->servers[0].client, "PUB $JS.API.STREAM.UPDATE.$MQTT_msgs nobody %zu\r\n%s\r\n",
+               sizeof(config) - 1, config);
+    live(w, SECOND / 2, false);
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct rb_js_stream *replica = check_replica(w, i, "$MQTT_msgs");
+        if (replica != NULL && rb_js_stream_leads(replica) &&
+            replica->config->duplicate_window > (int64_t)SECOND) {
+            seed_fail(&w->seed, "the duplicate window is not shortened");
+        }
+    }
     scenarios[number % (sizeof(scenarios) / sizeof(scenarios[0]))](w);
     w->devices->step_down = true;
 }
