@@ -137,7 +137,10 @@ void rb_mqtt_lane_repeat(struct rb_mqtt_request *first)
     for (struct rb_mqtt_request *write = first; write != NULL;) {
         const struct rb_mqtt_request *next = all ? write_at(lane, write->link.next) : NULL;
         const uint64_t next_id = next == NULL ? 0 : next->id;
-        send_write(write);
+        write->waits = true;
+        if (!js->core->mail_tight) { /* else in its turn */
+            send_write(write);
+        }
         write = rb_mqtt_request_find(js, next_id);
     }
 }

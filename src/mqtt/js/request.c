@@ -190,7 +190,9 @@ static void fire(struct rb_mqtt_timer *timer)
         give_up(request);
         return;
     }
-    if (request->call.lane != NULL) {
+    if (request->js->core->mail_tight) {
+        arm(request, 1);
+    } else if (request->call.lane != NULL) {
         rb_mqtt_lane_repeat(request);
     } else {
         rb_mqtt_request_await(request);

@@ -2,12 +2,10 @@
 #include "mqtt/session/session.h"
 
 #include "base/steps.h"
-#include "core/deliver/deliver.h"
 #include "proto/header.h"
 
 #define STEP_STEPS 32 /* of the chore, for a step that sends a request */
 #define SUB_STEPS 4   /* for one subscription */
-#define CLAIMS_MAX 32 /* of one CONNECT, while others take the same client id */
 #define RETRY_MIN_NS (10 * RB_MQTT_MS_NS)
 #define RETRY_MAX_NS (5000 * RB_MQTT_MS_NS)
 #define ANSWER_BYTES_MAX (4u << 20) /* of one client's messages on their way to the disk */
@@ -72,26 +70,7 @@ void rb_mqtt_fail_memory(struct rb_mqtt_session *session)
                  "memory budget spent");
 }
 
-static void answer_evictor(struct rb_mqtt_session *session)
-{
-    struct rb_slice reply = session->evictor;
-    session->evictor = (struct rb_slice){ NULL, 0 };
-    if (reply.len > 0) {
-        (void)rb_account_publish(session->account->js.account, reply, RB_S(""), 0, RB_S(""));
-        rb_slice_free(rb_mqtt_budget(session), &reply);
-    }
-}
-
-static void end_replaced(struct rb_mqtt_session *session)
-{
-    if (rb_mqtt_is_open(session)) {
-        rb_conn_log(session->conn, RB_LOG_DBG, "another connection has taken the client id");
-        rb_conn_want_end(session->conn, RB_CLOSE_DUPLICATE_CLIENT_ID, false);
-    }
-}
-
-/* Ends a session that cannot or need not write its record. */
-static void abandon(struct rb_mqtt_session *session)
+void rb_mqtt_abandon(struct rb_mqtt_session *session)
 {
     session->state = RB_MQTT_END;
     rb_mqtt_writer_break(&session->writer);
@@ -112,38 +91,14 @@ static void free_state(struct rb_mqtt_session *session)
     session->record = NULL;
 }
 
-/* LOAD, CLAIM and RESTORE */
-
-static enum rb_mqtt_result evicted(void *item, const struct rb_mqtt_answer *answer)
-{
-    return RB_MQTT_DONE; /* invariant 1 holds for an owner that has not answered */
-}
-
-/* True: the record has an owner that has not been asked to leave yet. */
-static bool evict_owner(struct rb_mqtt_session *session)
-{
-    struct rb_mqtt_js *js = &session->account->js;
-    uint64_t number = 0;
-    uint8_t digits[20];
-    const struct rb_slice inbox = rb_mqtt_record_owner(session->account, session->record, &number);
-    const uint64_t owner = rb_slice_hash(inbox) ^ number;
-    if (inbox.len == 0 || owner == session->evicted) {
-        return false;
-    }
-    struct rb_mqtt_call call = rb_mqtt_call_of(session, NULL, evicted);
-    call.once = true; /* the owner would take a second one for another connection's */
-    session->evicted = owner;
-    rb_mqtt_js_tell(js, inbox, rb_slice_of(digits, rb_format_decimal(digits, number)),
-                    RB_MQTT_EVICT_NS, &call);
-    return true;
-}
+/* SLEEP and RESTORE */
 
 void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
 {
     struct rb_core *core = session->mqtt->core;
     const uint64_t now_ms = rb_mqtt_wall_ms(core);
     if (due_ms > now_ms + RB_MQTT_SLEEP_MS || session->mqtt->stopping) {
-        abandon(session); /* a sweep finds it in time */
+        rb_mqtt_abandon(session); /* a sweep finds it in time */
         return;
     }
     free_state(session);
@@ -153,74 +108,11 @@ void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
                  core->now_ns + (due_ms > now_ms ? due_ms - now_ms + 1 : 0) * RB_MQTT_MS_NS);
 }
 
-static void decide(struct rb_mqtt_session *session)
-{
-    const struct rb_slice id = rb_mqtt_json_text(json_object_get(session->record, "id"));
-    session->loaded = false;
-    session->unsure = false;
-    if (session->claim_count > 0 && rb_mqtt_owns(session, session->record)) {
-        /* A claim has taken effect without an answer, so this session has to go on. */
-        session->epoch = rb_mqtt_json_number(json_object_get(session->record, "epoch"));
-        session->state = RB_MQTT_CLAIM;
-        rb_mqtt_wake(session);
-        return;
-    }
-    if (session->unattended) {
-        const uint64_t due_ms = rb_mqtt_record_due_ms(session->account, session->record);
-        if (due_ms > rb_mqtt_wall_ms(session->mqtt->core)) {
-            /* Who has written another time waits for that. */
-            rb_mqtt_session_sleep(session, due_ms == session->sleep_ms ? due_ms : UINT64_MAX);
-            return;
-        }
-    } else if (!rb_mqtt_is_open(session)) {
-        abandon(session);
-        return;
-    } else if (session->record != NULL && !rb_slice_equal(id, session->id)) {
-        rb_mqtt_fail(session, RB_MQTT_BAD_CLIENT_ID, RB_CLOSE_PROTOCOL, "CONNECT",
-                     "another client id has the same hash");
-        return;
-    } else if (evict_owner(session)) {
-        return;
-    }
-    if (++session->claim_count > CLAIMS_MAX) {
-        end_replaced(session);
-        abandon(session);
-        return;
-    }
-    session->state = RB_MQTT_CLAIM;
-    session->doubt_count = session->account->doubt_count;
-    rb_mqtt_greet(session->account);
-    rb_mqtt_record_claim(session);
-}
-
-static void step_load(struct rb_mqtt_session *session)
-{
-    struct rb_mqtt_account *account = session->account;
-    if (!session->unattended && !session->unsure && !rb_mqtt_is_open(session)) {
-        abandon(session);
-    } else if (session->loaded) {
-        decide(session);
-    } else if (account->js.ready) {
-        rb_mqtt_record_load(session);
-    } else {
-        rb_list_remove(&session->link);
-        rb_list_append(&account->waiting, &session->link);
-        rb_mqtt_js_check(&account->js);
-    }
-}
-
-/* Call when the record has `epoch`. */
-static void begin_epoch(struct rb_mqtt_session *session)
-{
-    session->writer_epoch = session->epoch;
-    rb_mqtt_writer_begin(&session->writer, &session->account->js, session->id, session->epoch);
-}
-
 static void begin_restore(struct rb_mqtt_session *session)
 {
     session->state = RB_MQTT_RESTORE;
     session->unsure = session->dirty = session->failing = false;
-    begin_epoch(session);
+    rb_mqtt_begin_epoch(session);
     if (!rb_mqtt_record_restore(session)) {
         rb_mqtt_fail_memory(session);
         session->state = RB_MQTT_END;
@@ -337,63 +229,12 @@ static bool take_filters(struct rb_mqtt_session *session, uint32_t *steps)
     return job != NULL && job->filters.len > 0;
 }
 
-/* Nothing tells an owner that was replaced while it was not reached, if all who noticed have ended. */
-bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session)
-{
-    return session->state == RB_MQTT_ACTIVE && session->accepted &&
-           (session->doubt_count != session->account->doubt_count ||
-            (!rb_mqtt_is_alone(session->mqtt) &&
-             session->mqtt->core->now_ns > session->sure_ns + RB_MQTT_SWEEP_MS * RB_MQTT_MS_NS));
-}
-
-/* Finds out whether a failed write has taken effect, and whether the session is still the owner. */
-static bool make_sure(struct rb_mqtt_session *session)
-{
-    if (!session->unsure) {
-        return false;
-    }
-    if (!session->loaded) {
-        session->doubt_count = session->account->doubt_count;
-        rb_mqtt_record_load(session);
-        return true;
-    }
-    session->loaded = session->unsure = false;
-    session->sure_ns = session->mqtt->core->now_ns;
-    if (rb_mqtt_owns(session, session->record)) {
-        json_decref(session->record);
-        session->record = NULL;
-        return false;
-    }
-    rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "client closed",
-                 "another server has taken its session");
-    session->disowned = true;
-    abandon(session);
-    return true;
-}
-
-/* A stream has a higher number than the session's. If a write of the record succeeds, that is not a later owner's,
- * but one of a server whose clock was ahead. */
-static void step_overtaken(struct rb_mqtt_session *session)
-{
-    const uint64_t epoch = rb_mqtt_epoch_above(session->writer.ahead);
-    if (make_sure(session)) {
-        return;
-    }
-    if (session->epoch < epoch || session->saved_count != session->save_count) {
-        session->epoch = epoch > session->epoch ? epoch : session->epoch;
-        rb_mqtt_record_save(session, false);
-    } else {
-        begin_epoch(session);
-        rb_mqtt_wake(session);
-    }
-}
-
 /* Brings the streams in line with the session. Invariants 1 and 4 give the order. */
 static bool settle(struct rb_mqtt_session *session)
 {
     const bool leaves = session->state == RB_MQTT_LEAVE;
     session->unsure |= rb_mqtt_is_in_doubt(session);
-    if (make_sure(session) || rb_mqtt_will_step(session)) {
+    if (rb_mqtt_make_sure(session) || rb_mqtt_will_step(session)) {
         return true;
     }
     const bool saves =
@@ -468,9 +309,9 @@ static void step_leave(struct rb_mqtt_session *session, uint32_t *steps)
             rb_mqtt_wake(session);
             return;
         }
-        answer_evictor(session);
+        rb_mqtt_answer_evictor(session);
         if (session->clearing) {
-            abandon(session);
+            rb_mqtt_abandon(session);
         } else {
             rb_mqtt_session_sleep(session, will_ms < expiry_ms ? will_ms : expiry_ms);
         }
@@ -499,7 +340,7 @@ static void step_end(struct rb_mqtt_session *session, uint32_t *steps)
         rb_mqtt_wake(session);
         return;
     }
-    answer_evictor(session);
+    rb_mqtt_answer_evictor(session);
     if (!session->disowned || session->requests.result != RB_MQTT_DONE || session->mqtt->stopping ||
         !rb_mqtt_record_spare_consumers(session)) {
         rb_mqtt_session_free(session);
@@ -540,11 +381,11 @@ static void retry(struct rb_mqtt_session *session)
         rb_mqtt_fail(session, RB_MQTT_UNAVAILABLE, RB_CLOSE_INTERNAL, "session not stored",
                      js->why);
         rb_mqtt_writer_break(&session->writer);
-        answer_evictor(session);
+        rb_mqtt_answer_evictor(session);
     }
     if (session->mqtt->stopping || js->account->policy == NULL ||
         (hopeless && session->unattended && !owns)) {
-        abandon(session);
+        rb_mqtt_abandon(session);
         return;
     }
     if (!js->ready && session->state != RB_MQTT_LOAD) {
@@ -590,7 +431,7 @@ static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
         session->round_ns = core->now_ns;
     }
     if (session->writer.ahead != 0) {
-        step_overtaken(session);
+        rb_mqtt_step_overtaken(session);
         return;
     }
     if (session->stores.count > 0) {
@@ -600,7 +441,7 @@ static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
     case RB_MQTT_HELLO:
         break;
     case RB_MQTT_LOAD:
-        step_load(session);
+        rb_mqtt_step_load(session);
         break;
     case RB_MQTT_CLAIM:
         begin_restore(session);
@@ -618,7 +459,7 @@ static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
         break;
     case RB_MQTT_SLEEP:
         if (session->mqtt->stopping) {
-            abandon(session);
+            rb_mqtt_abandon(session);
         } else {
             begin_unattended(session);
         }
@@ -730,20 +571,6 @@ void rb_mqtt_session_detach(struct rb_mqtt_session *session)
         session->state = RB_MQTT_END;
     }
     rb_mqtt_wake(session);
-}
-
-void rb_mqtt_session_evict(struct rb_mqtt_session *session, struct rb_slice reply)
-{
-    struct rb_core *core = session->mqtt->core;
-    answer_evictor(session); /* of two that wait, the claim decides */
-    (void)rb_slice_set(core->budget, &session->evictor, reply);
-    end_replaced(session);
-    if (session->state == RB_MQTT_SLEEP) {
-        answer_evictor(session);
-    } else {
-        rb_wheel_disarm(&core->wheel, &session->timer.timer);
-        rb_mqtt_wake(session);
-    }
 }
 
 void rb_mqtt_session_free(struct rb_mqtt_session *session)

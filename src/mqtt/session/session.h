@@ -184,6 +184,7 @@ struct rb_mqtt_session {
     uint32_t record_bytes;            /* estimated, of the subscriptions */
     uint32_t save_count, saved_count; /* writes begun, and the last one that is durable */
     bool loaded;                      /* `record` is current */
+    bool unreadable;                  /* it is NULL, though the stream has one */
     bool present;                     /* the stored state goes on */
     bool clearing;                    /* its subscriptions are being removed */
     bool purges;                      /* so are its messages that wait for a PUBREL */
@@ -410,12 +411,10 @@ void rb_mqtt_session_begin(struct rb_mqtt_session *session, struct rb_mqtt_accou
 void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms);
 /** Call when the connection ends. */
 void rb_mqtt_session_detach(struct rb_mqtt_session *session);
-/** Makes way for another connection, and then answers to `reply`. */
-void rb_mqtt_session_evict(struct rb_mqtt_session *session, struct rb_slice reply);
+/** Ends a session that cannot or need not write its record. */
+void rb_mqtt_abandon(struct rb_mqtt_session *session);
 /** Frees it at once; its requests have been dropped, or it has none. */
 void rb_mqtt_session_free(struct rb_mqtt_session *session);
-/** True if it has to find out whether it is still the owner, though none of its writes has failed. */
-bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session);
 /** Lets it take a step soon. */
 void rb_mqtt_wake(struct rb_mqtt_session *session);
 /** Pauses the input, or lets it go on, as the session's state demands. */
@@ -425,11 +424,26 @@ void rb_mqtt_fail(struct rb_mqtt_session *session, uint8_t code, enum rb_close_r
                   const char *what, const char *why);
 void rb_mqtt_fail_memory(struct rb_mqtt_session *session);
 
+/* owner.c */
+
+/** Makes way for another connection, and then answers to `reply`. */
+void rb_mqtt_session_evict(struct rb_mqtt_session *session, struct rb_slice reply);
+void rb_mqtt_answer_evictor(struct rb_mqtt_session *session);
+void rb_mqtt_step_load(struct rb_mqtt_session *session);
+/** Call when the record has `epoch`. */
+void rb_mqtt_begin_epoch(struct rb_mqtt_session *session);
+/** True if it has to find out whether it is still the owner, though none of its writes has failed. */
+bool rb_mqtt_is_in_doubt(const struct rb_mqtt_session *session);
+/** Finds out whether a session that is `unsure` is still the owner. True: it is not, or has to wait. */
+bool rb_mqtt_make_sure(struct rb_mqtt_session *session);
+/** Takes a step while `writer.ahead` is set. */
+void rb_mqtt_step_overtaken(struct rb_mqtt_session *session);
+
 /* check.c */
 
 void rb_mqtt_check_session(const struct rb_mqtt_session *session);
 
-/* record.c */
+/* record.c and restore.c */
 
 /** Reads the record into `record` and `record_seq`, and sets `loaded`. */
 void rb_mqtt_record_load(struct rb_mqtt_session *session);

@@ -4,7 +4,8 @@
 #include "mqtt/session/session.h"
 
 #define BATCH_BYTES (32u << 10)
-#define RETRY_NS (1000 * RB_MQTT_MS_NS)
+#define RETRY_NS (5000 * RB_MQTT_MS_NS)
+#define SOON_NS (1000 * RB_MQTT_MS_NS)
 #define SEARCH_NS (5000 * RB_MQTT_MS_NS)
 #define SEARCH_COUNT 256u /* accounts in a row */
 /* Only a stream that ringbus has served listens to it. */
@@ -130,7 +131,7 @@ static void go_on(struct rb_mqtt_timer *timer)
 static void batch_done(struct rb_mqtt_wait *wait)
 {
     struct rb_mqtt_account *account = RB_CONTAINER(wait, struct rb_mqtt_account, sweeping);
-    arm(account, wait->result == RB_MQTT_DONE ? RB_MQTT_MS_NS : RETRY_NS);
+    arm(account, wait->result == RB_MQTT_DONE ? RB_MQTT_MS_NS : account->full ? RETRY_NS : SOON_NS);
     wait->result = RB_MQTT_DONE;
 }
 
@@ -172,6 +173,6 @@ void rb_mqtt_search_init(struct rb_mqtt *mqtt)
     struct rb_core *core = mqtt->core;
     rb_mqtt_timer_init(&mqtt->search, search);
     if (core->options.shard_index == 0 && core->options.info.jetstream) {
-        rb_wheel_arm(&core->wheel, &mqtt->search.timer, core->now_ns + RETRY_NS);
+        rb_wheel_arm(&core->wheel, &mqtt->search.timer, core->now_ns + SOON_NS);
     }
 }
