@@ -25,7 +25,7 @@ struct rb_account_record {
     _Atomic int64_t conns, subs, leafnodes;
     /** Connections on other servers, the number of servers with some, and leaf nodes there. */
     _Atomic int64_t far_conns, far_servers, far_leafnodes;
-    /** When a shard is to look for expired MQTT sessions, and the last reload that one has seen to. */
+    /** Not 0 once a shard looks for expired MQTT sessions; the last reload that one has seen to. */
     _Atomic uint64_t mqtt_sweep_ns, mqtt_round;
     _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
