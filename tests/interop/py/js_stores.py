@@ -174,6 +174,7 @@ def a_stream_outlives_its_index_and_checkpoints(binary, top):
     with server_of(binary, store) as server, jetstream.Js(server) as js:
         expect_stream(js, "S", seqs)
         fill(js, "S", [31])
+        expect("goes on from the log" in server.log(), server.log())
 
 
 def a_missing_segment_is_unhealthy(binary, top):
@@ -286,6 +287,28 @@ def a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, top):
         expect(set(seen) == {(80, 2000)}, seen)
 
 
+@timing.timed
+def an_erasure_waits_for_no_follower_for_ever(binary, top):
+    def holds(name):
+        try:
+            return any(b"~secret~" in path.read_bytes() for path in pathlib.Path(c.store(name)).rglob("*") if path.is_file())
+        except FileNotFoundError:  # renamed meanwhile
+            return holds(name)
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("S", subjects=["s.*"]))
+        leader, follower, paused = c.settled("S", 3)
+        with c.client(name=leader) as js:
+            js.store("s.~secret~", "~secret~", {"A": "~secret~"})
+            until("all replicas", lambda: all(map(holds, c.names)))
+            c.nodes[paused].process.send_signal(signal.SIGSTOP)
+            fill(js, "S", range(2, 6))
+            expect(js.raw("STREAM.MSG.DELETE.S", {"seq": 1})["success"], "no deletion")
+        until("clean files", lambda: not holds(leader) and not holds(follower), 60)
+        c.kill(paused)
+        c.start(paused)
+        until("the last replica", lambda: c.holders("S") == dict.fromkeys(c.names, 4) and not holds(paused), 30)
+
+
 def cases(binary):
     def given(check):
         def whole():
@@ -296,7 +319,8 @@ def cases(binary):
              a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
              a_missing_home_is_unhealthy_until_it_is_noted, stores_of_earlier_releases_are_exported,
              the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,
-             followers_take_what_a_reload_lets_the_leader_take, a_stream_in_memory_holds_as_much_with_any_number_of_replicas)
+             followers_take_what_a_reload_lets_the_leader_take, a_stream_in_memory_holds_as_much_with_any_number_of_replicas,
+             an_erasure_waits_for_no_follower_for_ever)
     return [(check.__name__.replace("_", " "), given(check)) for check in every]
 
 

@@ -170,7 +170,8 @@ static void full_log_keeps_order(void **state)
 static void refused_use_no_index(void **state)
 {
     struct fixture *f = make(true, false);
-    static uint8_t body[1 << 20];
+    static uint8_t body[16 << 20]; /* needs a larger file than the disk has room for */
+    rb_sim_disk_set(f->rig.disk, &(struct rb_sim_disk_options){ .capacity_bytes = sizeof(body) });
     for (uint32_t i = 1; i < 200; i++) {
         assert_int_equal(propose(f, i, rb_slice_of(body, i % 7 == 0 ? 6000 : 10)), RB_OK);
     }
@@ -201,7 +202,6 @@ static void bounds(void **state)
     static uint8_t big[RB_WAL_BODY_MAX];
     f->group.options.pending_max = 3;
     assert_int_equal(propose(f, 1, rb_slice_of(big, sizeof(big))), RB_ERR_LIMIT);
-
     for (uint32_t i = 1; i <= 3; i++) {
         assert_int_equal(propose(f, i, RB_S("x")), RB_OK);
     }
@@ -403,7 +403,7 @@ static void commands_as_bytes(void **state)
         assert_true(err == RB_ERR_CORRUPT || cut >= len - 3);
     }
     assert_int_equal(rb_command_decode(99, rb_slice_of(bytes, len), &back), RB_ERR_CORRUPT);
-    bytes[1] = 1;
+    bytes[1] = 2;
     assert_int_equal(rb_command_decode(RB_COMMAND_PUBLISH, rb_slice_of(bytes, len), &back),
                      RB_ERR_CORRUPT);
 }

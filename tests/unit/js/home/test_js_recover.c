@@ -492,7 +492,20 @@ static void spoil_checkpoints(struct js_rig *rig)
     assert_true(count > 0);
 }
 
-/* Messages alone are not the stream: it is made from the log once more, or not served. */
+/* After three more messages, when the log has dropped the first entries. */
+static void lose_checkpoints_later(struct js_rig *rig)
+{
+    for (int i = 0; i < 3; i++) {
+        assert_non_null(js_rig_request(rig, "l", NULL, "z"));
+        rb_js_checkpoint(js_rig_stream(rig, "L"), true);
+        js_rig_settle(rig);
+    }
+    js_rig_cut(rig, true);
+    spoil_checkpoints(rig);
+    js_rig_open(rig);
+}
+
+/* Messages alone are not the stream: it is made from the log once more, or from its outline, or not served. */
 static void lost_checkpoints(void **state)
 {
     struct js_rig *rig = open_rig();
@@ -510,14 +523,23 @@ static void lost_checkpoints(void **state)
     assert_int_equal(messages(rig, "L"), 6);
     assert_string_equal(js_rig_request(rig, "l", "Nats-Msg-Id: one\r\n", "x"),
                         "{\"stream\":\"L\",\"seq\":1,\"duplicate\": true}");
-    for (int i = 0; i < 3; i++) { /* now the log forgets */
-        assert_non_null(js_rig_request(rig, "l", NULL, "z"));
-        rb_js_checkpoint(js_rig_stream(rig, "L"), true);
-        js_rig_settle(rig);
+    lose_checkpoints_later(rig);
+    assert_true(js_rig_logged(rig, "goes on from the log"));
+    assert_int_equal(messages(rig, "L"), 9);
+    js_rig_expect(rig, "l", "Nats-Msg-Id: one\r\n", "x", "\"seq\":1,\"duplicate\"");
+    for (int i = 0; i < 2000; i++) { /* too many for an outline */
+        char id[32];
+        (void)snprintf(id, sizeof(id), "Nats-Msg-Id: %d\r\n", i);
+        js_rig_publish(rig, "l", NULL, id, "z");
     }
-    js_rig_cut(rig, true);
-    spoil_checkpoints(rig);
-    js_rig_open(rig);
+    lose_checkpoints_later(rig);
+    assert_true(js_rig_logged(rig, "message ids are forgotten"));
+    js_rig_expect(rig, "l", NULL, "z", "\"seq\":2013}");
+    static char config[70000];
+    (void)snprintf(config, sizeof(config),
+                   "{\"name\":\"L\",\"subjects\":[\"l\"],\"metadata\":{\"a\":\"%0*d\"}}", 66000, 0);
+    assert_true(js_rig_update(rig, config, NULL));
+    lose_checkpoints_later(rig);
     assert_true(rig->js->ready_to_serve);
     assert_int_equal(js_rig_stream(rig, "L")->phase, RB_JS_STREAM_OFFLINE);
     assert_non_null(strstr(js_rig_stream(rig, "L")->why, "checkpoints"));
