@@ -161,6 +161,7 @@ unit_tests = {
     'js_replica': [voters_world, []],
   },
   'js/stream': {
+    'mqtt_senders': [lib_js, []],
     'js_stream': [lib_js_rig, []],
     'js_counter': [lib_js_rig, []],
     'js_replicated': [lib_js_rig_real, []],
