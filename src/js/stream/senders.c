@@ -25,9 +25,10 @@ static bool sender_equal(const void *item, struct rb_slice key)
 
 static struct rb_js_sender *find(const struct rb_js_senders *senders, uint64_t id)
 {
-    return senders->count == 0
-               ? NULL
-               : rb_map_find(&senders->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
+    if (senders->newest == NULL || senders->newest->id == id) {
+        return senders->newest;
+    }
+    return rb_map_find(&senders->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
 }
 
 static void unlink_sender(struct rb_js_senders *senders, const struct rb_js_sender *sender)
