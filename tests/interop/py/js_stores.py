@@ -85,12 +85,13 @@ def expect_export(binary, folder, seqs):
         return js.about("S", "C")
 
 
-def killed_store(binary, store, keys="", more="shards: 1\n"):
+def killed_store(binary, store, keys="", more="shards: 1\n", stops=(range(1, 21),)):
     """Messages 1 to 20 are in a checkpoint; the log alone has 21 to 30, the deletion of 7, and three acknowledgements."""
-    with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
-        js.stream("S")
-        js.consumer("S", "C")
-        fill(js, "S", range(1, 21))
+    for seqs in stops:
+        with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
+            js.stream("S")
+            js.consumer("S", "C")
+            fill(js, "S", seqs)
     with server_of(binary, store, keys, more) as server, jetstream.Js(server) as js:
         fill(js, "S", range(21, 31))
         expect(js.raw("STREAM.MSG.DELETE.S", {"seq": 7, "no_erase": True})["success"], "no deletion")
@@ -165,7 +166,7 @@ def backups_go_past_a_damaged_message(binary, top):
 
 def a_stream_outlives_its_index_and_checkpoints(binary, top):
     store = top / "store"
-    seqs = killed_store(binary, store)
+    seqs = killed_store(binary, store, stops=(range(1, 5), range(5, 9), range(9, 21)))  # the log drops its first entries
     lost = [path for path in store.glob("jetstream/0/streams/**/*") if path.is_file() and path.suffix != ".seg"]
     for path in lost:
         path.unlink()
