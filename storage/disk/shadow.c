@@ -415,9 +415,9 @@ static enum rb_err shadow_read_now(struct rb_disk *disk, const char *name, uint6
                                    void *bytes, uint32_t len, uint64_t *ret_size)
 {
     struct shadow *const d = (struct shadow *)disk;
-    struct node *node;
+    struct node *node = NULL;
     enum rb_err err = take(d, name, &node);
-    if (err == RB_OK) {
+    if (node != NULL) {
         err = read_node(d, node, offset, bytes, len, ret_size);
         shadow_close(disk, &node->file);
     }
