@@ -10,6 +10,10 @@
 #include <string.h>
 #include <cmocka.h>
 
+#define COUNTS_MAX 64u
+
+static uint32_t counts[COUNTS_MAX]; /* of the last delivery, by sequence modulo COUNTS_MAX */
+
 const char *worker_configure(struct js_rig *rig, const char *members)
 {
     char body[512];
@@ -33,7 +37,9 @@ const char *worker_pull(struct js_rig *rig, uint32_t batch)
     const struct js_rig_message *message;
     for (uint32_t i = 0; (message = js_rig_nth(rig, "in", i)) != NULL; i++) {
         unsigned long long seq;
-        if (sscanf(message->reply, "$JS.ACK.S.c.%*u.%llu", &seq) == 1) {
+        uint32_t count;
+        if (sscanf(message->reply, "$JS.ACK.S.c.%u.%llu", &count, &seq) == 2) {
+            counts[seq % COUNTS_MAX] = count;
             len +=
                 (size_t)snprintf(seqs + len, sizeof(seqs) - len, len == 0 ? "%llu" : " %llu", seq);
             assert_true(len < sizeof(seqs));
@@ -45,8 +51,14 @@ const char *worker_pull(struct js_rig *rig, uint32_t batch)
 
 void worker_reply(struct js_rig *rig, uint64_t seq, const char *verb)
 {
+    worker_reply_late(rig, seq, counts[seq % COUNTS_MAX], verb);
+}
+
+void worker_reply_late(struct js_rig *rig, uint64_t seq, uint32_t count, const char *verb)
+{
     char subject[64];
-    (void)snprintf(subject, sizeof(subject), "$JS.ACK.S.c.1.%llu.1.1.0", (unsigned long long)seq);
+    (void)snprintf(subject, sizeof(subject), "$JS.ACK.S.c.%u.%llu.1.1.0", count,
+                   (unsigned long long)seq);
     js_rig_publish(rig, subject, "in", NULL, verb);
     js_rig_settle(rig);
 }

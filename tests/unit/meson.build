@@ -185,6 +185,7 @@ unit_tests = {
     'js_consumer_push': [[lib_msgstore_model, lib_js], consumer_rig],
     'js_consumer_sets': [lib_js, []],
     'js_order': [lib_js_rig_real, files('../support/js_worker.c')],
+    'js_delays': [lib_js_rig_real, files('../support/js_worker.c')],
     'js_dead_letters': [lib_js_rig_real, files('../support/js_worker.c')],
   },
   'js/source': {

@@ -182,8 +182,7 @@ static bool read_pending(const struct rb_msgstore *store, const struct state *st
         struct pending pending;
         char why[RB_DOC_ERROR_MAX];
         if (!rb_doc_read(unacked->arena, &pending_type, value, false, &pending, why) ||
-            seq > state->delivered.stream_seq || pending.sequence > state->delivered.consumer_seq ||
-            pending.timestamp < 0) {
+            seq > state->delivered.stream_seq || pending.sequence > state->delivered.consumer_seq) {
             return false;
         }
         const struct rb_js_unacked item = { seq, pending.sequence, (uint64_t)pending.timestamp, 1 };
@@ -241,21 +240,57 @@ static bool read_held(const struct state *state, struct unacked *held)
     return sort(held) && at_end(at);
 }
 
+/* A NAK with a delay sets the time so that the ack wait ends with the delay. That may be in the future, or before 1970. */
+static void find_delays(const struct rb_js_consumer_config *config, uint64_t wall_ns,
+                        struct unacked *unacked)
+{
+    for (struct rb_js_unacked *item = unacked->items;
+         item != NULL && item < unacked->items + unacked->count; item++) {
+        const uint64_t due_ns = item->time_ns + rb_js_pending_wait_ns(config, item->count);
+        if (item->time_ns > wall_ns) {
+            const bool past = (int64_t)item->time_ns < 0 && (int64_t)due_ns <= 0;
+            item->time_ns = rb_js_due_at(past ? wall_ns : due_ns);
+        }
+    }
+}
+
+/* The newest message for the consumer below `seq`; 0: none. */
+static uint64_t last_before(const struct rb_msgstore *store,
+                            const struct rb_js_consumer_config *config, uint64_t seq)
+{
+    return config->filter_subject.len > 0
+               ? rb_msgstore_last(store, &config->filter_subject, 1, seq - 1)
+               : rb_msgstore_last(store, config->filter_subjects.items,
+                                  config->filter_subjects.count, seq - 1);
+}
+
 /* nats-server 2.10 stores no place before the first delivery, and none stores the list of last messages. False: the
- * deliver policy decides. With `new` that would skip the messages since the consumer's creation. */
+ * deliver policy decides. Those that look at the stream's end would skip the messages since the consumer's creation. */
 static bool find_place(const struct rb_msgstore *store, struct entry *entry, uint64_t created_ns)
 {
     const uint8_t policy = entry->config.deliver_policy;
     struct state *state = &entry->state;
-    if (state->delivered.consumer_seq > 0 || state->delivered.stream_seq > 0 ||
-        policy == RB_JS_DELIVER_ALL) {
-        return state->delivered.consumer_seq > 0 || policy != RB_JS_DELIVER_LAST_PER_SUBJECT;
+    if (state->delivered.consumer_seq > 0 || policy == RB_JS_DELIVER_ALL) {
+        return true;
     }
-    const uint64_t seq = policy == RB_JS_DELIVER_NEW && !entry->config.mem_storage
-                             ? rb_msgstore_at_time(store, created_ns)
-                             : 0;
-    state->delivered.stream_seq = state->ack_floor.stream_seq = seq - (seq > 0);
-    return seq > 0;
+    uint64_t seq = entry->config.mem_storage ? 0 : rb_msgstore_at_time(store, created_ns);
+    if (policy == RB_JS_DELIVER_LAST_PER_SUBJECT) {
+        return seq > 0;
+    }
+    if (state->delivered.stream_seq > 0) {
+        return true;
+    }
+    if (seq == 0 || policy == RB_JS_DELIVER_BY_START_SEQUENCE) {
+        return false;
+    }
+    const int64_t start_ns = entry->config.opt_start_time;
+    const uint64_t earlier = policy == RB_JS_DELIVER_LAST ? last_before(store, &entry->config, seq)
+                             : policy == RB_JS_DELIVER_BY_START_TIME
+                                 ? rb_msgstore_at_time(store, start_ns < 0 ? 0 : (uint64_t)start_ns)
+                                 : 0;
+    seq = earlier > 0 && earlier < seq ? earlier : seq;
+    state->delivered.stream_seq = state->ack_floor.stream_seq = seq - 1;
+    return true;
 }
 
 static bool refuse(char why[RB_DOC_ERROR_MAX], const char *text)
@@ -264,11 +299,12 @@ static bool refuse(char why[RB_DOC_ERROR_MAX], const char *text)
     return false;
 }
 
-bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *arena,
+bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena *arena,
                              struct rb_slice payload, uint64_t created_ns,
                              struct rb_js_consumer_config *ret_config, struct rb_out *state,
                              char why[RB_DOC_ERROR_MAX])
 {
+    const struct rb_msgstore *store = stream->store;
     struct entry entry;
     struct unacked unacked = { .arena = arena }, spent = unacked, held = unacked;
     if (!rb_doc_read(arena, &entry_type, payload, false, &entry, why)) {
@@ -293,6 +329,7 @@ bool rb_js_archived_consumer(const struct rb_msgstore *store, struct rb_arena *a
     if (waits && !read_redelivered(store, &entry.state, &unacked, &spent)) {
         return refuse(why, "its redelivered messages are no numbers");
     }
+    find_delays(&entry.config, stream->account->js->wall_ns, &unacked);
     *ret_config = entry.config;
     if (!find_place(store, &entry, created_ns)) {
         return true;

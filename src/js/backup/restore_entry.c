@@ -137,8 +137,8 @@ static void create_consumer(struct rb_js_restore *restore, struct rb_arena *aren
     rb_out_init(&state, restore->js->budget);
     (void)snprintf(restore->consumer, sizeof(restore->consumer), "consumers/%.*s",
                    RB_S_ARG(kept->name));
-    if (!rb_js_archived_consumer(restore->transfer.stream->store, arena, kept->payload, 0, &config,
-                                 &state, why)) {
+    if (!rb_js_archived_consumer(restore->transfer.stream, arena, kept->payload, 0, &config, &state,
+                                 why)) {
         rb_js_restore_fail_at(restore, restore->consumer, why);
     } else if (restore->denies_letters &&
                rb_js_consumer_settings(restore->transfer.name, &config).dead_letter_stream.len >

@@ -379,7 +379,8 @@ static void mend(struct rb_js_consumer *consumer)
     struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks);
     while (entry != NULL) {
         struct rb_js_pending_entry *next = rb_js_pending_after(&in->acks, entry);
-        if (!rb_msgstore_has(consumer->stream->store, entry->seq)) {
+        if (!rb_js_pending_removed(entry) &&
+            !rb_msgstore_has(consumer->stream->store, entry->seq)) {
             rb_js_dead_end(consumer, entry, false);
             rb_js_pending_drop(&in->acks, entry);
         }
@@ -394,15 +395,10 @@ static void mend(struct rb_js_consumer *consumer)
 static void begin_view(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    uint64_t wall_ns = rb_js_consumer_js(consumer)->wall_ns;
     rb_js_consumer_follow(consumer);
     rb_js_starts_follow(&in->starts);
     rb_js_pending_follow(&in->acks);
-    for (struct rb_js_pending_entry *entry = rb_js_pending_first(&in->acks); entry != NULL;
-         entry = rb_js_pending_after(&in->acks, entry)) {
-        entry->time_ns = entry->time_ns > wall_ns ? wall_ns : entry->time_ns; /* another clock */
-    }
-    rb_js_pending_reorder(&in->acks);
+    rb_js_times_open(consumer);
 }
 
 static bool propose_end(struct rb_js_consumer *consumer)
@@ -440,6 +436,11 @@ static void warn_of_metadata(const struct rb_js_consumer *consumer)
     }
 }
 
+void rb_js_consumer_imported(struct rb_js_consumer *consumer)
+{
+    consumer->inside->restored = false;
+}
+
 void rb_js_consumer_opened(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -454,17 +455,14 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
         mend(consumer);
     }
     begin_view(consumer);
-    if (in->restored && alone && consumer->config->mem_storage && propose_end(consumer)) {
+    if (in->restored && alone && consumer->stream->config->num_replicas <= 1 &&
+        consumer->config->mem_storage && propose_end(consumer)) {
         return; /* its state was lost with the server process that created it */
     }
     warn_of_metadata(consumer);
     rb_js_consumer_recount(consumer);
     listen_all(consumer);
     rb_js_consumer_end_overheard(consumer, true);
-    /* The log does not say which deliveries went to the deliver subject before. */
-    if (in->moved_ns != 0 && js->wall_ns < in->moved_ns + (uint64_t)consumer->config->ack_wait) {
-        rb_js_consumer_expire_all(consumer);
-    }
     rb_js_consumer_take_config(consumer);
     if (in->flow != NULL) {
         in->flow->compares =

@@ -62,6 +62,14 @@ void rb_js_consumer_create(struct rb_js_stream *stream, const struct rb_js_consu
 /** The same, with the state that rb_js_consumer_put_state() wrote. */
 void rb_js_consumer_restore(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
                             struct rb_slice state, struct rb_js_change *change);
+/** In the time of an unacked message: the other bits say when it is due, not when its ack wait began. */
+#define RB_JS_DUE_AT (UINT64_C(1) << 63)
+static inline uint64_t rb_js_due_at(uint64_t due_ns)
+{
+    return due_ns < RB_JS_DUE_AT ? RB_JS_DUE_AT | due_ns : UINT64_MAX;
+}
+/** Ack wait of a message after so many deliveries. */
+uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count);
 /** A message that waits for its ack, in archives. */
 struct rb_js_unacked {
     uint64_t seq, consumer_seq, time_ns;
@@ -85,6 +93,8 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
  */
 void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer *consumer,
                                 uint64_t last_seq);
+/** Call for a consumer that a take-over has made: no earlier run of this server has lost any of its state. */
+void rb_js_consumer_imported(struct rb_js_consumer *consumer);
 void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change *change);
 void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
                           struct rb_js_change *change);

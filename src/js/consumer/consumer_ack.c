@@ -5,8 +5,8 @@
  * 1. All acks of a turn are one command, which follows that of the deliveries. A client that asked
  *    for a confirmation gets it when the command is durable.
  * 2. Acks of a volatile consumer take effect at once.
- * 3. NAKs, delays and prolongations are lost on restart; the ack wait then decides about
- *    redelivery.
+ * 3. Delays and prolongations are logged before the acks of their turn, and confirmed with them. A NAK without a
+ *    delay is logged only if it ends one; else the ack wait decides after a restart.
  */
 #include <stdio.h>
 #include <string.h>
@@ -20,7 +20,6 @@
 #define REPLIES_MAX (4u << 20)
 #define REASON_MAX 256
 #define NAK_DELAY_MIN_NS 10000000
-#define OVERDUE_MAX 1024u /* messages queued in one turn; more than a consumer delivers */
 
 static struct rb_slice trim(struct rb_slice s)
 {
@@ -51,6 +50,7 @@ static struct rb_js_acks *need_batch(struct rb_js_consumer *consumer)
         in->batch = rb_alloc(js->budget, sizeof(*in->batch));
         if (in->batch != NULL) {
             in->batch->account = consumer->stream->account;
+            rb_out_init(&in->batch->times, js->budget);
         }
     }
     return in->batch;
@@ -60,6 +60,7 @@ void rb_js_acks_free(struct rb_js_acks *acks)
 {
     struct rb_budget *budget = acks->account->js->budget;
     rb_js_record_deinit(&acks->record, budget);
+    rb_out_deinit(&acks->times);
     rb_free(budget, acks->replies, acks->replies_cap);
     rb_free(budget, acks, sizeof(*acks));
 }
@@ -147,10 +148,23 @@ static void settle_now(struct rb_js_consumer *consumer, struct rb_js_acks *acks)
     rb_js_acks_free(acks);
 }
 
+static bool flush_times(struct rb_js_consumer *consumer, struct rb_out *times)
+{
+    if (!rb_js_consumer_log_deliveries(consumer) ||
+        !rb_js_consumer_log_times(consumer, rb_out_slice(times))) {
+        return false;
+    }
+    rb_out_deinit(times);
+    return true;
+}
+
 bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_acks *acks = in->batch;
+    if (acks != NULL && acks->times.len > 0 && !flush_times(consumer, &acks->times)) {
+        return false;
+    }
     if (acks == NULL || (rb_js_record_empty(&acks->record) && acks->replies_len == 0)) {
         return true;
     }
@@ -207,6 +221,29 @@ static bool note(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint6
         (void)rb_js_consumer_flush_acks(consumer);
     }
     return true;
+}
+
+/* Invariant 3. If this is refused, the client gets no confirmation. */
+static void note_time(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+                      uint64_t logged_ns, struct rb_slice reply)
+{
+    if (!rb_js_consumer_logs(consumer)) {
+        answer(consumer->stream->account, reply);
+        return;
+    }
+    struct rb_js_acks *acks = consumer->inside->silent ? NULL : need_batch(consumer);
+    if (acks == NULL || acks->times.len >= 2 * BATCH_BYTES_MAX) {
+        return;
+    }
+    rb_js_times_put(&acks->times, entry, logged_ns);
+    if (!acks->times.failed) {
+        (void)keep_reply(consumer, reply);
+    }
+    acks->times.failed = false;
+    rb_js_consumer_ready(consumer);
+    if (acks->times.len >= BATCH_BYTES_MAX && !consumer->inside->running) {
+        (void)rb_js_consumer_flush_acks(consumer);
+    }
 }
 
 static void mark_acking(struct rb_js_consumer *consumer, uint64_t seq)
@@ -322,74 +359,6 @@ bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pe
     return true;
 }
 
-/* Gives up a message that was delivered max_deliver times. False: refused for now. */
-static bool give_up(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
-{
-    uint64_t seq = entry->seq;
-    uint32_t count = entry->count;
-    if (!(consumer->inside->dead_letter_stream.len > 0
-              ? rb_js_dead_propose(consumer, entry, false, RB_S(""))
-              : rb_js_consumer_spend(consumer, entry))) {
-        return false;
-    }
-    rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.MAX_DELIVERIES",
-                          "io.nats.jetstream.advisory.v1.max_deliver", "",
-                          ",\"stream_seq\":%llu,\"deliveries\":%u", (unsigned long long)seq, count);
-    return true;
-}
-
-static bool may_deliver_again(const struct rb_js_consumer *consumer,
-                              const struct rb_js_pending_entry *entry)
-{
-    int64_t max = consumer->config->max_deliver;
-    return max <= 0 || (int64_t)entry->count < max;
-}
-
-static void queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    bool again = may_deliver_again(consumer, entry);
-    if (again && rb_js_pending_queue(&in->acks, entry->seq)) {
-        entry->flags |= RB_JS_PENDING_QUEUED;
-        rb_js_consumer_ready(consumer);
-        /* memory was refused: the message waits once more */
-    } else if (again || !give_up(consumer, entry)) {
-        struct rb_js *js = rb_js_consumer_js(consumer);
-        rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns);
-        rb_js_consumer_want(consumer,
-                            js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
-    }
-}
-
-void rb_js_consumer_expire_all(struct rb_js_consumer *consumer)
-{
-    consumer->inside->acks.queue_len = 0; /* those that it has must not overtake older ones */
-    consumer->inside->again_from = 1;
-    rb_js_consumer_want(consumer, rb_js_consumer_js(consumer)->now_ns);
-}
-
-/* Continues with expiring all unacked messages. False: the rest follows in the next turn. */
-static bool expire_some(struct rb_js_consumer *consumer)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry;
-    uint32_t before = in->acks.queue_len, count = 0;
-    while (count < OVERDUE_MAX && (entry = rb_js_pending_from(&in->acks, in->again_from)) != NULL) {
-        rb_js_steps_take(consumer->stream, 1);
-        in->again_from = entry->seq + 1;
-        if ((entry->flags & (RB_JS_PENDING_ACKING | RB_JS_PENDING_DEAD)) == 0) {
-            queue_again(consumer, entry);
-        }
-        count++;
-    }
-    rb_js_pending_queue_sort(&in->acks, in->acks.queue_len - before);
-    if (count < OVERDUE_MAX) {
-        in->again_from = 0;
-        rb_js_consumer_ready(consumer);
-    }
-    return in->again_from == 0;
-}
-
 struct nak {
     int64_t delay;
 };
@@ -434,37 +403,54 @@ static struct rb_js_pending_entry *unacked(struct rb_js_consumer *consumer, uint
                : entry;
 }
 
-static void refuse(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
-                   uint64_t deliveries, struct rb_slice text)
+/* The entry for a NAK or +WPI. With order per key, a worker has no say once a later one has the message. */
+static struct rb_js_pending_entry *in_work(struct rb_js_consumer *consumer, uint64_t seq,
+                                           uint64_t deliveries)
+{
+    struct rb_js_pending_entry *entry = unacked(consumer, seq);
+    return entry != NULL && consumer->inside->order != NULL && deliveries < entry->count ? NULL
+                                                                                         : entry;
+}
+
+static void refuse(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+                   uint64_t consumer_seq, uint64_t deliveries, struct rb_slice text,
+                   struct rb_slice reply)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
-    struct rb_js_pending_entry *entry = unacked(consumer, seq);
-    if (entry == NULL) {
-        return;
-    }
+    const uint64_t seq = entry->seq;
+    const bool was_delayed = (entry->flags & RB_JS_PENDING_DELAYED) != 0;
     rb_js_consumer_advise(
         consumer, "ADVISORY.CONSUMER.MSG_NAKED", "io.nats.jetstream.advisory.v1.nak", "",
         ",\"consumer_seq\":%llu,\"stream_seq\":%llu,\"deliveries\":%llu",
         (unsigned long long)consumer_seq, (unsigned long long)seq, (unsigned long long)deliveries);
-    int64_t delay_ns = nak_delay(text);
+    int64_t delay_ns = rb_js_pending_removed(entry) ? 0 : nak_delay(text);
     if (delay_ns > 0) {
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
         rb_js_pending_touch(&in->acks, entry, consumer->config,
                             js->wall_ns - wait_ns + (uint64_t)delay_ns);
+        entry->flags |= RB_JS_PENDING_DELAYED;
         rb_js_consumer_want(consumer, js->now_ns + (uint64_t)delay_ns);
     } else if ((entry->flags & RB_JS_PENDING_QUEUED) == 0) {
-        queue_again(consumer, entry);
+        rb_js_consumer_queue_again(consumer, entry);
+    }
+    entry = unacked(consumer, seq); /* it may have been given up */
+    if (entry != NULL && (delay_ns > 0 || was_delayed)) {
+        note_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
+    } else {
+        answer(consumer->stream->account, reply);
     }
 }
 
-static void prolong(struct rb_js_consumer *consumer, uint64_t seq)
+static void prolong(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+                    struct rb_slice reply)
 {
-    struct rb_js_pending_entry *entry = unacked(consumer, seq);
-    if (entry != NULL) {
-        rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
-                            rb_js_consumer_js(consumer)->wall_ns);
-    }
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config, js->wall_ns);
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DELAYED);
+    rb_js_consumer_want(consumer,
+                        js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
+    note_time(consumer, entry, js->wall_ns, reply);
 }
 
 static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -495,8 +481,10 @@ static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
     }
     struct rb_js_pending_entry *entry = unacked(consumer, seq);
     if (entry != NULL) { /* else an earlier ack is not committed yet */
-        if (consumer->inside->dead_letter_stream.len > 0 &&
-            !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
+        const bool wants_letter = consumer->inside->dead_letter_stream.len > 0;
+        if (wants_letter && rb_js_pending_removed(entry)) {
+            rb_js_dead_missed(consumer, seq);
+        } else if (wants_letter && !rb_js_dead_propose(consumer, entry, true, trim(reason))) {
             return; /* the client will have to repeat it */
         }
         advise_terminated(consumer, seq, consumer_seq, deliveries, trim(reason));
@@ -552,12 +540,14 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
             terminate(consumer, stream_seq, consumer_seq, delivery_count, rest, reply);
         }
     } else {
-        if (starts(payload, RB_S("-NAK"), &rest)) {
-            refuse(consumer, stream_seq, consumer_seq, delivery_count, rest);
-        } else if (rb_slice_equal(payload, RB_S("+WPI"))) {
-            prolong(consumer, stream_seq);
+        struct rb_js_pending_entry *entry = in_work(consumer, stream_seq, delivery_count);
+        if (entry != NULL && starts(payload, RB_S("-NAK"), &rest)) {
+            refuse(consumer, entry, consumer_seq, delivery_count, rest, reply);
+        } else if (entry != NULL && rb_slice_equal(payload, RB_S("+WPI"))) {
+            prolong(consumer, entry, reply);
+        } else {
+            answer(consumer->stream->account, reply);
         }
-        answer(consumer->stream->account, reply);
     }
 }
 
@@ -566,7 +556,7 @@ void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_e
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_msgstore_state state;
-    uint64_t seq = entry->seq, consumer_seq = entry->consumer_seq;
+    uint64_t seq = entry->seq, consumer_seq = rb_js_order_first_delivery(consumer, entry);
     uint32_t count = entry->count;
     rb_js_consumer_drop(consumer, entry);
     if (in->opened) {
@@ -576,44 +566,4 @@ void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_e
                                                 : RB_S("Unacknowledged message was deleted"));
         rb_js_consumer_ready(consumer);
     }
-}
-
-uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer)
-{
-    struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js *js = rb_js_consumer_js(consumer);
-    uint64_t due_ns = UINT64_MAX;
-    uint32_t queued = 0;
-    if (in->again_from != 0 && !expire_some(consumer)) {
-        return js->now_ns;
-    }
-    if (consumer->config->ack_wait == 0 || consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL) {
-        return UINT64_MAX;
-    }
-    struct rb_js_pending_entry *entry;
-    for (uint32_t count = 0; (entry = rb_js_pending_overdue(&in->acks, consumer->config,
-                                                            js->wall_ns, &due_ns)) != NULL;) {
-        rb_js_steps_take(consumer->stream, 1);
-        if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
-            /* The ack is on its way to the disk. If the log refuses it, the ack wait runs again.
-             * That must not end within this loop, also with a backoff of 0. */
-            rb_js_pending_touch(&in->acks, entry, consumer->config, js->wall_ns + 1);
-            continue;
-        }
-        if ((entry->flags & RB_JS_PENDING_DEAD) == 0 || rb_js_dead_overdue(consumer, entry)) {
-            uint32_t before = in->acks.queue_len;
-            entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_QUEUED);
-            queue_again(consumer, entry);
-            queued += in->acks.queue_len - before;
-        }
-        if (++count == OVERDUE_MAX) {
-            due_ns = js->wall_ns; /* the rest with the next turn */
-            break;
-        }
-    }
-    rb_js_pending_queue_sort(&in->acks, queued);
-    if (due_ns == UINT64_MAX) {
-        return UINT64_MAX;
-    }
-    return js->now_ns + (due_ns > js->wall_ns ? due_ns - js->wall_ns : 0);
 }

@@ -31,6 +31,12 @@ static void pass(struct rb_js_consumer_inside *in, uint64_t seq)
     in->applied.next_seq = seq >= in->applied.next_seq ? seq + 1 : in->applied.next_seq;
 }
 
+/* Only the leader has such an entry: the message was removed before its delivery was applied. */
+static bool is_only_own(const struct rb_js_pending_entry *entry)
+{
+    return rb_js_pending_removed(entry) && rb_js_pending_logged(entry) == 0;
+}
+
 /* Lets a message wait for its ack. `known`: a leader has it in the table since it was sent. False:
  * it is gone. */
 static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -52,6 +58,8 @@ static bool pend(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consume
             return false;
         }
         entry = rb_js_pending_add(acks, seq, consumer_seq, time_ns, 1);
+    } else if (is_only_own(entry)) {
+        return false;
     }
     rb_js_pending_log(acks, entry, 1, time_ns);
     return true;
@@ -116,7 +124,7 @@ static void apply_again(struct rb_js_consumer *consumer, uint64_t seq, uint64_t 
     in->applied.delivered.consumer_seq = consumer_seq;
     in->applied.delivered.last_ns = (int64_t)time_ns;
     struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
-    if (entry != NULL) {
+    if (entry != NULL && !is_only_own(entry)) {
         rb_js_pending_log(&in->acks, entry, count, time_ns);
     }
 }

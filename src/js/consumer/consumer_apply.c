@@ -261,7 +261,9 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     rb_js_pending_reorder(&in->acks);
     rb_js_kept_changed(consumer);
     in->full_ns = 0;
-    in->moved_ns = moved ? rb_js_stream_time(consumer->stream) : in->moved_ns;
+    if (moved) {
+        rb_js_times_moved(consumer);
+    }
     if (in->opened) {
         if (moved) {
             rb_js_consumer_expire_all(consumer);

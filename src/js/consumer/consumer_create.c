@@ -322,6 +322,9 @@ static bool prepare(struct plan *plan, bool pedantic)
         plan->outcome.consumer = existing;
         return false;
     }
+    if (existing != NULL) {
+        existing->inside->may_move = true;
+    }
     return true;
 }
 

@@ -16,7 +16,7 @@ static bool letter_equal(const void *item, struct rb_slice seq)
     return ((const struct rb_js_letter *)item)->seq == *(const uint64_t *)(const void *)seq.ptr;
 }
 
-static struct rb_js_letter *find(const struct rb_js_consumer *consumer, uint64_t seq)
+struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq)
 {
     return rb_map_find(&consumer->inside->letters->map, rb_map_hash_number(seq),
                        rb_slice_of(&seq, sizeof(seq)));
@@ -123,7 +123,7 @@ bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry 
                     const struct rb_command *command, uint64_t number)
 {
     struct rb_js_letter *letter = (entry->flags & RB_JS_PENDING_DEAD) != 0
-                                      ? find(consumer, entry->seq)
+                                      ? rb_js_dead_find(consumer, entry->seq)
                                       : make(consumer, entry, command);
     if (letter != NULL && letter->number == 0) {
         letter->number = consumer->inside->letters->last_number = number;
@@ -138,7 +138,7 @@ void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command *
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, command->seq);
     uint64_t least = (in->letters == NULL ? 0 : in->letters->last_number) + 1;
-    if (entry == NULL || rb_js_pending_logged(entry) == 0) {
+    if (entry == NULL || rb_js_pending_logged(entry) == 0 || rb_js_pending_removed(entry)) {
         return; /* removed meanwhile */
     }
     if (!rb_js_dead_add(consumer, entry, command,
@@ -151,7 +151,7 @@ void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command *
 
 bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
 {
-    struct rb_js_letter *letter = find(consumer, entry->seq);
+    struct rb_js_letter *letter = rb_js_dead_find(consumer, entry->seq);
     if (letter->number != 0) {
         return false; /* its ack wait is over for good */
     }
@@ -165,7 +165,7 @@ bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_en
 
 void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply)
 {
-    struct rb_out *replies = &find(consumer, seq)->replies;
+    struct rb_out *replies = &rb_js_dead_find(consumer, seq)->replies;
     if (replies->failed || replies->len > REPLIES_MAX) {
         rb_out_deinit(replies);
     }
@@ -175,28 +175,34 @@ void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_s
     }
 }
 
-void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
-                    bool settled)
+void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
     uint64_t skipped;
-    if ((entry->flags & RB_JS_PENDING_DEAD) == 0) {
-        return;
-    }
-    bool stored = settled || (entry->flags & RB_JS_PENDING_ACKING) != 0;
-    if (!stored && consumer->inside->opened &&
-        rb_log_limit_pass(&js->letter_limit, js->now_ns, &skipped)) {
+    if (rb_log_limit_pass(&js->letter_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
                    RB_JS_STREAM_TEXT
                    ", consumer \"%.*s\": message %llu was removed before its dead "
                    "letter was confirmed (%llu more like it)",
                    RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
-                   (unsigned long long)entry->seq, (unsigned long long)skipped);
+                   (unsigned long long)seq, (unsigned long long)skipped);
+    }
+}
+
+void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+                    bool settled)
+{
+    if ((entry->flags & RB_JS_PENDING_DEAD) == 0) {
+        return;
+    }
+    bool stored = settled || (entry->flags & RB_JS_PENDING_ACKING) != 0;
+    if (!stored && consumer->inside->opened) {
+        rb_js_dead_missed(consumer, entry->seq);
     }
     if (consumer->inside->opened) {
         rb_js_consumer_ready(consumer); /* the next letter may go */
     }
-    unmake(consumer, find(consumer, entry->seq), stored);
+    unmake(consumer, rb_js_dead_find(consumer, entry->seq), stored);
 }
 
 static void unmake_all(struct rb_js_consumer *consumer, struct rb_list *letters)
@@ -214,6 +220,7 @@ void rb_js_dead_shut(struct rb_js_consumer *consumer)
         unmake_all(consumer, &letters->proposed);
         RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
             answer(consumer, letter, false);
+            letter->unfit = false;
         }
     }
 }

@@ -8,7 +8,9 @@
  * 1. DEAD gives the letter its number, so each leader sends it under the same one, and the target stores it once
  *    (stream/letters.h). Numbers are times, so that a consumer whose state is lost does not use one again.
  * 2. The message's entry has RB_JS_PENDING_DEAD as long as there is a letter. It is not delivered again, and an ack of
- *    it is confirmed when the letter is stored. */
+ *    it is confirmed when the letter is stored.
+ * 3. A letter that can never fit is given up, and its message stays in the stream as a spent one. No later letter goes
+ *    until that is applied: its number would make the target tell another leader that this one is stored. */
 #pragma once
 
 #include "base/map.h"
@@ -26,6 +28,7 @@ struct rb_js_letter {
     struct rb_out replies; /* of acks that wait, each behind a blank */
     uint32_t sent_bytes;   /* of its request; 0: it is yet to be sent */
     bool terminated;
+    bool unfit; /* the leader's: invariant 3 */
     uint32_t reason_len;
     uint8_t reason[];
 };
@@ -52,12 +55,16 @@ void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command *
 /** Adds the newest WAITING letter, or finds the PROPOSED one. False: memory refused. */
 bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
                     const struct rb_command *command, uint64_t number);
+/** The letter of an entry with RB_JS_PENDING_DEAD. */
+struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq);
 /** consumer->inside->letters, made if there is none. NULL: memory refused. */
 struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer);
 /** Call when the ack wait of a letter's message is over. True: the log has lost its DEAD, and it is a letter no more. */
 bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
 /** Keeps the reply subject of an ack until the letter is stored. */
 void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply);
+/** Logs that a message was removed, and gets no letter. */
+void rb_js_dead_missed(struct rb_js_consumer *consumer, uint64_t seq);
 /** Call before an entry is dropped. `settled`: by ACKED; otherwise its message was removed. */
 void rb_js_dead_end(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
                     bool settled);

@@ -1,7 +1,7 @@
 /* consumer_dead_send.c - the leader sends dead letters to their stream, as requests of the API (consumer_dead.h).
  *
  * 1. Letters go in the order of their numbers, many at a time. After a failure only the first goes, until it is stored.
- * 2. A letter whose entry has RB_JS_PENDING_ACKING is stored, and its ACKED is on the way.
+ * 2. A letter whose entry has RB_JS_PENDING_ACKING is stored or unfit, and its ACKED is on the way.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,6 +13,7 @@
 #define WINDOW_COUNT 128u
 #define WINDOW_BYTES (1u << 20)
 #define ANSWER_NS (3 * (uint64_t)RB_JS_SECOND_NS)
+#define UNFIT_NS (RB_JS_SECOND_NS / 50)
 #define INBOX_PREFIX "_INBOX.JS."
 #define INBOX_BYTES (sizeof(INBOX_PREFIX) + RB_NUID_LEN + 24)
 #define HEADER_PREFIX "Ringbus-Dead-"
@@ -59,9 +60,11 @@ static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
 /* ---- answers ---- */
 
 struct answer_error {
+    uint64_t code;
     struct rb_slice description;
 };
 static const struct rb_doc_field error_fields[] = {
+    { "err_code", RB_DOC_U64, 0, offsetof(struct answer_error, code) },
     { "description", RB_DOC_STRING, 0, offsetof(struct answer_error, description) },
 };
 static const struct rb_doc_type error_type =
@@ -91,6 +94,32 @@ static void stored(struct rb_js_consumer *consumer, uint64_t seq)
     rb_js_consumer_ready(consumer);
 }
 
+/* Invariant 3 of consumer_dead.h. The pause lets the refusals of the letters behind this one pass. */
+static void refused_for_good(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice why)
+{
+    struct rb_js_letters *letters = consumer->inside->letters;
+    struct rb_js_letter *letter = rb_js_dead_find(consumer, seq);
+    uint8_t line[sizeof(letters->trouble)];
+    if (letter->unfit) {
+        return;
+    }
+    rb_log_wrn(rb_js_consumer_js(consumer)->text_log,
+               RB_JS_STREAM_TEXT ", consumer \"%.*s\": message %llu stays in the stream, because "
+                                 "its dead letter cannot be stored in \"%.*s\": %.*s",
+               RB_JS_STREAM_ARGS(consumer->stream), RB_S_ARG(consumer->name),
+               (unsigned long long)seq, RB_S_ARG(consumer->inside->dead_letter_stream),
+               (int)rb_format_line(line, sizeof(line), why), (const char *)line);
+    letter->unfit = true;
+    unsend(letters);
+    letters->pauses = true;
+    wait_for(consumer, UNFIT_NS);
+}
+
+static bool is_final(uint64_t code)
+{
+    return code == RB_JS_E_MSG_SIZE || code == RB_JS_E_HEADER_SIZE || code == RB_JS_E_BAD_REQUEST;
+}
+
 /* The subject ends with the sequence of the letter's message. */
 static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
@@ -113,6 +142,8 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
     bool read = rb_doc_read(arena, &answer_type, body, false, &answer, why);
     if (read && answer.success) {
         stored(consumer, seq);
+    } else if (read && answer.error != NULL && is_final(answer.error->code)) {
+        refused_for_good(consumer, seq, answer.error->description);
     } else if (read && answer.error != NULL) {
         fail(consumer, answer.error->description);
     }
@@ -279,7 +310,14 @@ void rb_js_dead_send(struct rb_js_consumer *consumer)
         if (letters->pauses || left-- == 0 || bytes >= WINDOW_BYTES) {
             break;
         }
-        if ((entry->flags & RB_JS_PENDING_ACKING) != 0) {
+        const bool acking = (entry->flags & RB_JS_PENDING_ACKING) != 0;
+        if (letter->unfit) {
+            if (!acking && !rb_js_consumer_spend(consumer, entry)) {
+                rb_js_consumer_retry(consumer, RB_JS_RETRY_NS);
+            }
+            break;
+        }
+        if (acking) {
             continue; /* invariant 2 */
         }
         if (letters->due_ns == 0) {

@@ -603,7 +603,7 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
         rb_js_dead_send(consumer);
     }
     if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
-        in->hold_ns <= js->now_ns) {
+        in->hold_ns <= js->now_ns && !(in->may_move && rb_js_times_await_move(consumer))) {
         enum step last;
         more = deliver(consumer, max, &last) == max;
         if (!more && !rb_js_consumer_is_push(consumer) &&

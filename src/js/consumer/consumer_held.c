@@ -137,6 +137,10 @@ void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct r
     if (order->open) {
         rb_js_order_forget(consumer, seq, hash);
     }
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    if (entry != NULL) {
+        entry->consumer_seq = RB_JS_REMOVED_KEY | hash;
+    }
 }
 
 void rb_js_held_doubt(struct rb_js_consumer *consumer)

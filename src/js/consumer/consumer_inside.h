@@ -13,6 +13,7 @@
  *   consumer_order.c    next message by key        consumer_held.c      held messages in the log
  *   consumer_keys.c     keys and held messages     consumer_dead.c      dead letters that wait
  *   consumer_dead_send.c  their way to the target
+ *   consumer_again.c    refused, overdue messages  consumer_times.c     their due times in the log
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
  *    DELIVERED follows in the same turn. `applied` is the state that commands made, equal on each
@@ -95,7 +96,8 @@ struct rb_js_acks {
     struct rb_js_waiter waiter;
     struct rb_js_account *account;
     struct rb_js_record record;
-    uint8_t *replies; /* each: u16 length, subject */
+    struct rb_out times; /* of NAKs and prolongations */
+    uint8_t *replies;    /* each: u16 length, subject */
     uint32_t replies_len, replies_cap;
 };
 
@@ -166,7 +168,6 @@ struct rb_js_consumer_inside {
      * none.
      */
     uint64_t again_from;
-    uint64_t moved_ns; /* when the deliver subject last changed; 0: not since the checkpoint */
     struct rb_js_acks *batch;
     struct rb_js_outbox outbox;
     struct rb_js_record deliveries;
@@ -195,6 +196,7 @@ struct rb_js_consumer_inside {
     bool active; /* push: a client listens to the deliver subject */
     bool look;   /* interest changed: check whether a client listens */
     bool paused;
+    bool may_move; /* an update was proposed, which may have another deliver subject */
     bool restored; /* existed before this start of the server */
     bool doomed;   /* the consumer's deletion was proposed */
 };
@@ -386,6 +388,8 @@ bool rb_js_consumer_may_note(struct rb_js_consumer *consumer);
 RB_MUST_CHECK enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer,
                                                   struct rb_js_record *record,
                                                   struct rb_js_waiter *waiter);
+/** Proposes what rb_js_times_put() has written. False: the log refused. */
+bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice times);
 /** Notes a delivery for the log, after rb_js_consumer_may_note(). */
 void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count);
 /** The same for a message that is held back. */
@@ -393,6 +397,23 @@ void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq);
 void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command);
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command);
+
+/* consumer_times.c */
+/** Zeroes before the times in their command. */
+#define RB_JS_TIMES_HEAD_NUMBERS 3u
+/** Writes that the entry is to get this `logged_ns`. */
+void rb_js_times_put(struct rb_out *times, const struct rb_js_pending_entry *entry,
+                     uint64_t logged_ns);
+void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader);
+/** Applies a new deliver subject: all unacked messages are due. */
+void rb_js_times_moved(struct rb_js_consumer *consumer);
+/** Call if `may_move` is set. True: the consumer must not deliver now. */
+bool rb_js_times_await_move(struct rb_js_consumer *consumer);
+/** The entry's `time_ns`, as the log gives it. */
+uint64_t rb_js_times_start(const struct rb_js_consumer *consumer,
+                           const struct rb_js_pending_entry *entry);
+/** Gives a new leader's entries their times. */
+void rb_js_times_open(struct rb_js_consumer *consumer);
 
 /* consumer_applied.c */
 /** Applies the body of a DELIVERED command: runs of deliveries. */
@@ -441,11 +462,6 @@ void rb_js_consumer_move_floor(struct rb_js_consumer *consumer, uint64_t consume
 /** Takes an ack of everything up to `seq` (policies all and flow_control). */
 void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
                                 struct rb_slice reply);
-/**
- * Makes all unacked messages be redelivered in order, because no client listened where they were
- * sent.
- */
-void rb_js_consumer_expire_all(struct rb_js_consumer *consumer);
 /** Call when unacked messages were removed: counts as an ack at the command's time. */
 static inline void rb_js_consumer_floor_touched(struct rb_js_consumer *consumer, bool logged)
 {
@@ -456,22 +472,31 @@ static inline void rb_js_consumer_floor_touched(struct rb_js_consumer *consumer,
         floors[i]->last_ns = time_ns > floors[i]->last_ns ? time_ns : floors[i]->last_ns;
     }
 }
-/** Drops an unacked message that was removed from the stream. */
+/** Drops an unacked message that was removed from the stream, unless its key waits for the worker. */
 void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
 /** The same, and tells those who watch. */
 void rb_js_consumer_lost(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
 void rb_js_acks_free(struct rb_js_acks *acks);
 /** Answers with status 503: the acks are not stored, since another replica leads. */
 void rb_js_acks_refuse(const struct rb_js_acks *acks);
+static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consumer)
+{
+    return consumer->inside->acks.live - consumer->inside->acks.acking;
+}
+
+/* consumer_again.c */
+/** Queues a message for redelivery, or ends it if it is removed or has used up max_deliver. */
+void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+/**
+ * Makes all unacked messages be redelivered in order, because no client listened where they were
+ * sent.
+ */
+void rb_js_consumer_expire_all(struct rb_js_consumer *consumer);
 /**
  * Queues overdue messages for redelivery. Returns when to check again (monotonic); UINT64_MAX:
  * never.
  */
 uint64_t rb_js_consumer_overdue(struct rb_js_consumer *consumer);
-static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consumer)
-{
-    return consumer->inside->acks.live - consumer->inside->acks.acking;
-}
 
 /* consumer_pull.c */
 /** Takes a pull request; its messages go to `reply`. */

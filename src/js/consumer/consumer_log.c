@@ -10,6 +10,8 @@
  *   kind 1   the place only: numbers consumer sequence, stream sequence, time
  *   kind 2   all that a checkpoint has of a consumer (consumer_state.c), from `delivered` on; a
  *            version that does not know this kind reads the place, which is first
+ *   kind 3   three zeroes, which such a version reads as an old place; then for each NAK or +WPI numbers: sequence,
+ *            deliveries so far, time (consumer_times.c)
  * DELIVERED_BY_KEY  u8 1; numbers: next_seq before it, stream sequence of the leader's ack floor; then as
  *            kind 0, with HELD in the record
  * ACKED      u8 1, number: time; record of ONE, ALL (everything up to it), SPENT command.value is
@@ -28,6 +30,7 @@
 #define KIND_RUNS 0
 #define KIND_PLACE 1
 #define KIND_STATE 2
+#define KIND_TIMES 3
 #define KEYS_AT_ONCE 4096u /* messages whose key is looked up before others have their turn */
 #define SETTLED_AT_ONCE                                                                            \
     1024u /* messages that one ack with policy all settles before others have their turn */
@@ -261,6 +264,13 @@ bool rb_js_consumer_log_state(struct rb_js_consumer *consumer)
     return logged;
 }
 
+bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice times)
+{
+    static const uint64_t zeroes[RB_JS_TIMES_HEAD_NUMBERS];
+    return !was_refused(propose(consumer, RB_COMMAND_DELIVERED, KIND_TIMES, zeroes,
+                                RB_JS_TIMES_HEAD_NUMBERS, times, NULL));
+}
+
 enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_js_record *record,
                                     struct rb_js_waiter *waiter)
 {
@@ -304,6 +314,8 @@ void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
         rb_js_applied_runs(consumer, &reader);
     } else if (kind == KIND_STATE) {
         rb_js_applied_state(consumer, &reader);
+    } else if (kind == KIND_TIMES) {
+        rb_js_times_apply(consumer, &reader);
     } else {
         rb_js_applied_place(consumer, &reader);
     }

@@ -1,6 +1,6 @@
 /* consumer_order.c - the leader's view of order per key (consumer_order.h): which message goes next.
  *
- *   (no key) --a message is delivered--> BUSY --it is settled or removed; none is held--> (no key)
+ *   (no key) --a message is delivered--> BUSY --it is settled; none is held-------------> (no key)
  *                                        ^  `--some are held--> READY
  *                                        `--the first of them is delivered--'
  *
@@ -70,6 +70,14 @@ static void unhold(struct rb_js_order *order, struct rb_js_key *key, uint64_t se
     rb_js_keys_set_held(&order->own, key, key->held - 1);
 }
 
+/* False: a damaged store has lost the message. */
+static bool hash_of(const struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry,
+                    uint64_t *ret_hash)
+{
+    *ret_hash = entry->consumer_seq & ~RB_JS_REMOVED_KEY;
+    return rb_js_pending_removed(entry) || rb_js_order_hash(consumer, entry->seq, ret_hash);
+}
+
 /* ---- the view ---- */
 
 bool rb_js_order_open(struct rb_js_consumer *consumer, uint32_t *steps)
@@ -84,7 +92,7 @@ bool rb_js_order_open(struct rb_js_consumer *consumer, uint32_t *steps)
         uint64_t hash;
         if (entry != NULL) {
             order->opened_seq = entry->seq;
-            (void)rb_js_order_hash(consumer, entry->seq, &hash);
+            (void)hash_of(consumer, entry, &hash);
         } else if (order->copied->next != &order->logged.all) {
             order->copied = order->copied->next;
             logged = RB_CONTAINER(order->copied, struct rb_js_key, link);
@@ -310,11 +318,11 @@ bool rb_js_order_blocked(const struct rb_js_consumer *consumer)
 
 /* ---- applied commands ---- */
 
-void rb_js_order_settled(struct rb_js_consumer *consumer, uint64_t seq)
+void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
 {
     struct rb_js_order *order = consumer->inside->order;
     uint64_t hash;
-    if (order->open && rb_js_order_hash(consumer, seq, &hash)) {
+    if (order->open && hash_of(consumer, entry, &hash)) {
         release(order, rb_js_keys_find(&order->own, hash));
         rb_js_consumer_ready(consumer); /* also without a client, for the ack floor */
     }
@@ -324,10 +332,22 @@ void rb_js_order_forget(struct rb_js_consumer *consumer, uint64_t seq, uint64_t 
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_key *key = rb_js_keys_find(&in->order->own, hash);
-    if (rb_js_pending_find(&in->acks, seq) != NULL) {
-        release(in->order, key);
+    const struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
+    if (entry != NULL && key != NULL) {
+        key->removed_delivery = entry->consumer_seq;
     } else if (seq < in->next_seq && rb_js_key_holds(key, seq)) {
         unhold(in->order, key, seq);
         in->pending--;
     }
+}
+
+uint64_t rb_js_order_first_delivery(const struct rb_js_consumer *consumer,
+                                    const struct rb_js_pending_entry *entry)
+{
+    if (!rb_js_pending_removed(entry)) {
+        return entry->consumer_seq;
+    }
+    const struct rb_js_key *key =
+        rb_js_keys_find(&consumer->inside->order->own, entry->consumer_seq & ~RB_JS_REMOVED_KEY);
+    return key == NULL ? 0 : key->removed_delivery;
 }

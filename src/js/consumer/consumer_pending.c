@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/consumer/consumer.h"
 #include "ringbus/check.h"
 
 #define CAP_MIN 16
@@ -289,6 +290,7 @@ void rb_js_pending_redelivered(struct rb_js_pending *pending, struct rb_js_pendi
     pending->again += (count > 1) - (entry->count > 1);
     entry->unlogged = (entry->unlogged + count - entry->count) & UNLOGGED_MAX;
     entry->count = count;
+    entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DELAYED);
 }
 
 void rb_js_pending_touch(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,

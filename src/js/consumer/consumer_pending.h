@@ -23,20 +23,30 @@
 #include "ringbus/mem.h"
 
 enum rb_js_pending_flags {
-    RB_JS_PENDING_GONE = 1,   /* acked; the entry is reused later */
-    RB_JS_PENDING_ODD = 2,    /* the time is in the heap */
-    RB_JS_PENDING_QUEUED = 4, /* overdue or refused: waits for redelivery */
-    RB_JS_PENDING_ACKING = 8, /* an ack was proposed; no redelivery meanwhile */
-    RB_JS_PENDING_DEAD = 16,  /* it is a dead letter (consumer_dead.h); no redelivery either */
+    RB_JS_PENDING_GONE = 1,     /* acked; the entry is reused later */
+    RB_JS_PENDING_ODD = 2,      /* the time is in the heap */
+    RB_JS_PENDING_QUEUED = 4,   /* overdue or refused: waits for redelivery */
+    RB_JS_PENDING_ACKING = 8,   /* an ack was proposed; no redelivery meanwhile */
+    RB_JS_PENDING_DEAD = 16,    /* it is a dead letter (consumer_dead.h); no redelivery either */
+    RB_JS_PENDING_DELAYED = 32, /* a NAK has put it off */
 };
 struct rb_js_pending_entry {
     uint64_t seq, consumer_seq; /* of the stream; of the message's first delivery */
     uint64_t time_ns;           /* wall; of the last delivery, moved by a delay */
-    uint64_t logged_ns;         /* of the last delivery in the log */
+    uint64_t logged_ns;         /* the same in the log (consumer_times.c) */
     uint32_t count;             /* deliveries */
     uint32_t unlogged : 24;     /* of these, not in the log yet */
     uint32_t flags : 8;
 };
+/**
+ * With order per key, an entry outlives its message until the worker answers or the ack wait ends. `consumer_seq` then
+ * has this bit and the hash of the key. Releases up to 0.3.0 read that as a message which the store has lost.
+ */
+#define RB_JS_REMOVED_KEY (UINT64_C(1) << 63)
+static inline bool rb_js_pending_removed(const struct rb_js_pending_entry *entry)
+{
+    return (entry->consumer_seq & RB_JS_REMOVED_KEY) != 0;
+}
 struct rb_js_pending {
     struct rb_budget *budget;
     struct rb_js_pending_entry *entries;
@@ -99,8 +109,6 @@ struct rb_js_pending_entry *rb_js_pending_from(const struct rb_js_pending *pendi
 /** The entry after `entry`; NULL: none. */
 struct rb_js_pending_entry *rb_js_pending_after(const struct rb_js_pending *pending,
                                                 const struct rb_js_pending_entry *entry);
-/** Ack wait of a message after so many deliveries. */
-uint64_t rb_js_pending_wait_ns(const struct rb_js_consumer_config *config, uint32_t count);
 /** Counts deliveries that the log does not have yet. */
 void rb_js_pending_redelivered(struct rb_js_pending *pending, struct rb_js_pending_entry *entry,
                                uint32_t count);

@@ -43,11 +43,11 @@ void rb_js_consumer_move_floor(struct rb_js_consumer *consumer, uint64_t consume
     }
 }
 
-/* The message, which the store still has, waits for no ack any more. */
+/* The message waits for no ack any more. */
 static void drop_settled(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
 {
     if (consumer->inside->order != NULL) {
-        rb_js_order_settled(consumer, entry->seq);
+        rb_js_order_settled(consumer, entry);
     }
     rb_js_dead_end(consumer, entry, true);
     rb_js_pending_drop(&consumer->inside->acks, entry);
@@ -113,7 +113,7 @@ static void settle_spent(struct rb_js_consumer *consumer, uint64_t seq, uint32_t
     if (entry == NULL) {
         return;
     }
-    if (!rb_js_spent_put(&in->acks.spent, seq, count)) {
+    if (!rb_js_pending_removed(entry) && !rb_js_spent_put(&in->acks.spent, seq, count)) {
         rb_js_consumer_give_up(consumer);
         return;
     }
@@ -162,8 +162,26 @@ bool rb_js_consumer_settle(struct rb_js_consumer *consumer, const struct rb_js_r
     return true;
 }
 
+/* The key waits for the worker that has the removed message. If none has it, the leader ends the ack wait. */
+static void keep_for_key(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
+{
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    const bool idle =
+        (entry->flags & (RB_JS_PENDING_QUEUED | RB_JS_PENDING_DELAYED | RB_JS_PENDING_DEAD)) != 0;
+    rb_js_dead_end(consumer, entry, false);
+    if (idle && consumer->inside->opened) {
+        rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
+                            js->wall_ns - rb_js_pending_wait_ns(consumer->config, entry->count));
+        rb_js_consumer_want(consumer, js->now_ns);
+    }
+}
+
 void rb_js_consumer_drop(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry)
 {
+    if (rb_js_pending_removed(entry)) {
+        keep_for_key(consumer, entry);
+        return;
+    }
     uint64_t consumer_seq = entry->consumer_seq;
     bool logged = rb_js_pending_logged(entry) > 0;
     rb_js_dead_end(consumer, entry, false);

@@ -6,7 +6,7 @@
  * configuration as JSON;
  *   numbers: delivered (consumer, stream, time), floor (the same), next, replay_until;
  *   unacked: count, then for each: seq - previous, consumer seq (signed difference),
- *            time (signed difference), deliveries
+ *            time (signed difference; consumer_times.c), deliveries
  *   spent:   count, then for each: seq - previous, deliveries
  *   starts:  count of those left, then for each: seq - previous
  *   only in version 2, which a consumer with settings in its metadata has (stream/metadata.h):
@@ -50,8 +50,9 @@ static void put_place(struct rb_out *out, const struct rb_js_consumer_place *pla
 
 /* Writes unacked messages, those of the log or (`own`) of the leader without those whose ack is on
  * its way to the log. There may be a million, so their text is built in parts. */
-static void put_pending(struct rb_out *out, const struct rb_js_pending *acks, bool own)
+static void put_pending(struct rb_out *out, const struct rb_js_consumer *consumer, bool own)
 {
+    const struct rb_js_pending *acks = &consumer->inside->acks;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0;
     uint8_t part[1024], *at = part;
     uint32_t count = own ? acks->live - acks->acking : acks->logged;
@@ -61,6 +62,10 @@ static void put_pending(struct rb_out *out, const struct rb_js_pending *acks, bo
         uint64_t entry_ns = own ? entry->time_ns : entry->logged_ns;
         if (own ? (entry->flags & RB_JS_PENDING_ACKING) != 0 : rb_js_pending_logged(entry) == 0) {
             continue;
+        }
+        if (own && (entry->flags & RB_JS_PENDING_DELAYED) != 0) {
+            entry_ns =
+                rb_js_due_at(entry_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
         }
         count--;
         if (part + sizeof(part) - at < 4 * RB_JS_VARINT_MAX) {
@@ -139,7 +144,7 @@ void rb_js_consumer_put_own(const struct rb_js_consumer *consumer, struct rb_out
     put_place(out, &consumer->ack_floor);
     put_number(out, in->next_seq);
     put_number(out, in->replay_until);
-    put_pending(out, &in->acks, true);
+    put_pending(out, consumer, true);
     put_starts(out, &in->starts, true);
 }
 
@@ -162,7 +167,7 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
     put_place(out, &in->applied.ack_floor);
     put_number(out, in->applied.next_seq);
     put_number(out, in->replay_until);
-    put_pending(out, &in->acks, false);
+    put_pending(out, consumer, false);
     put_starts(out, &in->starts, false);
     if (rb_js_consumer_has_settings(consumer)) {
         put_held(out, in->order);
@@ -428,15 +433,20 @@ static void write_members(struct rb_out *out, const struct rb_js_consumer *consu
     for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
          entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
         rb_steps_take(1);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":{\"Sequence\":%" PRIu64 ",\"Timestamp\":%" PRIu64 "}",
-                      before, entry->seq, entry->consumer_seq, entry->time_ns);
+        if (rb_js_pending_removed(entry)) {
+            continue;
+        }
+        const uint64_t time_ns =
+            consumer->inside->opened ? entry->time_ns : rb_js_times_start(consumer, entry);
+        rb_out_printf(out, "%s\"%" PRIu64 "\":{\"Sequence\":%" PRIu64 ",\"Timestamp\":%" PRId64 "}",
+                      before, entry->seq, entry->consumer_seq, (int64_t)time_ns);
         before = ",";
     }
     rb_out_put(out, before[1] == '\0' ? RB_S("}") : RB_S(""));
     before = ",\"redelivered\":{";
     for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
          entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
-        if (entry->count > 1) {
+        if (entry->count > 1 && !rb_js_pending_removed(entry)) {
             rb_out_printf(out, "%s\"%" PRIu64 "\":%u", before, entry->seq, entry->count - 1);
             before = ",";
         }

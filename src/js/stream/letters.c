@@ -5,6 +5,9 @@
 
 #include "js/stream/metadata.h"
 #include "js/stream/publish.h"
+#include "js/stream/tiers.h"
+
+#define RESERVE_PARTS 16
 
 /* Streams store subjects and header lines that are not valid, so this demands only what the protocol does. */
 static bool is_valid(const struct rb_command *letter)
@@ -21,6 +24,40 @@ static bool is_valid(const struct rb_command *letter)
     return letter->name.len == RB_JS_SENDER_BYTES && letter->flags == 0 && subject.len > 0 &&
            subject.len <= RB_MSGSTORE_SUBJECT_MAX && rb_slice_starts(block, RB_S("NATS/1.0\r\n")) &&
            (headers.found & ~(1u << RB_JS_H_KV_OPERATION)) == 0;
+}
+
+/* True if the stream could not keep the letter even when it is empty. */
+static bool is_too_large(const struct rb_js_stream *stream, const struct rb_command *letter)
+{
+    const uint64_t bytes =
+        rb_js_message_bytes(stream, letter->subject.len, letter->text.len, letter->header_len);
+    return bytes > RB_MSGSTORE_BYTES_MAX ||
+           (stream->config->max_bytes > 0 && bytes > (uint64_t)stream->config->max_bytes);
+}
+
+/* The letter's own size does not count, so the reserve lets one of any size pass. */
+static bool has_reserve(int64_t limit, int64_t used, uint64_t pending_bytes)
+{
+    return used + (int64_t)pending_bytes - limit < limit / RESERVE_PARTS;
+}
+
+uint8_t rb_js_letter_flags(const struct rb_js_stream *stream, uint8_t flags)
+{
+    const struct rb_js *js = stream->account->js;
+    const bool memory = stream->config->storage == RB_JS_MEMORY;
+    const int64_t replicas = stream->config->num_replicas;
+    const uint64_t pending_bytes = stream->group.pending_bytes;
+    if (has_reserve(rb_js_bytes_limit(stream->account, replicas, memory),
+                    rb_js_bytes_used(stream->account, replicas, memory),
+                    pending_bytes * (uint64_t)replicas)) {
+        flags &= (uint8_t)~RB_COMMAND_OVER_ACCOUNT;
+    }
+    if ((stream->in_memory || !js->shared->out_of_space) &&
+        has_reserve(memory ? js->settings->max_memory : js->settings->max_storage,
+                    memory ? js->shared->memory : js->shared->storage, pending_bytes)) {
+        flags &= (uint8_t)~RB_COMMAND_NO_ROOM;
+    }
+    return flags;
 }
 
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
@@ -40,8 +77,11 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
         rb_js_stream_error(&outcome.error, err);
     } else {
         letter.subject = rb_js_stream_map(stream, letter.subject, mapped);
-        rb_js_stream_publish(stream, &letter, change);
-        return;
+        if (!is_too_large(stream, &letter)) {
+            rb_js_stream_publish(stream, &letter, change);
+            return;
+        }
+        rb_js_error_set(&outcome.error, RB_JS_E_MSG_SIZE, NULL);
     }
     change->done(change, stream, &outcome);
 }

@@ -17,5 +17,10 @@
 /** Checks the body of a request, and proposes it. change->done() follows, maybe before return. */
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change);
+/**
+ * Gives a stamped letter's flags. Its message frees its room only afterwards, so letters may exceed the limits of
+ * account and server by a sixteenth.
+ */
+uint8_t rb_js_letter_flags(const struct rb_js_stream *stream, uint8_t flags);
 void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome);

@@ -4,6 +4,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/source/source.h"
+#include "js/stream/letters.h"
 #include "js/stream/stream_inside.h"
 
 #define NAMES_MAX (RB_JS_ERROR_TEXT_MAX - 100)
@@ -72,6 +73,9 @@ void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *
     struct rb_command copy = *command;
     if ((copy.flags & RB_COMMAND_KEEP_SEQ) == 0) {
         rb_js_stream_stamp(stream, &copy);
+    }
+    if (copy.type == RB_COMMAND_LETTER) {
+        copy.flags = rb_js_letter_flags(stream, copy.flags);
     }
     propose(stream, &copy, change);
 }

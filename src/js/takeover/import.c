@@ -330,8 +330,8 @@ static const char *add_consumer(struct rb_js_import *import, struct rb_arena *ar
     struct rb_out state = { .budget = import->js->budget }, json = state;
     const struct rb_js_outcome *outcome = NULL;
     if (command.name.len <= RB_JS_NAME_MAX &&
-        rb_js_archived_consumer(import->stream->store, arena, command.text, command.time_ns,
-                                &config, &state, why)) {
+        rb_js_archived_consumer(import->stream, arena, command.text, command.time_ns, &config,
+                                &state, why)) {
         config.name = command.name;
         config.num_replicas =
             import->js->meta == NULL && config.num_replicas > 1 ? 0 : config.num_replicas;

@@ -119,6 +119,10 @@ static void put_consumer(struct world *w, uint32_t number, char *out, size_t cap
     if (chance(w, 250) && (!w->alone || simple)) {
         at += snprintf(out + at, cap - (size_t)at, ",\"mem_storage\":true");
     }
+    if (strcmp(ack, "explicit") == 0 && strstr(out, "last_per_subject") == NULL && chance(w, 400)) {
+        at += snprintf(out + at, cap - (size_t)at,
+                       ",\"metadata\":{\"ringbus.order_by\":\"subject\"}");
+    }
     if (number < 3 && chance(w, 700)) {
         (void)snprintf(out + at, cap - (size_t)at, ",\"deliver_subject\":\"push.%u\"%s", number,
                        chance(w, 300) ? ",\"idle_heartbeat\":300000000,\"flow_control\":true" : "");

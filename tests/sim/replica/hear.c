@@ -5,6 +5,17 @@
 
 #include "world.h"
 
+#define DELAY_NS UINT64_C(4000000000)  /* longer than the ack wait */
+#define CLOCKS_NS UINT64_C(2000000000) /* the leaders' clocks differ by less, both ways */
+
+static void put_off(struct world *w, const struct held *delivery)
+{
+    char reply[32];
+    (void)snprintf(reply, sizeof(reply), "in.d.%llu", (unsigned long long)delivery->seq);
+    w->steady.delayed_ns[delivery->seq] = w->leader->rig.js->wall_ns;
+    js_rig_publish(&w->leader->rig, delivery->reply, reply, NULL, "-NAK 4s");
+}
+
 static void answer(struct world *w, const struct held *delivery)
 {
     static const char *const verbs[] = { "-NAK", "-NAK {\"delay\":300000000}", "+WPI", "+TERM",
@@ -12,6 +23,12 @@ static void answer(struct world *w, const struct held *delivery)
     char reply[32] = "in.x";
     uint32_t what = seed_below(&w->seed, 100);
     const char *verb = what < 75 ? "+ACK" : verbs[what % 5];
+    uint8_t *answers = &w->steady.answers[delivery->seq];
+    *answers += *answers < 2;
+    if (delivery->seq != 0 && *answers == 1 && what % 10 == 0) {
+        put_off(w, delivery);
+        return;
+    }
     if (delivery->seq != 0 && what < 75) { /* of the steady consumer */
         (void)snprintf(reply, sizeof(reply), "in.a.%llu", (unsigned long long)delivery->seq);
         w->steady.acked[delivery->seq] |= 1;
@@ -48,6 +65,13 @@ static void take_delivery(struct world *w, const struct js_rig_message *message)
             seed_fail(&w->seed, "message %llu is delivered again, although its ack was confirmed",
                       (unsigned long long)delivery.seq);
         }
+        if (w->steady.delay_confirmed[delivery.seq] && w->steady.answers[delivery.seq] == 1 &&
+            !w->alone &&
+            w->leader->rig.js->wall_ns + CLOCKS_NS <
+                w->steady.delayed_ns[delivery.seq] + DELAY_NS) {
+            seed_fail(&w->seed, "message %llu is delivered before its delay is over",
+                      (unsigned long long)delivery.seq);
+        }
         w->steady.heard[delivery.seq] = 1;
     }
     if (w->held_count < HELD_MAX && seed_chance(&w->seed, 400)) {
@@ -71,6 +95,8 @@ void hear_all(struct world *w)
         } else if (strncmp(message->to, "in.a.", 5) == 0 && message->len == 0) {
             w->steady.acked[strtoull(message->to + 5, NULL, 10)] |= 2;
             w->totals->acks++;
+        } else if (strncmp(message->to, "in.d.", 5) == 0 && message->len == 0) {
+            w->steady.delay_confirmed[strtoull(message->to + 5, NULL, 10)] = true;
         } else if (strcmp(message->to, "in.r") == 0 && strstr(message->body, "\"error\"") != NULL) {
             seed_trace(&w->seed, "refused: %.160s", message->body);
         }

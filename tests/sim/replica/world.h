@@ -37,6 +37,10 @@ struct steady {
     bool made;
     int64_t max_deliver;
     uint8_t heard[SEQS_MAX], acked[SEQS_MAX]; /* acked: 1 sent, 2 confirmed */
+    /* A delay counts only if it is the message's one answer. */
+    uint8_t answers[SEQS_MAX];
+    uint64_t delayed_ns[SEQS_MAX]; /* wall: when it was sent */
+    bool delay_confirmed[SEQS_MAX];
 };
 
 struct held {

@@ -438,6 +438,32 @@ static void the_next_leader_sends_what_is_unacked(void **state)
     (void)rig_expect_message(rig, "n", 3, 1);
 }
 
+/* After the second restart nothing is owed, so no delivery counts against max_deliver. */
+static void a_checkpoint_has_what_is_owed_to_the_new_subject(void **state)
+{
+    struct rig *rig = *state;
+    struct rb_out checkpoint;
+    uint32_t committed;
+    rig_listen(rig, "d", NULL);
+    rig_publish_many(rig, "s.a", 2);
+    (void)push_consumer(rig, "\"ack_policy\":\"explicit\"");
+    rig_unlisten(rig, "d");
+    rig_turn(rig);
+    assert_non_null(rig_consumer(
+        rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"n\",\"ack_policy\":\"explicit\"}"));
+    rig_publish_many(rig, "s.a", 1);
+    rig_checkpoint(rig, &checkpoint, &committed);
+    rig_restart(rig, &checkpoint, committed);
+    rig_listen(rig, "n", NULL);
+    rig_turn(rig);
+    (void)rig_expect_message(rig, "n", 1, 2);
+    (void)rig_expect_message(rig, "n", 2, 2);
+    (void)rig_expect_message(rig, "n", 3, 1);
+    rig_restart(rig, &checkpoint, committed);
+    rig_expect_nothing(rig);
+    rb_out_deinit(&checkpoint);
+}
+
 /* Made in any order, they are listed by name. */
 static void names_come_in_order(void **state)
 {
@@ -509,6 +535,7 @@ int main(void)
         TEST(names_come_in_order),
         TEST(another_subject_gets_what_is_unacked),
         TEST(the_next_leader_sends_what_is_unacked),
+        TEST(a_checkpoint_has_what_is_owed_to_the_new_subject),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -286,7 +286,9 @@ static void run_seed(uint64_t seed, const char *policy)
     rig_restart(w->rig, NULL, 0);
     consumer = consumer_of(w);
     assert_int_equal(consumer->delivered.consumer_seq, delivered.consumer_seq);
-    assert_int_equal(consumer->inside->pending, 0);
+    /* The rig's store is not replayed, so the first filter lists last messages that came under later ones. */
+    assert_int_equal(consumer->inside->pending,
+                     w->other_filters ? consumer->inside->starts.left : 0);
     rig_destroy(w->rig);
     free(w);
 }

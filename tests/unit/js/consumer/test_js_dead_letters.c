@@ -13,6 +13,9 @@
 
 #define SECOND UINT64_C(1000000000)
 #define TO(name) "\"metadata\":{\"ringbus.dead_letter_stream\":\"" name "\"}"
+#define LONG_TERM                                                                                  \
+    "+TERM a reason that is so long that the letter does not fit into the stream, although the "   \
+    "next letter would, and even a longer one than that, too"
 #define CONSUMER "\"ack_wait\":60000000000,\"max_deliver\":2,"
 
 static int setup(void **state)
@@ -82,7 +85,6 @@ static void letters_wait_for_their_stream(void **state)
         { "{\"name\":\"D\",\"mirror\":{\"name\":\"X\"}}", "it is a mirror" },
         { "{\"name\":\"D\",\"retention\":\"interest\"}", "no consumer for the subject" },
         { "{\"name\":\"D\",\"allow_msg_counter\":true}", "stream of counters" },
-        { "{\"name\":\"D\",\"max_msg_size\":10}", "message size exceeds" },
         { "{\"name\":\"D\",\"sealed\":true}", "sealed" },
     };
     struct js_rig *rig = *state;
@@ -92,7 +94,7 @@ static void letters_wait_for_their_stream(void **state)
     worker_expect(rig, "dead letters wait for stream D (2 of them): stream not found");
     assert_true(js_rig_logged(rig, "dead letters wait for stream \"D\": stream not found"));
     for (uint32_t i = 0; i < sizeof(refusing) / sizeof(refusing[0]); i++) {
-        js_rig_make(rig, i < 4 ? refusing[i][0] : "{\"name\":\"D\"}");
+        js_rig_make(rig, i < 3 ? refusing[i][0] : "{\"name\":\"D\"}");
         assert_true(js_rig_update(rig, refusing[i][0], NULL));
         worker_restart(rig, i % 2 == 0);
         js_rig_advance(rig, 2 * SECOND);
@@ -119,14 +121,62 @@ static void letters_wait_for_their_stream(void **state)
 static void no_letter_overtakes_a_refused_one(void **state)
 {
     struct js_rig *rig = *state;
-    js_rig_make(rig, "{\"name\":\"D\",\"max_msg_size\":300}");
-    js_rig_publish(rig, "$JS.ACK.S.c.1.1.1.1.0", NULL, NULL,
-                   "+TERM a reason that is so long that the letter does not fit into the stream");
+    js_rig_make(rig, "{\"name\":\"D\",\"max_bytes\":700,\"discard\":\"new\"}");
+    worker_reply(rig, 3, "+TERM");
+    js_rig_publish(rig, "$JS.ACK.S.c.1.1.1.1.0", NULL, NULL, LONG_TERM);
     worker_reply(rig, 2, "+TERM");
-    assert_int_equal(count(rig, "D"), 0);
+    assert_int_equal(count(rig, "D"), 1);
     assert_true(js_rig_update(rig, "{\"name\":\"D\"}", NULL));
     js_rig_advance(rig, 2 * SECOND);
-    assert_int_equal(count(rig, "D"), 2);
+    assert_int_equal(count(rig, "D"), 3);
+}
+
+/* The power goes as soon as the next letter is stored, whose number covers the first. */
+static void never_fits(struct js_rig *rig, const char *target)
+{
+    js_rig_make(rig, target);
+    js_rig_publish(rig, "$JS.ACK.S.c.1.1.1.1.0", NULL, NULL, LONG_TERM);
+    js_rig_publish(rig, "$JS.ACK.S.c.1.2.1.1.0", NULL, NULL, "+TERM");
+    for (uint32_t turns = 0; count(rig, "D") == 0; turns++) {
+        assert_true(turns < 50000);
+        rig->now_ns += 100000;
+        js_rig_begin(rig);
+        (void)js_rig_turn(rig);
+    }
+    assert_true(js_rig_logged(rig, "message 1 stays in the stream"));
+    worker_restart(rig, true);
+    js_rig_advance(rig, 2 * SECOND);
+    assert_int_equal(count(rig, "D"), 1);
+    js_rig_expect(rig, "$JS.API.STREAM.MSG.GET.S", NULL, "{\"seq\":1}", "\"s.a\"");
+    worker_expect(rig, "\"num_ack_pending\":1");
+}
+
+static void a_letter_above_max_msg_size_leaves_its_message(void **state)
+{
+    never_fits(*state, "{\"name\":\"D\",\"max_msg_size\":300}");
+}
+
+static void a_letter_above_max_bytes_leaves_its_message(void **state)
+{
+    never_fits(*state, "{\"name\":\"D\",\"max_bytes\":330}");
+}
+
+/* The first letter takes more than the reserve, which is then used up until it is removed. */
+static void letters_have_a_reserve_in_a_full_account(void **state)
+{
+    struct js_rig *rig = *state;
+    struct rb_msgstore_state origin;
+    js_rig_make(rig, "{\"name\":\"D\"}");
+    rb_msgstore_state(js_rig_stream(rig, "S")->store, &origin);
+    rig->limits.max_storage = (int64_t)origin.bytes;
+    js_rig_accounts_changed(rig);
+    worker_reply(rig, 2, "+TERM");
+    assert_int_equal(count(rig, "D"), 1);
+    worker_reply(rig, 3, "+TERM");
+    worker_expect(rig, "resource limits exceeded for account");
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.D", NULL, "", "success");
+    js_rig_advance(rig, 2 * SECOND);
+    assert_int_equal(count(rig, "S"), 1);
 }
 
 /* The power goes when the target has the letter, and the consumer has not logged that. */
@@ -184,6 +234,19 @@ static void a_removed_message_is_logged(void **state)
     assert_memory_equal(js_rig_nth(rig, "in", 0)->payload, "NATS/1.0 503", 12);
 }
 
+static void the_term_of_a_removed_job_is_logged(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_expect(rig, "$JS.API.CONSUMER.DELETE.S.c", NULL, "", "success");
+    (void)worker_configure(
+        rig, "\"metadata\":{\"ringbus.order_by\":\"2\",\"ringbus.dead_letter_stream\":\"D\"}");
+    assert_string_equal(worker_pull(rig, 9), "1 2");
+    js_rig_expect(rig, "$JS.API.STREAM.MSG.DELETE.S", NULL, "{\"seq\":1}", "success");
+    worker_reply(rig, 1, "+TERM");
+    assert_true(js_rig_logged(rig, "message 1 was removed before its dead letter was confirmed"));
+    assert_string_equal(worker_pull(rig, 9), "3");
+}
+
 static void wrong_settings_and_letters_are_refused(void **state)
 {
     static const char *const wrong[] = { TO(""), TO("a.b"), TO("S"),
@@ -217,6 +280,13 @@ int main(void)
                                         js_rig_free),
         cmocka_unit_test_setup_teardown(an_update_redirects_or_ends_waiting_letters, setup,
                                         js_rig_free),
+        cmocka_unit_test_setup_teardown(a_letter_above_max_msg_size_leaves_its_message, setup,
+                                        js_rig_free),
+        cmocka_unit_test_setup_teardown(a_letter_above_max_bytes_leaves_its_message, setup,
+                                        js_rig_free),
+        cmocka_unit_test_setup_teardown(letters_have_a_reserve_in_a_full_account, setup,
+                                        js_rig_free),
+        cmocka_unit_test_setup_teardown(the_term_of_a_removed_job_is_logged, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(a_removed_message_is_logged, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(wrong_settings_and_letters_are_refused, setup, js_rig_free),
     };

@@ -64,6 +64,53 @@ static void a_key_waits_through_redeliveries(void **state)
     assert_string_equal(worker_pull(rig, 9), "4");
 }
 
+static void a_worker_that_was_replaced_has_no_say(void **state)
+{
+    struct js_rig *rig = *state;
+    make(rig, "limits", "\"ack_wait\":5000000000," ORDER("subject"));
+    publish(rig, "a");
+    assert_string_equal(worker_pull(rig, 9), "1");
+    js_rig_advance(rig, 6 * SECOND);
+    assert_string_equal(worker_pull(rig, 9), "1");
+    worker_reply_late(rig, 1, 1, "-NAK");
+    assert_string_equal(worker_pull(rig, 9), "");
+    worker_reply_late(rig, 1, 1, "-NAK 1h");
+    js_rig_advance(rig, 6 * SECOND);
+    assert_string_equal(worker_pull(rig, 9), "1");
+}
+
+/* Each round has a job of its own that is removed while a worker has it. */
+static void a_key_waits_for_the_worker_of_a_removed_job(void **state)
+{
+    static const char *const ends[] = { "+ACK", "+TERM", "-NAK", "-NAK 1h", NULL };
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"],\"max_msgs_per_subject\":1}");
+    assert_non_null(
+        strstr(worker_configure(rig, "\"ack_wait\":60000000000," ORDER("subject")), "\"created\""));
+    publish(rig, "a");
+    assert_string_equal(worker_pull(rig, 9), "1");
+    for (uint64_t seq = 1; seq <= 15; seq++) {
+        if (seq % 2 == 0) {
+            js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "", "success");
+        }
+        publish(rig, "a");
+        if (seq % 3 != 0) {
+            worker_restart(rig, seq % 3 == 1);
+        }
+        assert_string_equal(worker_pull(rig, 9), "");
+        if (ends[seq % 5] != NULL) {
+            worker_reply(rig, seq, ends[seq % 5]);
+        } else {
+            js_rig_advance(rig, 61 * SECOND);
+        }
+        assert_int_equal(strtoull(worker_pull(rig, 9), NULL, 10), seq + 1);
+    }
+    worker_reply(rig, 16, "-NAK 1h"); /* no worker has that one */
+    publish(rig, "a");
+    js_rig_advance(rig, SECOND);
+    assert_string_equal(worker_pull(rig, 9), "17");
+}
+
 /* With one replica a message leaves before its delivery is durable, so a power loss may lose that. */
 static void an_ack_of_a_lost_delivery_is_not_confirmed(void **state)
 {
@@ -151,6 +198,7 @@ static void a_backlog_takes_no_memory_and_stops_no_other_key(void **state)
     worker_expect(rig, "\"num_pending\":19999");
     rig->turn_steps_max = 0;
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "{\"keep\":3}", "success");
+    worker_reply(rig, 1, "+ACK");
     assert_string_equal(worker_pull(rig, 9), "19999");
 }
 
@@ -258,11 +306,11 @@ static void model_step(struct model *m)
     } else if (what < 98 && some <= m->last) {
         (void)snprintf(text, sizeof(text), "{\"seq\":%u}", some);
         (void)js_rig_request(m->rig, "$JS.API.STREAM.MSG.DELETE.S", NULL, text);
-        m->states[some] = DONE;
+        m->states[some] = m->states[some] == UNACKED ? UNACKED : DONE;
     } else if (what == 98 && key == 3) {
         js_rig_expect(m->rig, "$JS.API.STREAM.PURGE.S", NULL, "{\"filter\":\"s.3.x\"}", "success");
         for (uint32_t seq = 1; seq <= m->last; seq++) {
-            m->states[seq] = m->keys[seq] == key ? DONE : m->states[seq];
+            m->states[seq] = m->keys[seq] == key && m->states[seq] == NEW ? DONE : m->states[seq];
         }
     } else if (what == 99) {
         worker_restart(m->rig, key % 2 == 0);
@@ -307,6 +355,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(a_key_waits_through_redeliveries, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(an_ack_of_a_lost_delivery_is_not_confirmed, setup,
+                                        js_rig_free),
+        cmocka_unit_test_setup_teardown(a_worker_that_was_replaced_has_no_say, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(a_key_waits_for_the_worker_of_a_removed_job, setup,
                                         js_rig_free),
         cmocka_unit_test_setup_teardown(chosen_tokens_are_the_key, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(a_reset_begins_at_the_first_held_message, setup,
