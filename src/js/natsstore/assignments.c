@@ -142,6 +142,7 @@ static bool join(struct rb_natsstore *store, json_t *stream, const json_t *folde
         (void)json_object_set_new(stream, "files", json_true());
         rb_natsstore_set(stream, "bytes", rb_natsstore_number(folder, "bytes"));
     }
+    const bool queue = rb_natsstore_configured(stream, "retention", "workqueue");
     RB_NATSSTORE_EACH (key, consumer, json_object_get(stream, "consumers")) {
         about.consumer = key;
         if (!check_config(store, about, consumer, error)) {
@@ -149,7 +150,7 @@ static bool join(struct rb_natsstore *store, json_t *stream, const json_t *folde
         }
         const json_t *own = json_object_get(json_object_get(folder, "consumers"), key);
         (void)json_object_set(consumer, "state", json_object_get(own, "state"));
-        rb_natsstore_replay_consumer(store, about, consumer);
+        rb_natsstore_replay_consumer(store, about, queue, consumer);
     }
     return true;
 }
@@ -178,8 +179,9 @@ bool rb_natsstore_assign(struct rb_natsstore *store, char error[RB_NATSSTORE_ERR
     }
     RB_NATSSTORE_EACH (key, stream, folders) {
         if (json_object_get(meta.streams, key) == NULL) {
-            rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, rb_natsstore_about(stream),
-                             "this server has its folder, but the cluster has no such stream");
+            rb_natsstore_say_obsolete(
+                store, rb_natsstore_about(stream),
+                "this server has its folder, but the cluster has no such stream");
         }
     }
     (void)json_object_set_new(store->manifest, "streams", meta.streams);

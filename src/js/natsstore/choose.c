@@ -5,7 +5,11 @@
  *    acknowledged message. Of those an undamaged one is better, then a longer log.
  * 3. Each consumer has a raft group of its own, so its best state may come from another server than the messages.
  * 4. Between equal replicas a hash of stream and server decides, which spreads the work and the leads.
+ * 5. People remove raft folders. Blocks have only committed messages, so no replica counts that ends before the blocks
+ *    of one without a log.
  */
+#include <inttypes.h>
+
 #include <xxhash.h>
 
 #include "js/natsstore/natsstore_inside.h"
@@ -43,6 +47,7 @@ bool rb_natsstore_rate(struct rb_natsstore *store)
         rb_natsstore_set(stream, "term", totals.term);
         rb_natsstore_set(stream, "index", totals.index);
         rb_natsstore_set(stream, "last_seq", totals.last_seq);
+        rb_natsstore_set(stream, "stored_seq", totals.stored_seq);
         (void)json_object_set_new(stream, "damaged", json_boolean(totals.damaged));
         (void)json_object_set_new(stream, "behind", json_boolean(totals.behind));
     }
@@ -66,9 +71,18 @@ static struct rank rank_of_log(const json_t *object, const char *id)
 /* Invariant 1. A better log may know of other servers. */
 static const json_t *best_manifest(const json_t *manifests, const char *own_id)
 {
-    const json_t *best = json_object_get(manifests, own_id);
+    const json_t *best = json_object_get(manifests, own_id), *other;
     struct rank best_rank = rank_of_log(best, own_id);
     const char *id;
+    const bool has_log = json_object_get(best, "peers") != NULL;
+    RB_NATSSTORE_EACH (other_id, other, has_log ? NULL : manifests) {
+        const struct rank rank = rank_of_log(other, other_id);
+        if (json_object_get(other, "peers") != NULL &&
+            (json_object_get(best, "peers") == NULL || is_above(&rank, &best_rank))) {
+            best = other;
+            best_rank = rank;
+        }
+    }
     for (size_t i = 0; (id = peer_at(best, i++)) != NULL;) {
         const json_t *manifest = json_object_get(manifests, id);
         const struct rank rank = rank_of_log(manifest, id);
@@ -81,10 +95,15 @@ static const json_t *best_manifest(const json_t *manifests, const char *own_id)
     return best;
 }
 
+const json_t *rb_natsstore_servers(const json_t *manifests, const char *own_id)
+{
+    return json_object_get(best_manifest(manifests, own_id), "peers");
+}
+
 json_t *rb_natsstore_missing(const json_t *manifests, const char *own_id)
 {
     const json_t *best = best_manifest(manifests, own_id);
-    json_t *missing = json_array();
+    json_t *missing = json_object_get(best, "peers") == NULL ? NULL : json_array();
     const char *id;
     for (size_t i = 0; (id = peer_at(best, i)) != NULL; i++) {
         if (json_object_get(manifests, id) == NULL) {
@@ -146,21 +165,37 @@ static bool is_peer(const json_t *object, const char *id)
 
 static bool is_in_memory(const json_t *stream)
 {
-    json_t *config = json_loads(rb_natsstore_text(stream, "config"), JSON_ALLOW_NUL, NULL);
-    const bool memory = strcmp(rb_natsstore_text(config, "storage"), "memory") == 0;
-    json_decref(config);
-    return memory;
+    return rb_natsstore_configured(stream, "storage", "memory");
+}
+
+/* Invariant 5. An older folder may be that of a deleted stream with the same name. */
+static uint64_t committed_seq(const struct choice *choice)
+{
+    uint64_t seq = 0;
+    const char *id;
+    for (size_t i = 0; (id = peer_at(choice->stream, i)) != NULL; i++) {
+        const json_t *replica = replica_of(choice, id);
+        if (rb_natsstore_number(replica, "index") == 0 &&
+            rb_natsstore_number(replica, "created") >=
+                rb_natsstore_number(choice->stream, "created") &&
+            rb_natsstore_number(replica, "stored_seq") > seq) {
+            seq = rb_natsstore_number(replica, "stored_seq");
+        }
+    }
+    return seq;
 }
 
 /* NULL: no server has the stream's files. */
 static const char *choose_server(const struct choice *choice)
 {
     const bool memory = is_in_memory(choice->stream);
+    const uint64_t least_seq = committed_seq(choice);
     const char *best = NULL, *id;
     struct rank best_rank = { { 0 } };
     for (size_t i = 0; (id = peer_at(choice->best, i)) != NULL; i++) {
         const json_t *replica = replica_of(choice, id);
-        const bool whole = !rb_natsstore_flag(replica, "behind");
+        const bool whole = !rb_natsstore_flag(replica, "behind") &&
+                           rb_natsstore_number(replica, "last_seq") >= least_seq;
         const bool eligible = whole && is_eligible(choice, replica);
         const struct rank rank = {
             { 1 + (uint64_t)whole + eligible + (eligible && !rb_natsstore_flag(replica, "damaged")),
@@ -179,7 +214,8 @@ static const char *choose_server(const struct choice *choice)
     return best;
 }
 
-/* Invariant 3. NULL: no server has one. */
+/* Invariant 3. After the same deliveries the earlier position counts: one replica may have passed messages that it has
+ * not delivered. NULL: no server has a state. */
 static json_t *choose_state(const struct choice *choice, const char *name, const json_t *consumer)
 {
     json_t *best = NULL;
@@ -193,6 +229,7 @@ static json_t *choose_state(const struct choice *choice, const char *name, const
             { 1 + (uint64_t)is_same(own, consumer, "group"), !rb_natsstore_flag(own, "damaged"),
               rb_natsstore_number(own, "term"), rb_natsstore_number(own, "index"),
               rb_natsstore_number(json_object_get(state, "delivered"), "consumer_seq"),
+              ~rb_natsstore_number(json_object_get(state, "delivered"), "stream_seq"),
               rb_natsstore_number(json_object_get(state, "ack_floor"), "stream_seq") }
         };
         const bool same = is_same(own, consumer, "group") || is_same(own, consumer, "created") ||
@@ -220,9 +257,23 @@ static json_t *assemble(const struct choice *choice, const char *own_id)
     return stream;
 }
 
-static void leave_out(struct rb_natsstore *store, const json_t *stream, const char *why)
+/* Another server takes the stream. One with a single replica is not rated. */
+static void leave_to(struct rb_natsstore *store, const struct choice *choice, const char *id,
+                     const char *own_id)
 {
-    rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, rb_natsstore_about(stream), "%s", why);
+    const struct rb_natsstore_about about = rb_natsstore_about(choice->stream);
+    const char *server = rb_natsstore_text(json_object_get(choice->manifests, id), "server");
+    const json_t *taken = replica_of(choice, id);
+    const uint64_t own_seq = rb_natsstore_number(replica_of(choice, own_id), "stored_seq");
+    rb_natsstore_say(store, RB_NATSSTORE_ELSEWHERE, about,
+                     "server %s takes it, whose replica is the most complete or as good", server);
+    if (json_object_get(taken, "last_seq") != NULL &&
+        rb_natsstore_number(taken, "last_seq") < own_seq) {
+        rb_natsstore_say(store, RB_NATSSTORE_DIFFERS, about,
+                         "the replica of server %s ends with sequence %" PRIu64
+                         ", and this one with %" PRIu64,
+                         server, rb_natsstore_number(taken, "last_seq"), own_seq);
+    }
 }
 
 /* Without the other servers: the streams as this one has them. */
@@ -253,18 +304,18 @@ json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
         choice.stream = stream;
         const char *id = choose_server(&choice);
         if (id == NULL) {
-            leave_out(store, stream, "no server of the cluster has its files");
+            rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, rb_natsstore_about(stream),
+                             "no server of the cluster has its files");
         } else if (strcmp(id, own_id) != 0) {
-            rb_natsstore_say(store, RB_NATSSTORE_ELSEWHERE, rb_natsstore_about(stream),
-                             "server %s takes it, whose replica is the most complete or as good",
-                             rb_natsstore_text(json_object_get(manifests, id), "server"));
+            leave_to(store, &choice, id, own_id);
         } else {
             (void)json_array_append_new(chosen, assemble(&choice, own_id));
         }
     }
     RB_NATSSTORE_EACH (key, stream, json_object_get(store->manifest, "streams")) {
         if (json_object_get(streams, key) == NULL && rb_natsstore_flag(stream, "files")) {
-            leave_out(store, stream, "the cluster deleted it while this server was away");
+            rb_natsstore_say_obsolete(store, rb_natsstore_about(stream),
+                                      "the cluster deleted it while this server was away");
         }
     }
     return chosen;

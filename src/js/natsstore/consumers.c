@@ -18,6 +18,7 @@ struct consumer_log {
     uint8_t ack_policy;
     int64_t max_deliver;
     json_t *state;
+    json_t *acked; /* NULL: the stream is no work queue */
     bool changed;
 };
 
@@ -88,6 +89,13 @@ static void take_delivery(struct consumer_log *own, struct rb_uvarints data)
     raise_to(own->state, "delivered", "stream_seq", seq);
 }
 
+static void note_acked(struct consumer_log *own, uint64_t seq)
+{
+    if (own->acked != NULL) {
+        (void)json_array_append_new(own->acked, json_integer((json_int_t)seq));
+    }
+}
+
 static void take_ack(struct consumer_log *own, struct rb_uvarints data)
 {
     char key[24];
@@ -98,10 +106,13 @@ static void take_ack(struct consumer_log *own, struct rb_uvarints data)
     RB_NATSSTORE_PRINT(key, "%" PRIu64, seq);
     (void)json_object_del(pending, key);
     (void)json_object_del(redelivered, key);
+    note_acked(own, seq);
     for (void *at = json_object_iter(pending), *next;
          own->ack_policy != RB_JS_ACK_EXPLICIT && at != NULL; at = next) {
         next = json_object_iter_next(pending, at);
-        if (strtoull(json_object_iter_key(at), NULL, 10) < seq) {
+        const uint64_t earlier = strtoull(json_object_iter_key(at), NULL, 10);
+        if (earlier < seq) {
+            note_acked(own, earlier);
             (void)json_object_del(redelivered, json_object_iter_key(at));
             (void)json_object_del(pending, json_object_iter_key(at));
         }
@@ -149,7 +160,7 @@ static void set_floor(json_t *state)
 }
 
 void rb_natsstore_replay_consumer(struct rb_natsstore *store, struct rb_natsstore_about about,
-                                  json_t *consumer)
+                                  bool queue, json_t *consumer)
 {
     char why[RB_DOC_ERROR_MAX];
     struct rb_js_consumer_config config;
@@ -165,6 +176,7 @@ void rb_natsstore_replay_consumer(struct rb_natsstore *store, struct rb_natsstor
     rb_arena_destroy(arena);
     own.state = json_incref(json_object_get(consumer, "state"));
     own.state = own.state != NULL ? own.state : rb_natsstore_state(RB_S(NO_STATE));
+    own.acked = queue ? json_array() : NULL;
     (void)rb_natsstore_log_read(store, &own.log);
     rb_natsstore_log_note(&own.log, consumer);
     if (own.log.damage[0] != '\0') {
@@ -172,7 +184,9 @@ void rb_natsstore_replay_consumer(struct rb_natsstore *store, struct rb_natsstor
     }
     if (own.changed) {
         set_floor(own.state);
+        (void)json_object_set(own.state, "acked", own.acked);
         (void)json_object_set(consumer, "state", own.state);
     }
+    json_decref(own.acked);
     json_decref(own.state);
 }

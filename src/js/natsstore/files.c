@@ -110,17 +110,23 @@ static int is_visible(const struct dirent *entry)
     return entry->d_name[0] != '.';
 }
 
+static int is_no_dot(const struct dirent *entry)
+{
+    return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
+}
+
 static int by_name(const struct dirent **a, const struct dirent **b)
 {
     return strcmp((*a)->d_name, (*b)->d_name);
 }
 
-json_t *rb_natsstore_list(const char *directory, const char *name)
+static json_t *list(const char *directory, const char *name,
+                    int (*is_wanted)(const struct dirent *entry))
 {
     char path[PATH_MAX];
     struct dirent **entries;
     RB_NATSSTORE_PRINT(path, "%s/%s", directory, name);
-    const int count = scandir(path, &entries, is_visible, by_name);
+    const int count = scandir(path, &entries, is_wanted, by_name);
     if (count < 0) {
         return NULL;
     }
@@ -137,6 +143,11 @@ json_t *rb_natsstore_list(const char *directory, const char *name)
         return NULL;
     }
     return names;
+}
+
+json_t *rb_natsstore_list(const char *directory, const char *name)
+{
+    return list(directory, name, is_visible);
 }
 
 bool rb_natsstore_sum_holds(const char *name, struct rb_slice file)
@@ -230,7 +241,7 @@ static bool is_of_nats(const char *parent, const char *account, const char *name
     return rb_natsstore_exists(path, ".") || errno == EACCES;
 }
 
-bool rb_natsstore_has_account(const char *directory)
+static bool is_account(const char *directory)
 {
     char name[PATH_MAX];
     json_t *names = rb_natsstore_list(directory, "streams");
@@ -242,6 +253,98 @@ bool rb_natsstore_has_account(const char *directory)
     }
     json_decref(names);
     return found;
+}
+
+/* Names of ringbus, of file systems, and of what an account has. */
+static bool is_reserved(const char *name, bool top)
+{
+    static const char *const names[] = { ".homes",    ".takeover",  "lost+found",
+                                         ".snapshot", ".snapshots", ".zfs" };
+    for (size_t i = 0; top && i < sizeof(names) / sizeof(names[0]); i++) {
+        if (strcmp(name, names[i]) == 0) {
+            return true;
+        }
+    }
+    return top ? strstr(name, ".retired-") == name
+               : strcmp(name, "streams") == 0 || strcmp(name, "_js_") == 0;
+}
+
+/* Adds the directories in `parent`, which is empty or ends with a slash. Hidden and inner ones are rarely accounts, so
+ * one of those that cannot be read stops no start. False: errno says why. */
+static bool add_directories(json_t *paths, const char *directory, const char *parent)
+{
+    char path[PATH_MAX];
+    struct stat found;
+    json_t *names = list(directory, parent, is_no_dot);
+    const bool top = parent[0] == '\0';
+    bool good = names != NULL || errno == ENOENT || errno == ENOTDIR || (!top && errno != ENOMEM);
+    for (size_t i = 0; good && i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+        RB_NATSSTORE_PRINT(path, "%s/%s%s", directory, parent, name);
+        if (!is_reserved(name, top) &&
+            ((top && name[0] != '.') || (stat(path, &found) == 0 && S_ISDIR(found.st_mode) &&
+                                         eaccess(path, R_OK | X_OK) == 0))) {
+            good = json_array_append_new(paths,
+                                         json_string_nocheck(path + strlen(directory) + 1)) == 0;
+        }
+    }
+    json_decref(names);
+    return good;
+}
+
+uint32_t rb_natsstore_parts(struct rb_slice account)
+{
+    uint32_t count = 1;
+    for (size_t i = 0; i < account.len; i++) {
+        count += account.ptr[i] == '/';
+    }
+    return count;
+}
+
+/* Gives the paths below `directory` that may be accounts. The search follows no link further. NULL: errno says why. */
+static json_t *list_accounts(const char *directory)
+{
+    char path[PATH_MAX];
+    struct stat found;
+    json_t *paths = json_array();
+    bool good = add_directories(paths, directory, "");
+    for (size_t i = 0; good && i < json_array_size(paths); i++) {
+        const char *account = json_string_value(json_array_get(paths, i));
+        RB_NATSSTORE_PRINT(path, "%s/%s", directory, account);
+        const uint32_t parts = rb_natsstore_parts(rb_slice_text(account));
+        if (parts == 1 || (parts < RB_NATSSTORE_PARTS_MAX && lstat(path, &found) == 0 &&
+                           S_ISDIR(found.st_mode))) {
+            RB_NATSSTORE_PRINT(path, "%s/", account);
+            good = add_directories(paths, directory, path);
+        }
+    }
+    if (!good) {
+        const int number = errno;
+        json_decref(paths);
+        errno = number;
+        return NULL;
+    }
+    return paths;
+}
+
+bool rb_natsstore_has_account(const char *directory)
+{
+    char path[PATH_MAX];
+    json_t *inner = json_array();
+    bool found = is_account(directory);
+    (void)add_directories(inner, directory, "./");
+    for (size_t i = 0; !found && i < json_array_size(inner); i++) {
+        RB_NATSSTORE_PRINT(path, "%s/%s", directory, json_string_value(json_array_get(inner, i)));
+        found = is_account(path);
+    }
+    json_decref(inner);
+    return found;
+}
+
+struct rb_slice rb_natsstore_account_of(const char *path)
+{
+    const char *kind = memrchr(path, '/', (size_t)(strrchr(path, '/') - path));
+    return rb_slice_of(path, (size_t)(kind - path));
 }
 
 static bool add_folders(json_t *folders, const struct rb_natsstore *store, const char *account,
@@ -264,14 +367,12 @@ static bool add_folders(json_t *folders, const struct rb_natsstore *store, const
 json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX])
 {
     json_t *folders = json_object();
-    json_t *accounts = rb_natsstore_list(store->directory, ".");
-    bool good = accounts != NULL || errno == ENOENT || errno == ENOTDIR ||
-                cannot_read(store->directory, errno, error);
+    json_t *accounts = list_accounts(store->directory);
+    bool good = accounts != NULL || cannot_read(store->directory, errno, error);
     for (size_t i = 0; good && i < json_array_size(accounts); i++) {
         const char *account = json_string_value(json_array_get(accounts, i));
-        good = strcmp(account, "lost+found") == 0 ||
-               (add_folders(folders, store, account, "streams", error) &&
-                add_folders(folders, store, account, "_js_", error));
+        good = add_folders(folders, store, account, "streams", error) &&
+               add_folders(folders, store, account, "_js_", error);
     }
     json_decref(accounts);
     if (!good) {

@@ -9,6 +9,7 @@
 #include <inttypes.h>
 
 #include "js/natsstore/natsstore_inside.h"
+#include "proto/header.h"
 
 #define ARENA_BYTES 2048
 #define DAMAGE_LINES_MAX 20u /* of one stream */
@@ -88,10 +89,11 @@ static void take_damage(struct scan *scan, uint32_t index)
     const bool unfinished = blocks->torn && index + 1 == blocks->count &&
                             (!scan->indexed || scan->last_seq >= scan->index.last_seq);
     if (unfinished) {
-        rb_natsstore_say(
-            scan->reading->store, RB_NATSSTORE_LEFT_OUT, scan->reading->about,
-            "a record at the end of msgs/%u.blk that nats-server did not finish writing",
+        char text[96];
+        RB_NATSSTORE_PRINT(
+            text, "a record at the end of msgs/%u.blk that nats-server did not finish writing",
             blocks->numbers[index]);
+        rb_natsstore_say_obsolete(scan->reading->store, scan->reading->about, text);
     } else if (scan->damage[0] == '\0') {
         RB_NATSSTORE_PRINT(scan->damage, "msgs/%u.blk: %s", blocks->numbers[index], blocks->why);
     }
@@ -157,6 +159,20 @@ static bool is_gone(struct scan *scan, const struct rb_archive_record *record)
 
 /* ---- messages ---- */
 
+/* nats-server writes sources.db only at a stop, so after a kill only the records say how far a source has come. */
+static bool take_removed(struct rb_natsstore_reading *reading,
+                         const struct rb_archive_record *record)
+{
+    if (record->erased || record->header_len == 0 || reading->config->sources.count == 0) {
+        return true;
+    }
+    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
+                                        .text = rb_header_get(
+                                            rb_slice_of(record->text.ptr, record->header_len),
+                                            RB_S("Nats-Stream-Source")) };
+    return command.text.len == 0 || rb_natsstore_emit(reading, RB_NATSSTORE_SOURCED, &command);
+}
+
 static bool take_record(struct scan *scan, const struct rb_archive_record *record)
 {
     struct rb_natsstore_reading *reading = scan->reading;
@@ -174,7 +190,7 @@ static bool take_record(struct scan *scan, const struct rb_archive_record *recor
     say_lost(scan, record->seq);
     scan->last_seq = record->seq;
     if (record->erased || is_gone(scan, record)) {
-        return true;
+        return take_removed(reading, record);
     }
     if (record->subject.len == 0 || record->subject.len > RB_MSGSTORE_SUBJECT_MAX ||
         record->bytes.len > RB_MSGSTORE_BYTES_MAX) {
@@ -245,6 +261,24 @@ static uint64_t end_blocks(struct scan *scan)
     return last_seq;
 }
 
+/* A job below a consumer's position may never have been delivered, since filters change. So only an ack removes one. */
+static bool remove_acked(struct rb_natsstore_reading *reading)
+{
+    const json_t *consumer;
+    bool goes_on = true;
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(reading->stream, "consumers")) {
+        const json_t *acked = json_object_get(json_object_get(consumer, "state"), "acked");
+        for (size_t i = 0; goes_on && i < json_array_size(acked); i++) {
+            const struct rb_command command = { .type = RB_COMMAND_DELETE,
+                                                .seq = (uint64_t)json_integer_value(
+                                                    json_array_get(acked, i)) };
+            reading->totals->at_most = true;
+            goes_on = rb_natsstore_emit(reading, RB_NATSSTORE_COMMAND, &command);
+        }
+    }
+    return goes_on;
+}
+
 static bool read_folder(struct scan *scan)
 {
     struct rb_natsstore_reading *reading = scan->reading;
@@ -272,11 +306,12 @@ static bool read_folder(struct scan *scan)
     const uint64_t last_seq = end_blocks(scan);
     reading->totals->at_most = !scan->current && (config->max_msgs > 0 || config->max_bytes > 0 ||
                                                   config->max_msgs_per_subject > 0);
+    reading->totals->stored_seq = scan->last_seq;
     reading->checks_late = !scan->indexed || scan->index.version < FIRST_EARLY_CHECKS;
     return skip_to(reading, reading->used_seq, reading->used_ns) &&
            rb_natsstore_read_schedules(reading) && rb_natsstore_read_sources(reading) &&
            rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) &&
-           rb_natsstore_replay(reading) &&
+           rb_natsstore_replay(reading) && remove_acked(reading) &&
            skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0);
 }
 

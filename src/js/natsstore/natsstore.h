@@ -14,8 +14,9 @@
  *   peers, term, index, damaged    of a cluster: ids of its servers, and the end of the meta log
  *   streams: "<account> <stream>": account, name, created, config (JSON text), consumers
  *       files: true if this server has its folder;  peers, group: as the meta log has them
- *       term, index, last_seq, damaged, behind: how complete this replica is
+ *       term, index, last_seq, stored_seq, damaged, behind: how complete this replica is
  *   consumers: "<name>": created, config, state (as in archive_state.h), group, term, index
+ *       state.acked: in a work queue, the sequences whose acks the consumer's raft log has
  */
 #pragma once
 
@@ -50,6 +51,12 @@ struct rb_natsstore {
     pthread_mutex_t lock;         /* over `report` */
     json_t *report;
 };
+
+/** True if the store is a cluster's, also when its raft folder was removed. */
+static inline bool rb_natsstore_of_cluster(const struct rb_natsstore *store)
+{
+    return store->raft_directory[0] != '\0' || store->has_replicas;
+}
 
 void rb_natsstore_init(struct rb_natsstore *store);
 void rb_natsstore_deinit(struct rb_natsstore *store);
@@ -92,8 +99,30 @@ __attribute__((format(printf, 3, 4))) bool rb_natsstore_print(char *out, size_t 
  */
 json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX]);
 bool rb_natsstore_exists(const char *directory, const char *name);
-/** True if the directory has a stream or a raft group. */
+/** The account's part of such a path. A name with slashes has a directory for each part. */
+struct rb_slice rb_natsstore_account_of(const char *path);
+#define RB_NATSSTORE_PARTS_MAX 16u
+uint32_t rb_natsstore_parts(struct rb_slice account);
+/** True if the directory, or one in it, has a stream or a raft group. */
 bool rb_natsstore_has_account(const char *directory);
+
+/* gaps.c */
+
+/** Sequences without a message. */
+struct rb_natsstore_gaps {
+    struct rb_natsstore_gap {
+        uint64_t first, last;
+    } *items;
+    uint32_t count, cap;
+    uint32_t at; /* earlier items lie below all that is still asked for */
+    bool failed; /* memory was refused */
+};
+void rb_natsstore_gaps_add(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
+/** Call after the last add(). */
+void rb_natsstore_gaps_sort(struct rb_natsstore_gaps *gaps);
+/** How many of first..last are in the set. `first` does not fall from one call to the next. */
+uint64_t rb_natsstore_gaps_count(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
+void rb_natsstore_gaps_deinit(struct rb_natsstore_gaps *gaps);
 
 /* survey.c */
 
@@ -115,9 +144,11 @@ bool rb_natsstore_fits(struct rb_natsstore *store, uint64_t free_bytes, uint64_t
 bool rb_natsstore_rate(struct rb_natsstore *store);
 /**
  * `manifests` has those of the servers by their ids, this server's too, each with the server's name as `server`. Gives
- * the ids of the servers whose manifests are missing, as an array.
+ * the ids of the servers whose manifests are missing, as an array. NULL: none of them has a meta log, which lists those.
  */
 json_t *rb_natsstore_missing(const json_t *manifests, const char *own_id);
+/** The ids of all servers, as an array; NULL as above. */
+const json_t *rb_natsstore_servers(const json_t *manifests, const char *own_id);
 /**
  * Gives the streams that this server takes, as an array. Each server comes to the same result from the same manifests.
  * `manifests` NULL: the store's own is the only one.
@@ -141,10 +172,15 @@ enum rb_natsstore_step {
     RB_NATSSTORE_SCHEDULE,
     /** A source: `subject` names it, `seq` is its position, `text` the origin's identity; `value` 1: no message is newer. */
     RB_NATSSTORE_SOURCE,
+    /** A message that came from a source, and was removed: `text` is its Nats-Stream-Source. */
+    RB_NATSSTORE_SOURCED,
+    /** The files may lack the positions of sources whose messages were all removed. */
+    RB_NATSSTORE_UNPLACED,
 };
 struct rb_natsstore_totals {
     uint64_t messages, bytes, first_seq, last_seq, consumers;
-    bool at_most; /* limits, or entries of the raft log, may remove some of those messages */
+    uint64_t stored_seq; /* the last one in its blocks */
+    bool at_most;        /* limits, or entries of the raft log, may remove some of those messages */
     uint64_t term, index; /* of the last entry in its raft log */
     bool damaged;
     bool behind; /* the replica lacks messages that its raft log has dropped */
@@ -166,6 +202,7 @@ enum rb_natsstore_verdict {
     RB_NATSSTORE_ELSEWHERE, /* another server takes the stream */
     RB_NATSSTORE_DAMAGED,
     RB_NATSSTORE_LEFT_OUT,
+    RB_NATSSTORE_DIFFERS,
     RB_NATSSTORE_VERDICTS
 };
 /** What a line of the report is about. */
@@ -183,6 +220,11 @@ __attribute__((format(printf, 4, 5))) void rb_natsstore_say(struct rb_natsstore 
                                                             enum rb_natsstore_verdict verdict,
                                                             struct rb_natsstore_about about,
                                                             const char *format, ...);
+/** Adds a line about something that is left out, and that nats-server would not serve either. */
+void rb_natsstore_say_obsolete(struct rb_natsstore *store, struct rb_natsstore_about about,
+                               const char *text);
+/** Lines about what differs, or is left out without being obsolete. */
+uint64_t rb_natsstore_differences(struct rb_natsstore *store);
 void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,
                             const struct rb_natsstore_totals *totals);
 /** Logs the lines, each behind `prefix`, and their sums. True: nothing is damaged or left out. */

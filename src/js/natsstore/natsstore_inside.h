@@ -35,6 +35,8 @@ static inline void rb_natsstore_set_text(json_t *object, const char *key, struct
     (void)json_object_set_new_nocheck(
         object, key, json_stringn_nocheck(text.len == 0 ? "" : (const char *)text.ptr, text.len));
 }
+/** True if the configuration of a manifest's stream has this text for `key`. */
+bool rb_natsstore_configured(const json_t *stream, const char *key, const char *text);
 /** Gives a member of a manifest's `streams`, without consumers, and writes its key. */
 json_t *rb_natsstore_new_stream(const char *account, const char *name,
                                 char key[RB_NATSSTORE_CONTEXT_BYTES]);
@@ -91,24 +93,6 @@ bool rb_natsstore_inflate(struct rb_slice stream, struct rb_out *out);
 /** Replaces the content of `out` by that of an S2 block. False: it is damaged. */
 bool rb_natsstore_inflate_block(struct rb_slice block, struct rb_out *out);
 
-/* gaps.c */
-
-/** Sequences without a message. */
-struct rb_natsstore_gaps {
-    struct rb_natsstore_gap {
-        uint64_t first, last;
-    } *items;
-    uint32_t count, cap;
-    uint32_t at; /* earlier items lie below all that is still asked for */
-    bool failed; /* memory was refused */
-};
-void rb_natsstore_gaps_add(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
-/** Call after the last add(). */
-void rb_natsstore_gaps_sort(struct rb_natsstore_gaps *gaps);
-/** How many of first..last are in the set. `first` does not fall from one call to the next. */
-uint64_t rb_natsstore_gaps_count(struct rb_natsstore_gaps *gaps, uint64_t first, uint64_t last);
-void rb_natsstore_gaps_deinit(struct rb_natsstore_gaps *gaps);
-
 /* raft.c */
 
 /** First byte of an operation in a raft log. */
@@ -157,9 +141,9 @@ bool rb_natsstore_assign(struct rb_natsstore *store, char error[RB_NATSSTORE_ERR
 
 /** Gives a consumer's state as JSON. NULL: it is damaged. */
 json_t *rb_natsstore_state(struct rb_slice state);
-/** Brings the state of a consumer up to the end of its raft log. */
+/** Brings the state of a consumer up to the end of its raft log. `queue`: its stream is a work queue. */
 void rb_natsstore_replay_consumer(struct rb_natsstore *store, struct rb_natsstore_about about,
-                                  json_t *consumer);
+                                  bool queue, json_t *consumer);
 
 /* survey.c */
 

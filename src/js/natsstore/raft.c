@@ -126,7 +126,8 @@ bool rb_natsstore_log_read(struct rb_natsstore *store, struct rb_natsstore_log *
     char folder[PATH_MAX];
     struct rb_out snapshot = { .budget = NULL };
     log->term = log->index = 0;
-    if (log->group[0] == '\0' || log->group[0] == '.' || strchr(log->group, '/') != NULL) {
+    if (store->raft_directory[0] == '\0' || log->group[0] == '\0' || log->group[0] == '.' ||
+        strchr(log->group, '/') != NULL) {
         return true;
     }
     RB_NATSSTORE_PRINT(folder, "%s/%s", store->raft_directory, log->group);

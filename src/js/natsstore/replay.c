@@ -3,7 +3,8 @@
  * 1. An entry numbers its message among all that leaders have logged. The message's sequence is that number less
  *    the messages that the stream has refused, of which the snapshot has an old count. So a first pass looks for the entry
  *    of the newest message in the blocks, which has the same time, and takes the count from there.
- * 2. Deletes and purges name sequences, and may be repeated. A purge that keeps some messages may not.
+ * 2. Deletes and purges name sequences, and may be repeated, but not for messages that came after them. A purge that
+ *    keeps some messages may not be repeated.
  * 3. The messages of an atomic batch count only if its last one is in the log.
  */
 #include "js/archive/uvarint.h"
@@ -17,6 +18,7 @@ struct stream_log {
     struct rb_natsstore_log log;
     struct rb_natsstore_reading *reading;
     uint64_t refused;   /* invariant 1 */
+    uint64_t passed;    /* no message so far has a higher sequence; 0: not known */
     bool anchored;      /* `refused` comes from the newest message */
     bool in_tail;       /* the blocks have no message that follows in the log */
     uint64_t first_seq; /* of the snapshot */
@@ -120,6 +122,7 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
     }
     const uint64_t seq = message.number > own->refused ? message.number - own->refused : 0;
     own->in_tail = seq >= reading->used_seq;
+    own->passed = message.number;
     if (seq <= reading->totals->last_seq) {
         return true;
     }
@@ -217,6 +220,13 @@ static bool emit_removal(struct stream_log *own, uint32_t op, const struct remov
                                  .value = purge->keep,
                                  .text = purge->filter };
     }
+    if (op == RB_NATSSTORE_OP_DELETE && !own->in_tail && own->passed > 0 &&
+        command.seq > own->passed) {
+        return true;
+    }
+    if (purge->filter.len > 0 && command.seq > removal->last_seq + 1) {
+        command.seq = removal->last_seq + 1;
+    }
     own->reading->totals->at_most |= own->in_tail;
     return (command.value > 0 && !own->in_tail) || emit(own, &command);
 }
@@ -242,6 +252,9 @@ static bool take(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data
         return take_of_batch(own, op, data);
     }
     own->batch.len = own->batch_count = 0;
+    if (op == RB_NATSSTORE_OP_SNAPSHOT || op == RB_NATSSTORE_OP_DELETE_RANGE) {
+        own->passed = 0;
+    }
     if (op == RB_NATSSTORE_OP_DELETE || op == RB_NATSSTORE_OP_PURGE ||
         op == RB_NATSSTORE_OP_DELETE_RANGE) {
         return take_removal(own, op, data);

@@ -9,7 +9,7 @@
 #define LINE_BYTES 2048
 
 static const char *const verdicts[RB_NATSSTORE_VERDICTS] = { "taken", "elsewhere", "damaged",
-                                                             "left out" };
+                                                             "left out", "differs" };
 
 static const char *plural(uint64_t count)
 {
@@ -19,7 +19,7 @@ static const char *plural(uint64_t count)
 void rb_natsstore_init(struct rb_natsstore *store)
 {
     (void)pthread_mutex_init(&store->lock, NULL);
-    store->report = json_pack("[{}{}{}{}]");
+    store->report = json_pack("[{}{}{}{}{}]");
 }
 
 void rb_natsstore_deinit(struct rb_natsstore *store)
@@ -56,6 +56,24 @@ void rb_natsstore_say(struct rb_natsstore *store, enum rb_natsstore_verdict verd
     (void)vsnprintf(text, sizeof(text), format, args);
     va_end(args);
     add(store, verdict, about, text, json_null());
+}
+
+void rb_natsstore_say_obsolete(struct rb_natsstore *store, struct rb_natsstore_about about,
+                               const char *text)
+{
+    add(store, RB_NATSSTORE_LEFT_OUT, about, text, json_true());
+}
+
+uint64_t rb_natsstore_differences(struct rb_natsstore *store)
+{
+    const json_t *obsolete;
+    pthread_mutex_lock(&store->lock);
+    uint64_t count = json_object_size(json_array_get(store->report, RB_NATSSTORE_DIFFERS));
+    RB_NATSSTORE_EACH (line, obsolete, json_array_get(store->report, RB_NATSSTORE_LEFT_OUT)) {
+        count += !json_is_true(obsolete);
+    }
+    pthread_mutex_unlock(&store->lock);
+    return count;
 }
 
 void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,

@@ -50,8 +50,10 @@ bool rb_natsstore_read_schedules(struct rb_natsstore_reading *reading)
 
 bool rb_natsstore_read_sources(struct rb_natsstore_reading *reading)
 {
+    static const struct rb_command nothing = { .type = RB_COMMAND_PUBLISH };
     struct side_file side = load(reading, "sources.db");
-    bool goes_on = true;
+    bool goes_on = side.next_seq > reading->used_seq || reading->config->sources.count == 0 ||
+                   rb_natsstore_emit(reading, RB_NATSSTORE_UNPLACED, &nothing);
     for (uint64_t i = 0; goes_on && side.entries.good && i < side.count; i++) {
         struct rb_command command = { .type = RB_COMMAND_PUBLISH,
                                       .value = side.next_seq > reading->used_seq };

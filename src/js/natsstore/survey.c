@@ -249,6 +249,14 @@ json_t *rb_natsstore_new_stream(const char *account, const char *name,
     return stream;
 }
 
+bool rb_natsstore_configured(const json_t *stream, const char *key, const char *text)
+{
+    json_t *config = json_loads(rb_natsstore_text(stream, "config"), JSON_ALLOW_NUL, NULL);
+    const bool same = strcmp(rb_natsstore_text(config, key), text) == 0;
+    json_decref(config);
+    return same;
+}
+
 /* Tells a damaged key file from a wrong key. */
 static bool opens_a_block(struct rb_natsstore *store, struct rb_natsstore_about about,
                           const char *folder)
@@ -352,7 +360,7 @@ bool rb_natsstore_survey(struct rb_natsstore *store, const json_t *folders,
     store->manifest = json_pack("{s{}}", "streams");
     RB_NATSSTORE_EACH (path, folder, folders) {
         char account[RB_NATSSTORE_NAME_BYTES];
-        const char *kind = strchr(path, '/'), *name = strrchr(path, '/') + 1;
+        const char *kind = path + rb_natsstore_account_of(path).len, *name = strrchr(path, '/') + 1;
         (void)rb_natsstore_goes_on(store);
         RB_NATSSTORE_PRINT(account, "%.*s", (int)(kind - path), path);
         if (strcmp(kind, "/_js_/_meta_") == 0) {

@@ -78,6 +78,8 @@ uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_so
                         struct rb_slice *ret_identity);
 /** Completes a key with its position, or with zeroes. The identity is borrowed. */
 void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key);
+/** Under this key a take-over leaves a time as `seq`. That source begins then, if it has no position. */
+struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config);
 /** False: memory refused. */
 bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header);
 void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out);

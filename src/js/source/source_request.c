@@ -59,15 +59,37 @@ static void name_consumer(struct rb_js_source *source)
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
+static struct rb_slice nth_filter(const struct rb_js_source_config *config, uint32_t n)
+{
+    if (config->subject_transforms.count == 0) {
+        return config->filter_subject;
+    }
+    struct rb_slice src = ((const struct rb_js_transform *)config->subject_transforms.items)[n].src;
+    return src.len == 0 ? RB_S(">") : src;
+}
+
+struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config)
+{
+    const struct rb_slice filter = nth_filter(config, 0);
+    return (struct rb_js_source_header){ .origin = RB_S("."),
+                                         .filter = config->name,
+                                         .destination = filter.len > 0 ? filter : RB_S(">") };
+}
+
 static void put_start(struct rb_out *out, struct rb_js_source *source)
 {
+    const struct rb_js_source_config *config = source->config;
     const uint64_t from = rb_js_history_start(source);
     const enum rb_js_source_start start = source->history.start;
-    const uint64_t seq = start == RB_JS_START_FIRST    ? source->config->opt_start_seq
-                         : start == RB_JS_START_BY_SEQ ? from
-                                                       : 0;
-    const int64_t time_ns =
-        start == RB_JS_START_BY_TIME ? (int64_t)from : source->config->opt_start_time;
+    const struct rb_js_source_header since = rb_js_place_since(config);
+    const int64_t since_ns = (int64_t)rb_js_place_of(&source->stream->inside->places, &since, NULL);
+    const bool resumes = source->expected == 0 && since_ns > 0 && since_ns > config->opt_start_time;
+    const uint64_t seq = start == RB_JS_START_FIRST && !resumes ? config->opt_start_seq
+                         : start == RB_JS_START_BY_SEQ          ? from
+                                                                : 0;
+    const int64_t time_ns = resumes                        ? since_ns
+                            : start == RB_JS_START_BY_TIME ? (int64_t)from
+                                                           : config->opt_start_time;
     if (seq > 0) {
         rb_out_printf(out, ",\"deliver_policy\":\"by_start_sequence\",\"opt_start_seq\":%llu",
                       (unsigned long long)seq);
@@ -77,15 +99,6 @@ static void put_start(struct rb_out *out, struct rb_js_source *source)
     } else {
         rb_out_put(out, RB_S(",\"deliver_policy\":\"all\""));
     }
-}
-
-static struct rb_slice nth_filter(const struct rb_js_source_config *config, uint32_t n)
-{
-    if (config->subject_transforms.count == 0) {
-        return config->filter_subject;
-    }
-    struct rb_slice src = ((const struct rb_js_transform *)config->subject_transforms.items)[n].src;
-    return src.len == 0 ? RB_S(">") : src;
 }
 
 static void put_filters(struct rb_out *out, const struct rb_js_source_config *config)

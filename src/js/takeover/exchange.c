@@ -2,6 +2,8 @@
  *
  *   kind (1), offset (8), length of the manifest (8), and of a PIECE its bytes from that offset on
  *
+ * When a server has ended its take-over, it answers ASK_COUNT with a COUNT, whose offset is the number of differences.
+ *
  * A server without a store of nats-server has the manifest "{}". One that is still reading its replicas is silent.
  */
 #include "js/meta/meta.h"
@@ -12,7 +14,7 @@
 #define PIECE_BYTES (128u << 10)
 #define MANIFEST_BYTES_MAX (UINT64_C(1) << 30)
 
-enum kind { ASK = 1, PIECE, DECLINE };
+enum kind { ASK = 1, PIECE, DECLINE, ASK_COUNT, COUNT };
 
 struct rb_js_fetch {
     uint64_t node, total_bytes;
@@ -58,6 +60,24 @@ static void answer(struct rb_js *js, uint64_t node, uint64_t offset)
             manifest.len - offset < PIECE_BYTES ? manifest.len - offset : PIECE_BYTES;
         send(js, node, PIECE, offset, manifest.len, rb_slice_of(manifest.ptr + offset, len));
     }
+}
+
+static void answer_count(struct rb_js *js, uint64_t node)
+{
+    const uint64_t told = js->homes->takeover == NULL ? 1 : js->homes->takeover->told_count;
+    if (told > 0) {
+        send(js, node, COUNT, told - 1, 0, RB_S(""));
+    }
+}
+
+static void take_count(struct rb_js_takeover *takeover, const char *server, uint64_t count)
+{
+    char id[RB_NATSSTORE_ID_LEN + 1];
+    (void)rb_js_short_hash(rb_slice_text(server), id);
+    pthread_mutex_lock(&takeover->lock);
+    (void)json_object_set_new_nocheck(takeover->counts, id, json_integer((json_int_t)count));
+    pthread_cond_broadcast(&takeover->changed);
+    pthread_mutex_unlock(&takeover->lock);
 }
 
 static struct rb_js_fetch *fetch_of(struct rb_js *js, uint64_t node)
@@ -136,6 +156,10 @@ void rb_js_takeover_note(struct rb_js *js, struct rb_home_id from, struct rb_sli
                    rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
     } else if (kind == DECLINE && fetches) {
         set_declining(js, server->name);
+    } else if (kind == ASK_COUNT) {
+        answer_count(js, from.node);
+    } else if (kind == COUNT && server != NULL && js->taking != NULL) {
+        take_count(js->taking->takeover, server->name, offset);
     }
 }
 
@@ -151,7 +175,9 @@ void rb_js_exchange_turn(struct rb_js *js)
         for (uint32_t i = 1; i < servers->count; i++) {
             struct rb_js_fetch *fetch =
                 servers->items[i].online ? fetch_of(js, servers->items[i].number) : NULL;
-            if (fetch != NULL && !fetch->whole && !fetch->progressed) {
+            if (fetch != NULL && taking->takeover->awaits) {
+                send(js, fetch->node, ASK_COUNT, 0, 0, RB_S(""));
+            } else if (fetch != NULL && !fetch->whole && !fetch->progressed) {
                 send(js, fetch->node, ASK, fetch->text.len, 0, RB_S(""));
             } else if (fetch != NULL) {
                 fetch->progressed = false;

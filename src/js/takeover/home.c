@@ -59,7 +59,8 @@ static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
 
 /* ---- IMPORTS ---- */
 
-static void take_item(struct rb_js *js, const struct rb_js_item *item)
+/* False: the item is to be taken again. */
+static bool take_item(struct rb_js *js, const struct rb_js_item *item)
 {
     struct rb_js_taking *taking = js->taking;
     if (item->step == RB_JS_IMPORT_BEGIN) {
@@ -67,15 +68,18 @@ static void take_item(struct rb_js *js, const struct rb_js_item *item)
         if (taking->current == NULL) {
             rb_js_takeover_fail(taking->takeover, "memory was refused for a stream of nats-server");
         }
-        return;
+        return true;
     }
-    rb_js_import_take(taking->current, item);
+    if (!rb_js_import_take(taking->current, item)) {
+        return false;
+    }
     if (item->step == RB_JS_IMPORT_END) {
         rb_list_append(&taking->finishing, &taking->current->link);
         taking->finishing_count++;
         taking->takeover->made_count++;
         taking->current = NULL;
     }
+    return true;
 }
 
 static bool may_take(const struct rb_js_taking *taking)
@@ -98,6 +102,10 @@ static bool take_items(struct rb_js *js, struct rb_pass *pass)
         if (taking->items.len == 0) {
             return ended;
         }
+        if (taking->current != NULL && taking->current->stage == RB_JS_IMPORT_CLEANS &&
+            rb_js_import_finish(taking->current)) {
+            continue;
+        }
         if (!may_take(taking) || rb_msgstore_home_behind(js->store_home) > BEHIND_BYTES) {
             taking->due_ns = js->now_ns + WAIT_NS;
             return false;
@@ -106,8 +114,11 @@ static bool take_items(struct rb_js *js, struct rb_pass *pass)
         for (uint32_t i = 0; i < ITEMS_MAX && item.step == RB_NATSSTORE_STORED &&
                              taking->items.len > 0 && may_take(taking);
              i++) {
-            rb_js_item_read(&taking->items, &item);
-            take_item(js, &item);
+            struct rb_slice rest = taking->items;
+            rb_js_item_read(&rest, &item);
+            if (take_item(js, &item)) {
+                taking->items = rest;
+            }
         }
         if (taking->items.len == 0) {
             rb_js_pipe_release(pipe);
@@ -163,6 +174,23 @@ static bool open_streams(struct rb_js *js)
     return rb_list_empty(&taking->saved);
 }
 
+/* ---- SERVES ---- */
+
+/* A single server has nothing that could take a stream or consumer away. */
+static bool look_for_streams(struct rb_js *js)
+{
+    struct rb_js_taking *taking = js->taking;
+    const json_t *streams =
+        js->meta == NULL ? NULL : taking->takeover->pipes[js->options.home].streams;
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    while (taking->served_count < json_array_size(streams) && rb_pass_goes_on(&pass)) {
+        taking->takeover->unserved_count +=
+            rb_js_compare_served(js, json_array_get(streams, taking->served_count++));
+    }
+    taking->due_ns = js->now_ns;
+    return taking->served_count == json_array_size(streams);
+}
+
 /* ---- the turn ---- */
 
 /* True: the home is done with the phase. */
@@ -177,6 +205,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
         tell_streams(js, js->taking->takeover);
         return true;
     case RB_JS_TAKEOVER_EXCHANGES:
+    case RB_JS_TAKEOVER_ENDED:
         rb_js_exchange_turn(js);
         return false;
     case RB_JS_TAKEOVER_IMPORTS:
@@ -184,8 +213,7 @@ static bool run_phase(struct rb_js *js, enum rb_js_takeover_phase phase)
     case RB_JS_TAKEOVER_OPENS:
         return open_streams(js);
     case RB_JS_TAKEOVER_SERVES:
-        return !js->awaits_records;
-    case RB_JS_TAKEOVER_ENDED:
+        return !js->awaits_records && look_for_streams(js);
     case RB_JS_TAKEOVER_DECLINED:
     case RB_JS_TAKEOVER_FAILED:
         break;
@@ -201,7 +229,7 @@ bool rb_js_takeover_turn(struct rb_js *js)
         return false;
     }
     const enum rb_js_takeover_phase phase = takeover->phase;
-    if (phase == RB_JS_TAKEOVER_ENDED || phase == RB_JS_TAKEOVER_DECLINED) {
+    if ((phase == RB_JS_TAKEOVER_ENDED && !takeover->awaits) || phase == RB_JS_TAKEOVER_DECLINED) {
         rb_js_takeover_end(js);
         return false;
     }

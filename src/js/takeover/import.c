@@ -1,7 +1,7 @@
 /* import.c - makes one stream from the steps that a reader of nats-server's store gives.
  *
- *   MAKES --record and store are there--> FILLS --END--> CLEANS --> SAVES: two checkpoints --> SAVED
- *     `--its name is taken--> SKIPS --END--> SAVED
+ *   MAKES --record and store are there--> FILLS --FILLED--> CLEANS --> COMPARES --END--> ENDS
+ *     `--its name is taken--> SKIPS --END--> SAVED <--two checkpoints-- SAVES <-----------'
  *
  * 1. The steps are applied as commands, so ids, lifetimes, schedules, counters and sources follow from the messages as
  *    in any stream. No command enters the log: each message is written once, and the log begins behind the checkpoints.
@@ -35,6 +35,9 @@ static const struct rb_js_outcome *apply(struct rb_js_import *import,
 {
     struct rb_js_stream *stream = import->stream;
     const void *outcome;
+    if (command->type == RB_COMMAND_DELETE || command->type == RB_COMMAND_PURGE) {
+        rb_js_compare_note_removal(import, command);
+    }
     rb_js_group_pass(&stream->group, stream->group.applied + 1);
     stream->group.log_bytes += INDEX_BYTES;
     rb_js_stream_apply(stream, command, stream->group.applied, &outcome);
@@ -63,6 +66,7 @@ static void set_config(struct rb_js_import *import, const struct rb_js_stream_co
 static void set_working_config(struct rb_js_import *import)
 {
     struct rb_js_stream_config config = *import->config;
+    config.retention = import->overlaps ? RB_JS_LIMITS : config.retention;
     config.sealed = config.deny_delete = config.deny_purge = false;
     config.subject_delete_marker_ttl = 0;
     config.max_consumers = -1;
@@ -154,6 +158,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_comman
     if (import != NULL && begun.about.account != NULL && begun.about.stream != NULL &&
         begun.config != NULL) {
         *import = begun;
+        rb_js_compare_init(&import->comparison);
         err = make(import, command);
     }
     if (err == RB_ERR_MEMORY) {
@@ -172,6 +177,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_comman
 void rb_js_import_free(struct rb_js_import *import)
 {
     if (import != NULL) {
+        rb_js_compare_deinit(&import->comparison);
         rb_arena_destroy(import->arena);
     }
 }
@@ -179,7 +185,8 @@ void rb_js_import_free(struct rb_js_import *import)
 bool rb_js_import_ready(const struct rb_js_import *import)
 {
     return import->stage == RB_JS_IMPORT_SKIPS ||
-           (import->stage != RB_JS_IMPORT_MAKES && !import->stream->inside->saving.wanted);
+           (import->stage != RB_JS_IMPORT_MAKES && import->stage != RB_JS_IMPORT_CLEANS &&
+            !import->stream->inside->saving.wanted && !import->comparison.wait.wait.waiting);
 }
 
 /* ---- messages ---- */
@@ -259,7 +266,8 @@ static void store_logged(struct rb_js_import *import, struct rb_command *command
     command->seq -= import->refused;
     command->value = 0;
     if (may_refuse && was_refused(import, command)) {
-        import->refused++;
+        const uint64_t given_seq = command->seq + import->refused++;
+        rb_natsstore_gaps_add(&import->comparison.refused, given_seq, given_seq);
         return;
     }
     command->flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED;
@@ -319,6 +327,30 @@ static void take_source(struct rb_js_import *import, const struct rb_command *co
     }
 }
 
+static void take_sourced(struct rb_js_import *import, struct rb_slice header)
+{
+    struct rb_js_source_header source;
+    if (rb_js_source_header_parse(header, &source) &&
+        !rb_js_place_set(&import->stream->inside->places, &source)) {
+        fail(import, rb_err_text(RB_ERR_MEMORY));
+    }
+}
+
+/* As in nats-server, such a source goes on from the time of the stream's last message. */
+static void take_unplaced(struct rb_js_import *import)
+{
+    const struct rb_js_source_config *sources = import->config->sources.items;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(import->stream->store, &state);
+    for (uint32_t i = 0; state.first_seq > 1 && i < import->config->sources.count; i++) {
+        struct rb_js_source_header since = rb_js_place_since(&sources[i]);
+        since.seq = state.last_ns;
+        if (!rb_js_place_set(&import->stream->inside->places, &since)) {
+            fail(import, rb_err_text(RB_ERR_MEMORY));
+        }
+    }
+}
+
 /* ---- consumers ---- */
 
 /* Returns why it cannot be made; NULL: it is. */
@@ -346,6 +378,9 @@ static const char *add_consumer(struct rb_js_import *import, struct rb_arena *ar
         command.text = rb_out_slice(&json);
         outcome = json.failed ? NULL : apply(import, &command);
     }
+    if (outcome != NULL && outcome->error.code == 0) {
+        rb_js_consumer_imported(outcome->consumer);
+    }
     rb_out_deinit(&state);
     rb_out_deinit(&json);
     return outcome == NULL ? why : outcome->error.code != 0 ? outcome->error.text : NULL;
@@ -363,6 +398,14 @@ static void take_consumer(struct rb_js_import *import, struct rb_command command
     about.consumer = (const char *)command.name.ptr;
     command.name.len--;
     const char *why = add_consumer(import, arena, command, text);
+    /* By updates, the consumers of nats-server's work queues can come to share subjects. */
+    if (why != NULL && command.value != 0 && import->config->retention == RB_JS_WORKQUEUE) {
+        import->overlaps = true;
+        set_working_config(import);
+        why = add_consumer(import, arena, command, text);
+        import->overlaps = false;
+        set_working_config(import);
+    }
     if (why != NULL) {
         import->lacks_consumers = true;
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, about, "%s", why);
@@ -370,12 +413,9 @@ static void take_consumer(struct rb_js_import *import, struct rb_command command
     rb_arena_destroy(arena);
 }
 
-void rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item)
+static void fill(struct rb_js_import *import, const struct rb_js_item *item)
 {
     const struct rb_command *command = &item->command;
-    if (import->stage == RB_JS_IMPORT_SKIPS) {
-        return;
-    }
     switch (item->step) {
     case RB_NATSSTORE_STORED:
         take_stored(import, command);
@@ -393,36 +433,74 @@ void rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *ite
     case RB_NATSSTORE_SOURCE:
         take_source(import, command);
         break;
+    case RB_NATSSTORE_SOURCED:
+        take_sourced(import, command->text);
+        break;
+    case RB_NATSSTORE_UNPLACED:
+        take_unplaced(import);
+        break;
     case RB_JS_IMPORT_CONSUMER:
         take_consumer(import, *command);
         break;
     default:
         import->lacks_consumers |= command->value != 0;
+        import->comparison.at_most = command->seq != 0;
         import->stage = RB_JS_IMPORT_CLEANS;
         break;
     }
 }
 
+static bool compare(struct rb_js_import *import, const struct rb_js_item *item)
+{
+    uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
+    struct rb_command command = item->command;
+    switch (item->step) {
+    case RB_NATSSTORE_STORED:
+        return rb_js_compare_message(import, command, false);
+    case RB_NATSSTORE_LOGGED:
+        command.subject = rb_js_stream_map(import->stream, command.subject, mapped);
+        return rb_js_compare_message(import, command, true);
+    case RB_JS_IMPORT_PLACE:
+        rb_js_compare_place(import, &command);
+        return true;
+    case RB_JS_IMPORT_UNACKED:
+        rb_js_compare_unacked(import, &command);
+        return true;
+    default:
+        rb_js_compare_end(import, command.seq);
+        import->stage = RB_JS_IMPORT_ENDS;
+        return true;
+    }
+}
+
+bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item)
+{
+    if (import->stage == RB_JS_IMPORT_FILLS) {
+        fill(import, item);
+        return true;
+    }
+    return import->stage == RB_JS_IMPORT_SKIPS || compare(import, item);
+}
+
 /* ---- the end ---- */
 
-/* A crash, or a consumer's state from another replica, leaves messages whose acks would have removed them. An interest
- * stream also skips a logged message that no consumer wants. True: none is left. */
+/* A crash, or a consumer's state from another replica, leaves messages whose acks would have removed them from an
+ * interest stream. That also skips a logged message that no consumer wants. True: none is left. */
 static bool remove_acked(struct rb_js_import *import)
 {
     struct rb_js_stream *stream = import->stream;
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX];
-    if (stream->config->retention == RB_JS_LIMITS || import->lacks_consumers) {
+    if (stream->config->retention != RB_JS_INTEREST || import->lacks_consumers) {
         return true;
     }
-    for (uint32_t i = 0; i < import->js->core->chores.slice_steps && rb_js_import_ready(import);
+    for (uint32_t i = 0; i < import->js->core->chores.slice_steps && !stream->inside->saving.wanted;
          i++) {
         const uint64_t seq = import->clean_seq =
             rb_msgstore_next(stream->store, import->clean_seq + 1);
         if (seq == 0) {
             return true;
         }
-        const bool skipped = stream->config->retention == RB_JS_INTEREST &&
-                             import->first_logged_seq != 0 && seq >= import->first_logged_seq;
+        const bool skipped = import->first_logged_seq != 0 && seq >= import->first_logged_seq;
         if (!rb_js_stream_needs(stream, seq, NULL, false) &&
             (skipped ||
              rb_js_stream_wanted(stream, rb_msgstore_subject_of(stream->store, seq, subject)))) {
@@ -480,9 +558,12 @@ bool rb_js_import_finish(struct rb_js_import *import)
         import->stage = RB_JS_IMPORT_SAVED;
     } else if (import->stage == RB_JS_IMPORT_SAVES) {
         save(import);
-    } else if (rb_js_import_ready(import)) {
-        if (remove_acked(import)) {
+    } else if (!import->stream->inside->saving.wanted) {
+        if (import->stage == RB_JS_IMPORT_ENDS) {
             end_filling(import);
+        } else if (remove_acked(import)) {
+            rb_js_compare_begin(import);
+            import->stage = RB_JS_IMPORT_COMPARES;
         }
         return true;
     }

@@ -37,7 +37,11 @@ bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
             *ret_marker = (struct rb_js_marker){ (enum rb_js_marker_state)i,
                                                  json_incref(json_object_get(file, "from")),
                                                  json_incref(json_object_get(file, "folders")),
-                                                 json_incref(json_object_get(file, "streams")) };
+                                                 json_incref(json_object_get(file, "streams")),
+                                                 json_object_get(file, "differences") != NULL,
+                                                 rb_natsstore_number(file, "differences"),
+                                                 rb_natsstore_number(file, "others"),
+                                                 json_incref(json_object_get(file, "awaited")) };
         }
     }
     const bool parsed = file != NULL;
@@ -74,8 +78,13 @@ bool rb_js_marker_store(const char *directory, struct rb_js_marker *marker,
     json_t *file = json_pack("{sisssO*sO*sO*}", "version", VERSION, "state", states[state], "from",
                              marker->from, "folders", marker->folders, "streams",
                              state == RB_JS_MARKER_BEGUN ? marker->streams : NULL);
+    json_t *result = json_pack("{sIsIsO*}", "differences", (json_int_t)marker->differences,
+                               "others", (json_int_t)marker->others, "awaited", marker->awaited);
+    const bool whole = file != NULL && (!marker->compared || json_object_update(file, result) == 0);
+    json_decref(result);
+    errno = ENOMEM;
     RB_NATSSTORE_PRINT(path, "%s/.takeover", directory);
-    const int fd = rb_folders_make(path, DIRECTORY_MODE, &len)
+    const int fd = whole && rb_folders_make(path, DIRECTORY_MODE, &len)
                        ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
                        : -1;
     const bool stored =
@@ -94,6 +103,7 @@ void rb_js_marker_deinit(struct rb_js_marker *marker)
     json_decref(marker->from);
     json_decref(marker->folders);
     json_decref(marker->streams);
+    json_decref(marker->awaited);
     *marker = (struct rb_js_marker){ .state = RB_JS_MARKER_NONE };
 }
 

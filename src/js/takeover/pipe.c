@@ -66,6 +66,11 @@ static bool put_step(void *ctx, enum rb_natsstore_step step, const struct rb_com
     return put(ctx, step, command);
 }
 
+static bool put_message(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+{
+    return (step != RB_NATSSTORE_STORED && step != RB_NATSSTORE_LOGGED) || put(ctx, step, command);
+}
+
 static struct rb_slice with_nul(const char *text)
 {
     return rb_slice_of(text, strlen(text) + 1);
@@ -79,6 +84,7 @@ static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t
                   state == NULL ? "{}" : state);
     const struct rb_command command = { .name = with_nul(name),
                                         .time_ns = rb_natsstore_number(consumer, "created"),
+                                        .value = state != NULL,
                                         .text = rb_out_slice(&text) };
     const bool good = !text.failed &&
                       (state != NULL || json_object_get(consumer, "state") == NULL) &&
@@ -86,6 +92,35 @@ static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t
     free(state);
     rb_out_deinit(&text);
     return good;
+}
+
+static bool put_place(struct rb_js_pipe *pipe, const char *name, const json_t *consumer)
+{
+    const json_t *state = json_object_get(consumer, "state"), *entry;
+    const json_t *delivered = json_object_get(state, "delivered");
+    struct rb_command command = { .name = with_nul(name),
+                                  .time_ns = rb_natsstore_number(consumer, "created"),
+                                  .seq = rb_natsstore_number(delivered, "stream_seq"),
+                                  .value = rb_natsstore_number(delivered, "consumer_seq") };
+    bool good = put(pipe, RB_JS_IMPORT_PLACE, &command);
+    RB_NATSSTORE_EACH (seq, entry, json_object_get(state, "pending")) {
+        command.seq = strtoull(seq, NULL, 10);
+        good = good && put(pipe, RB_JS_IMPORT_UNACKED, &command);
+    }
+    return good;
+}
+
+/* The second reading, for the comparison. */
+static bool put_again(struct rb_js_pipe *pipe, const json_t *stream)
+{
+    const struct rb_natsstore_sink sink = { put_message, pipe };
+    struct rb_natsstore_totals totals;
+    const json_t *consumer;
+    bool good = rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
+        good = good && put_place(pipe, name, consumer);
+    }
+    return good && put(pipe, RB_JS_IMPORT_END, &(struct rb_command){ .seq = totals.last_seq });
 }
 
 static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
@@ -96,7 +131,6 @@ static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
                                       .name = with_nul(about.stream),
                                       .time_ns = rb_natsstore_number(stream, "created"),
                                       .text = rb_slice_text(rb_natsstore_text(stream, "config")) };
-    const struct rb_command end = { .value = rb_natsstore_flag(stream, "lacks_consumers") };
     struct rb_natsstore_totals totals;
     const json_t *consumer;
     bool good = put(pipe, RB_JS_IMPORT_BEGIN, &begin) &&
@@ -104,7 +138,11 @@ static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
     RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
         good = good && put_consumer(pipe, name, consumer);
     }
-    return good && put(pipe, RB_JS_IMPORT_END, &end);
+    return good &&
+           put(pipe, RB_JS_IMPORT_FILLED,
+               &(struct rb_command){ .seq = totals.at_most,
+                                     .value = rb_natsstore_flag(stream, "lacks_consumers") }) &&
+           put_again(pipe, stream);
 }
 
 static void *run(void *arg)
@@ -167,8 +205,6 @@ void rb_js_pipe_release(struct rb_js_pipe *pipe)
 
 void rb_js_pipe_deinit(struct rb_js_pipe *pipe)
 {
-    json_decref(pipe->streams);
-    pipe->streams = NULL;
     for (uint32_t i = 0; i < RB_JS_PIPE_CHUNKS; i++) {
         rb_out_deinit(&pipe->chunks[i]);
     }

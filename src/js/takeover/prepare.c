@@ -17,7 +17,8 @@
 
 #define SHARD_BYTES (UINT64_C(40) << 20) /* its log, and the reserve for deletes */
 #define SEALED_PARTS 32u                 /* encryption adds less than one of so many */
-#define NAMES_MAX 50u                    /* in the command that removes the files */
+#define OCCUPY RB_JS_TAKEOVER_PREFIX "nats-server's files still occupy %s. "
+#define NAMES_MAX 50u /* in the command that removes the files */
 
 _Static_assert(RB_JS_TAKEOVER_ERROR_MAX == RB_NATSSTORE_ERROR_MAX, "errors are passed on");
 
@@ -65,22 +66,37 @@ static void put_cd(struct rb_out *out, const char *directory)
     put_quoted(out, "cd ", rb_slice_text(realpath(directory, path) != NULL ? path : directory));
 }
 
-/* An account that shares its directory with a home goes folder by folder. */
+/* Names the accounts whose paths have so many parts. One that shares its directory with a home, or is the lock, goes
+ * folder by folder. */
+static void put_accounts(const struct rb_js_takeover *takeover, uint32_t parts, struct rb_out *out,
+                         uint32_t *count)
+{
+    char account[PATH_MAX];
+    struct rb_slice before = RB_S("");
+    const json_t *folder;
+    RB_NATSSTORE_EACH (path, folder, takeover->folders) {
+        const struct rb_slice name = rb_natsstore_account_of(path);
+        if (rb_natsstore_parts(name) != parts) {
+            continue;
+        }
+        RB_NATSSTORE_PRINT(account, "%s/%.*s", takeover->store.directory, RB_S_ARG(name));
+        const bool shared =
+            rb_natsstore_exists(account, "log") || rb_slice_equal(name, RB_S("lock"));
+        if ((shared || !rb_slice_equal(name, before)) && (*count)++ < NAMES_MAX) {
+            put_quoted(out, " ", shared ? rb_slice_text(path) : name);
+        }
+        before = name;
+    }
+}
+
+/* An account goes before one whose directory it lies in. */
 static void put_removal(const struct rb_js_takeover *takeover, struct rb_out *out)
 {
-    char account[PATH_MAX], before[PATH_MAX] = "";
-    const json_t *folder;
     uint32_t count = 0;
     put_cd(out, takeover->store.directory);
     rb_out_put(out, RB_S(" && rm -r --"));
-    RB_NATSSTORE_EACH (path, folder, takeover->folders) {
-        const struct rb_slice name = rb_slice_of(path, strcspn(path, "/"));
-        RB_NATSSTORE_PRINT(account, "%s/%.*s", takeover->store.directory, RB_S_ARG(name));
-        const bool shared = rb_natsstore_exists(account, "log");
-        if ((shared || strcmp(account, before) != 0) && count++ < NAMES_MAX) {
-            put_quoted(out, " ", shared ? rb_slice_text(path) : name);
-        }
-        memcpy(before, account, sizeof(before));
+    for (uint32_t parts = RB_NATSSTORE_PARTS_MAX; parts > 0; parts--) {
+        put_accounts(takeover, parts, out, &count);
     }
     if (count > NAMES_MAX) {
         rb_out_printf(out, " # and %u more, which the next start names", count - NAMES_MAX);
@@ -91,13 +107,46 @@ void rb_js_takeover_log_leftovers(const struct rb_js_takeover *takeover)
 {
     char size[32];
     struct rb_out command = { .budget = NULL };
-    put_removal(takeover, &command);
-    rb_log_inf(takeover->options.log,
-               RB_JS_TAKEOVER_PREFIX
-               "nats-server's files still occupy %s. To give up the way back, "
-               "remove them: %.*s",
-               rb_js_takeover_size(takeover->bytes, size), RB_S_ARG(rb_out_slice(&command)));
+    const struct rb_js_marker *marker = &takeover->marker;
+    struct rb_log *log = takeover->options.log;
+    (void)rb_js_takeover_size(takeover->bytes, size);
+    if (marker->differences + marker->others > 0) {
+        rb_log_wrn(
+            log,
+            OCCUPY
+            "Keep them: ringbus does not serve all that they have. The take-over has logged what "
+            "differs or is left out: %llu on this server, %llu on others",
+            size, (unsigned long long)marker->differences, (unsigned long long)marker->others);
+    } else if (marker->state != RB_JS_MARKER_DONE || marker->awaited != NULL) {
+        rb_log_inf(log, OCCUPY "Keep them until all servers have compared their streams with them",
+                   size);
+    } else {
+        put_removal(takeover, &command);
+        rb_log_inf(
+            log, OCCUPY "%s. To give up the way back, remove them: %.*s", size,
+            marker->compared
+                ? "A comparison has found no difference"
+                : "Release 0.3.0 took them over without a comparison, so check your streams first",
+            RB_S_ARG(rb_out_slice(&command)));
+    }
     rb_out_deinit(&command);
+}
+
+/* Release 0.3.0 did not see accounts whose names begin with a dot or have a slash. Their folders are no later writes. */
+static void set_unseen_aside(struct rb_js_takeover *takeover)
+{
+    for (void *at = json_object_iter(takeover->folders), *next; at != NULL; at = next) {
+        const char *path = json_object_iter_key(at);
+        const struct rb_slice account = rb_natsstore_account_of(path);
+        next = json_object_iter_next(takeover->folders, at);
+        if (path[0] == '.' || rb_natsstore_parts(account) > 1) {
+            rb_log_wrn(takeover->options.log,
+                       RB_JS_TAKEOVER_PREFIX "left out: release 0.3.0 did not take \"%s\" over",
+                       path);
+            takeover->marker.differences++;
+            (void)json_object_del(takeover->folders, path);
+        }
+    }
 }
 
 /* People remove folders, too; but only nats-server removes the lock. NULL: it has not written. */
@@ -221,6 +270,7 @@ static struct rb_js_takeover *make(const struct rb_js_takeover_options *options)
     rb_cond_init(&takeover->changed);
     takeover->own = json_object();
     takeover->received = json_object();
+    takeover->counts = json_object();
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
         takeover->pipes[home] = (struct rb_js_pipe){ .takeover = takeover, .home = home };
     }
@@ -312,6 +362,9 @@ static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *err
     }
     rb_js_progress_begin(takeover, "surveying nats-server's files", 0, 0);
     list_folders(takeover);
+    if (marker->state >= RB_JS_MARKER_TAKEN && !marker->compared && options->home_count > 0) {
+        set_unseen_aside(takeover);
+    }
     if (takeover->folders == NULL && marker->state >= RB_JS_MARKER_TAKEN) {
         rb_log_wrn(options->log, RB_JS_TAKEOVER_PREFIX "%s", takeover->refusal);
         return true;
@@ -329,7 +382,7 @@ static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *err
     takeover->left = json_deep_copy(marker->streams);
     if (marker->state == RB_JS_MARKER_DONE || survey(takeover, takeover->refusal)) {
         takeover->refusal[0] = '\0';
-        takeover->exchanges = options->clustered && takeover->store.raft_directory[0] != '\0';
+        takeover->exchanges = options->clustered && rb_natsstore_of_cluster(&takeover->store);
         return true;
     }
     /* Only the homes know whether the server has streams of its own, which it must go on serving. */
@@ -389,7 +442,7 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
         }
     }
     json_decref(streams);
-    if (store->raft_directory[0] != '\0') {
+    if (rb_natsstore_of_cluster(store)) {
         rb_log_inf(log,
                    "These are the replicas of one server of a cluster; the others may have more.");
     }

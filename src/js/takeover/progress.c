@@ -15,9 +15,10 @@ uint64_t rb_js_takeover_now(void)
 static void describe(const struct rb_js_takeover *takeover, char out[TEXT_BYTES])
 {
     char done[32], total[32], bytes[80] = "", streams[64] = "";
+    const uint64_t readings = takeover->stream_count > 0 ? 2 : 1; /* an import compares, too */
     if (takeover->total_bytes > 0) {
         RB_NATSSTORE_PRINT(bytes, "%s of %s ",
-                           rb_js_takeover_size(takeover->store.read_bytes, done),
+                           rb_js_takeover_size(takeover->store.read_bytes / readings, done),
                            rb_js_takeover_size(takeover->total_bytes, total));
     }
     if (takeover->stream_count > 0) {

@@ -14,11 +14,9 @@
 #include "proto/subject.h"
 
 #define LOOK_NS INT64_C(200000000)
-#define FIRST_WAITING_NS UINT64_C(2000000000)
-#define WAITING_NS UINT64_C(10000000000)
 #define ARENA_BYTES 2048
 
-static void set_phase(struct rb_js_takeover *takeover, enum rb_js_takeover_phase phase)
+void rb_js_takeover_set_phase(struct rb_js_takeover *takeover, enum rb_js_takeover_phase phase)
 {
     pthread_mutex_lock(&takeover->lock);
     if (takeover->phase != RB_JS_TAKEOVER_FAILED) {
@@ -49,7 +47,7 @@ void rb_js_takeover_fail(struct rb_js_takeover *takeover, const char *format, ..
                    why);
     }
     takeover->options.failed(takeover->options.ctx, why);
-    set_phase(takeover, RB_JS_TAKEOVER_FAILED);
+    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_FAILED);
 }
 
 void rb_js_takeover_reach(struct rb_js_takeover *takeover)
@@ -60,8 +58,7 @@ void rb_js_takeover_reach(struct rb_js_takeover *takeover)
     pthread_mutex_unlock(&takeover->lock);
 }
 
-/* With the lock. */
-static void wait_a_moment(struct rb_js_takeover *takeover)
+void rb_js_takeover_wait(struct rb_js_takeover *takeover)
 {
     const struct timespec until = rb_cond_deadline(LOOK_NS);
     (void)pthread_cond_timedwait(&takeover->changed, &takeover->lock, &until);
@@ -73,7 +70,7 @@ static bool await_homes(struct rb_js_takeover *takeover)
         pthread_mutex_lock(&takeover->lock);
         if (takeover->reached_count < takeover->options.shard_count &&
             !rb_js_takeover_ended(takeover)) {
-            wait_a_moment(takeover);
+            rb_js_takeover_wait(takeover);
         }
         all = takeover->reached_count == takeover->options.shard_count;
         pthread_mutex_unlock(&takeover->lock);
@@ -91,134 +88,6 @@ static bool mark(struct rb_js_takeover *takeover, enum rb_js_marker_state state)
         rb_js_takeover_fail(takeover, "%s", error);
     }
     return !rb_js_takeover_ended(takeover);
-}
-
-/* ---- other servers ---- */
-
-static bool make_manifest(struct rb_js_takeover *takeover)
-{
-    uint64_t bytes = 0;
-    const json_t *stream;
-    RB_NATSSTORE_EACH (key, stream, json_object_get(takeover->store.manifest, "streams")) {
-        bytes += rb_natsstore_number(stream, "bytes");
-    }
-    rb_js_progress_begin(takeover, "checked, to compare replicas", bytes, 0);
-    const bool clustered = takeover->store.raft_directory[0] != '\0';
-    char *text = !clustered ? strdup("{}")
-                 : rb_natsstore_rate(&takeover->store)
-                     ? json_dumps(takeover->store.manifest, JSON_COMPACT)
-                     : NULL;
-    rb_js_progress_begin(takeover, NULL, 0, 0);
-    pthread_mutex_lock(&takeover->lock);
-    takeover->manifest = text;
-    takeover->manifest_len = text == NULL ? 0 : strlen(text);
-    pthread_mutex_unlock(&takeover->lock);
-    return text != NULL;
-}
-
-static void add_manifest(struct rb_js_takeover *takeover, json_t *manifests, const char *server,
-                         struct rb_slice text)
-{
-    char id[RB_NATSSTORE_ID_LEN + 1];
-    json_t *manifest = json_loadb((const char *)text.ptr, text.len, 0, NULL);
-    (void)rb_js_short_hash(rb_slice_text(server), id);
-    if (json_object_set_new(manifest, "server", json_string(server)) != 0 ||
-        json_object_set(manifests, id, manifest) != 0) {
-        rb_js_takeover_fail(takeover, "the manifest of server %s cannot be read", server);
-    }
-    json_decref(manifest);
-}
-
-static void log_waiting(struct rb_js_takeover *takeover, const json_t *missing,
-                        const char *declining)
-{
-    char *ids = json_dumps(missing, JSON_COMPACT);
-    if (declining[0] != '\0') {
-        rb_log_wrn(takeover->options.log,
-                   RB_JS_TAKEOVER_PREFIX
-                   "waiting for server %s, which has streams of ringbus and must "
-                   "be asked with --take-over",
-                   declining);
-    } else {
-        rb_log_inf(takeover->options.log,
-                   RB_JS_TAKEOVER_PREFIX
-                   "waiting for the servers with nats-server's peer ids %s to run "
-                   "ringbus and check their replicas. If one is lost, start ringbus "
-                   "with its server_name and an empty store_dir",
-                   ids == NULL ? "" : ids);
-    }
-    free(ids);
-}
-
-/* Gives the manifests of all servers of nats-server's cluster; NULL: the take-over has ended. */
-static json_t *gather(struct rb_js_takeover *takeover)
-{
-    char name[256], declining[sizeof(takeover->declining)];
-    json_t *manifests = json_object(), *text;
-    uint64_t told_ns = rb_js_takeover_now() - WAITING_NS + FIRST_WAITING_NS;
-    RB_NATSSTORE_PRINT(name, "%.*s", RB_S_ARG(takeover->options.server_name));
-    add_manifest(takeover, manifests, name, rb_slice_text(takeover->manifest));
-    for (bool all = false; !all && !rb_js_takeover_ended(takeover);) {
-        pthread_mutex_lock(&takeover->lock);
-        if (json_object_size(takeover->received) == 0) {
-            wait_a_moment(takeover);
-        }
-        json_t *received = takeover->received;
-        takeover->received = json_object();
-        memcpy(declining, takeover->declining, sizeof(declining));
-        pthread_mutex_unlock(&takeover->lock);
-        RB_NATSSTORE_EACH (server, text, received) {
-            add_manifest(takeover, manifests, server,
-                         rb_slice_of(json_string_value(text), json_string_length(text)));
-        }
-        json_decref(received);
-        json_t *missing = rb_natsstore_missing(manifests, takeover->id);
-        all = missing != NULL && json_array_size(missing) == 0;
-        if (!all && rb_js_takeover_now() >= told_ns + WAITING_NS) {
-            told_ns = rb_js_takeover_now();
-            log_waiting(takeover, missing, declining);
-        }
-        json_decref(missing);
-    }
-    if (rb_js_takeover_ended(takeover)) {
-        json_decref(manifests);
-        return NULL;
-    }
-    return manifests;
-}
-
-/* Gives the streams that this server takes; NULL: the take-over has ended. */
-static json_t *choose(struct rb_js_takeover *takeover)
-{
-    if (!takeover->exchanges) {
-        return rb_natsstore_choose(&takeover->store, NULL, takeover->id);
-    }
-    set_phase(takeover, RB_JS_TAKEOVER_EXCHANGES);
-    json_t *manifests = make_manifest(takeover) ? gather(takeover) : NULL;
-    json_t *streams =
-        manifests == NULL ? NULL : rb_natsstore_choose(&takeover->store, manifests, takeover->id);
-    json_decref(manifests);
-    return streams;
-}
-
-/* A server that has ended its take-over reads nats-server's files again only when another one asks. */
-static void answer_later(struct rb_js_takeover *takeover)
-{
-    char error[RB_NATSSTORE_ERROR_MAX];
-    pthread_mutex_lock(&takeover->lock);
-    while (!takeover->wanted && !takeover->stops) {
-        pthread_cond_wait(&takeover->changed, &takeover->lock);
-    }
-    pthread_mutex_unlock(&takeover->lock);
-    if (takeover->stops) {
-        return;
-    }
-    if (rb_natsstore_survey(&takeover->store, takeover->folders, error)) {
-        (void)make_manifest(takeover);
-    } else {
-        rb_log_err(takeover->options.log,
-                   RB_JS_TAKEOVER_PREFIX "another server waits for this one, but %s", error);
-    }
 }
 
 /* ---- the plan ---- */
@@ -312,7 +181,7 @@ static bool plan(struct rb_js_takeover *takeover, const json_t *streams)
 
 static bool import(struct rb_js_takeover *takeover)
 {
-    set_phase(takeover, RB_JS_TAKEOVER_IMPORTS);
+    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_IMPORTS);
     takeover->homes->takes_over = true; /* also if a server had declined until now */
     for (uint32_t home = 0; home < takeover->options.shard_count; home++) {
         if (!rb_js_pipe_start(&takeover->pipes[home])) {
@@ -404,7 +273,7 @@ static bool take_streams(struct rb_js_takeover *takeover)
         !mark(takeover, RB_JS_MARKER_BEGUN)) {
         return false;
     }
-    json_t *streams = choose(takeover);
+    json_t *streams = rb_js_takeover_choose(takeover);
     const bool planned = streams != NULL && plan(takeover, streams);
     json_decref(streams);
     if (!planned) {
@@ -415,6 +284,9 @@ static bool take_streams(struct rb_js_takeover *takeover)
         return false;
     }
     if (!again) {
+        takeover->marker.compared = true;
+        takeover->marker.differences = rb_natsstore_differences(&takeover->store);
+        takeover->marker.others = 0;
         (void)rb_natsstore_log_report(&takeover->store, log, RB_JS_TAKEOVER_PREFIX);
         rb_log_inf(log, RB_JS_TAKEOVER_PREFIX "took %.1f s",
                    (double)(rb_js_takeover_now() - begun_ns) / 1e9);
@@ -423,6 +295,26 @@ static bool take_streams(struct rb_js_takeover *takeover)
         rb_js_takeover_fail(takeover, "%s", error);
     }
     return !rb_js_takeover_ended(takeover);
+}
+
+static void end(struct rb_js_takeover *takeover)
+{
+    takeover->told_count = takeover->marker.differences + 1;
+    takeover->awaits = takeover->options.clustered && takeover->marker.awaited != NULL;
+    takeover->homes->takes_over = false;
+}
+
+/* False: the marker cannot be written. */
+static bool end_in_cluster(struct rb_js_takeover *takeover)
+{
+    takeover->marker.differences += takeover->unserved_count;
+    if (!mark(takeover, RB_JS_MARKER_DONE)) {
+        return false;
+    }
+    if (takeover->marker.awaited == NULL) {
+        rb_js_takeover_log_leftovers(takeover);
+    }
+    return true;
 }
 
 static void take_over(struct rb_js_takeover *takeover)
@@ -434,15 +326,15 @@ static void take_over(struct rb_js_takeover *takeover)
     if (!take_streams(takeover)) {
         return;
     }
-    set_phase(takeover, RB_JS_TAKEOVER_OPENS);
+    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_OPENS);
     if (!await_homes(takeover)) {
         return;
     }
-    set_phase(takeover, RB_JS_TAKEOVER_SERVES);
+    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_SERVES);
     if (await_listeners(takeover) && await_homes(takeover) &&
-        (takeover->marker.state == RB_JS_MARKER_DONE || mark(takeover, RB_JS_MARKER_DONE))) {
-        takeover->homes->takes_over = false;
-        set_phase(takeover, RB_JS_TAKEOVER_ENDED);
+        (takeover->marker.state == RB_JS_MARKER_DONE || end_in_cluster(takeover))) {
+        end(takeover);
+        rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_ENDED);
     }
 }
 
@@ -461,7 +353,7 @@ static void decline(struct rb_js_takeover *takeover)
                    takeover->store.directory);
     }
     takeover->homes->takes_over = false;
-    set_phase(takeover, RB_JS_TAKEOVER_DECLINED);
+    rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_DECLINED);
 }
 
 static void *run(void *arg)
@@ -476,9 +368,8 @@ static void *run(void *arg)
             take_over(takeover);
         }
     }
-    if (takeover->phase == RB_JS_TAKEOVER_ENDED && takeover->options.clustered &&
-        takeover->manifest == NULL) {
-        answer_later(takeover);
+    if (takeover->phase == RB_JS_TAKEOVER_ENDED && takeover->options.clustered) {
+        rb_js_takeover_stand_by(takeover);
     }
     json_decref(takeover->store.manifest);
     takeover->store.manifest = NULL;
@@ -494,7 +385,10 @@ bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *h
     takeover->phase = done ? RB_JS_TAKEOVER_ENDED : RB_JS_TAKEOVER_STARTS;
     rb_js_progress_begin(takeover, NULL, 0, 0);
     homes->takeover = takeover;
-    homes->takes_over = !done;
+    homes->takes_over = true;
+    if (done) {
+        end(takeover);
+    }
     takeover->started = rb_thread_start(&takeover->thread, run, takeover);
     return takeover->started;
 }
@@ -528,6 +422,7 @@ void rb_js_takeover_destroy(struct rb_js_takeover *takeover)
     }
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
         rb_js_pipe_deinit(&takeover->pipes[home]);
+        json_decref(takeover->pipes[home].streams);
     }
     rb_natsstore_deinit(&takeover->store);
     rb_js_marker_deinit(&takeover->marker);
@@ -535,6 +430,7 @@ void rb_js_takeover_destroy(struct rb_js_takeover *takeover)
     json_decref(takeover->left);
     json_decref(takeover->own);
     json_decref(takeover->received);
+    json_decref(takeover->counts);
     free(takeover->manifest);
     (void)pthread_cond_destroy(&takeover->changed);
     (void)pthread_mutex_destroy(&takeover->lock);

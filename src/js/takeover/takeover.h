@@ -7,6 +7,7 @@
  * 1. nats-server's files are only read.
  * 2. No imported stream serves a client before the marker says so. Until then a start drops them all, and begins anew.
  * 3. The marker has a fingerprint of each folder, so a later start notices that nats-server has written.
+ * 4. The log says that those files may go only after a comparison with them has found no difference, on any server.
  */
 #pragma once
 

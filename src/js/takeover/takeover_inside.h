@@ -3,15 +3,18 @@
  *   prepare.c    before anything is written: whether there is one; --check-store
  *   marker.c     the file that says how far it has come
  *   takeover.c   its thread
+ *   servers.c    that thread's dealings with other servers
  *   progress.c   how far that has come
  *   pipe.c       for each home a thread that reads streams, and the queue to the home
  *   home.c       a home's part
  *   import.c     one stream in its home
- *   exchange.c   home 0: manifests from and to other servers
+ *   compare.c    that stream beside nats-server's files
+ *   exchange.c   home 0: manifests and numbers of differences from and to other servers
  */
 #pragma once
 
 #include "js/natsstore/natsstore.h"
+#include "js/request/request.h"
 #include "js/stream/stream.h"
 #include "js/takeover/takeover.h"
 
@@ -29,9 +32,12 @@ enum rb_js_marker_state {
 /** Names stand in it as hashes only, since the store may be encrypted. */
 struct rb_js_marker {
     enum rb_js_marker_state state;
-    json_t *from;    /* the directory of the store; NULL: the server's own */
-    json_t *folders; /* their fingerprints */
-    json_t *streams; /* of BEGUN: those that may have been made */
+    json_t *from;                 /* the directory of the store; NULL: the server's own */
+    json_t *folders;              /* their fingerprints */
+    json_t *streams;              /* of BEGUN: those that may have been made */
+    bool compared;                /* false: by release 0.3.0, which knew none of the following */
+    uint64_t differences, others; /* that this server has found; that the others have */
+    json_t *awaited; /* ids of servers whose number is not in `others` yet; NULL: none */
 };
 
 /*  STARTS --> EXCHANGES --> IMPORTS --> OPENS --> SERVES --> ENDED
@@ -67,8 +73,11 @@ struct rb_js_pipe {
 /** Steps beyond enum rb_natsstore_step. Names have their NUL. */
 enum rb_js_import_step {
     RB_JS_IMPORT_BEGIN = 16, /* subject: account; name; time_ns: created; text: configuration */
-    RB_JS_IMPORT_CONSUMER,   /* name; time_ns: created; text: as in an archive */
-    RB_JS_IMPORT_END,        /* value: 1 some consumers are left out */
+    RB_JS_IMPORT_CONSUMER, /* name; time_ns: created; text: as in an archive; value: 1 it has a state */
+    RB_JS_IMPORT_FILLED, /* value: 1 some consumers are left out; seq: 1 totals.at_most. The messages come once more */
+    RB_JS_IMPORT_PLACE, /* of a consumer. name; time_ns: created; seq, value: its last delivery's sequences */
+    RB_JS_IMPORT_UNACKED, /* name; seq */
+    RB_JS_IMPORT_END,     /* seq: the last sequence */
 };
 /** In a chunk; the bytes of the command's name, subject and text follow it. */
 struct rb_js_item {
@@ -91,7 +100,10 @@ struct rb_js_takeover {
     pthread_t thread;
     bool started;
     _Atomic bool stops;
-    _Atomic uint32_t made_count; /* of streams */
+    _Atomic uint32_t made_count;     /* of streams */
+    _Atomic uint32_t unserved_count; /* streams and consumers that were imported, and are gone */
+    _Atomic uint64_t told_count; /* marker.differences + 1, for other servers; 0: not known yet */
+    _Atomic bool awaits;         /* the numbers of other servers */
     _Atomic enum rb_js_takeover_phase phase;
     pthread_mutex_t lock; /* over all that follows */
     pthread_cond_t changed;
@@ -106,6 +118,7 @@ struct rb_js_takeover {
     size_t manifest_len;
     bool wanted;      /* another server has asked for it */
     json_t *received; /* manifests that the thread has not seen, as texts by the servers' names */
+    json_t *counts;   /* of differences, by the servers' ids */
     char declining[256]; /* a server that waits until it is asked; empty: none */
     struct rb_js_pipe pipes[RB_SHARDS_MAX];
 };
@@ -133,7 +146,7 @@ void rb_js_marker_key(struct rb_slice account, struct rb_slice name, uint64_t cr
 
 /* prepare.c */
 
-/** Logs what nats-server's files occupy, and the command that removes them. */
+/** Logs what nats-server's files occupy, and the command that removes them or why they must stay. */
 void rb_js_takeover_log_leftovers(const struct rb_js_takeover *takeover);
 /** "1.50 GB" */
 const char *rb_js_takeover_size(uint64_t bytes, char out[32]);
@@ -144,6 +157,17 @@ __attribute__((format(printf, 2, 3))) void rb_js_takeover_fail(struct rb_js_take
                                                                const char *format, ...);
 /** A home is done with the present phase. */
 void rb_js_takeover_reach(struct rb_js_takeover *takeover);
+
+void rb_js_takeover_set_phase(struct rb_js_takeover *takeover, enum rb_js_takeover_phase phase);
+/** With the lock: waits for a change, or a moment. */
+void rb_js_takeover_wait(struct rb_js_takeover *takeover);
+
+/* servers.c */
+
+/** Gives the streams that this server takes; NULL: the take-over has ended. */
+json_t *rb_js_takeover_choose(struct rb_js_takeover *takeover);
+/** Call in the phase ENDED. Returns when no other server has anything to tell or to ask. */
+void rb_js_takeover_stand_by(struct rb_js_takeover *takeover);
 
 /* progress.c */
 
@@ -168,6 +192,36 @@ void rb_js_item_read(struct rb_slice *items, struct rb_js_item *ret_item);
 /** Call when neither thread nor home uses the chunks. */
 void rb_js_pipe_deinit(struct rb_js_pipe *pipe);
 
+/* compare.c */
+
+struct rb_js_import;
+struct rb_js_purged;
+struct rb_js_comparison {
+    struct rb_natsstore_gaps removed;  /* by commands */
+    const struct rb_js_purged *purged; /* by commands with a filter */
+    struct rb_natsstore_gaps
+        refused;  /* logged messages, by the sequences that the reader gives them */
+    bool at_most; /* as in the reader's totals */
+    uint64_t refused_count, found_count;
+    const char *run_what; /* how the messages from run_first to run_last differ; NULL: not at all */
+    uint64_t run_first, run_last, run_count;
+    struct rb_js_body_wait wait;
+};
+/** `comparison` is zeroed. */
+void rb_js_compare_init(struct rb_js_comparison *comparison);
+void rb_js_compare_deinit(struct rb_js_comparison *comparison);
+/** Call before a DELETE or PURGE is applied. */
+void rb_js_compare_note_removal(struct rb_js_import *import, const struct rb_command *command);
+/** Call when no further command is applied. */
+void rb_js_compare_begin(struct rb_js_import *import);
+/** False: call again when `wait` has ended. */
+bool rb_js_compare_message(struct rb_js_import *import, struct rb_command message, bool logged);
+void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *place);
+void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_command *unacked);
+void rb_js_compare_end(struct rb_js_import *import, uint64_t last_seq);
+/** Logs what the home does not serve of a stream that it has imported. Returns the number of lines. */
+uint32_t rb_js_compare_served(struct rb_js *js, const json_t *wanted);
+
 /* import.c */
 
 enum rb_js_import_stage {
@@ -175,6 +229,8 @@ enum rb_js_import_stage {
     RB_JS_IMPORT_FILLS,
     RB_JS_IMPORT_SKIPS, /* the stream is left out */
     RB_JS_IMPORT_CLEANS,
+    RB_JS_IMPORT_COMPARES,
+    RB_JS_IMPORT_ENDS,
     RB_JS_IMPORT_SAVES,
     RB_JS_IMPORT_SAVED,
 };
@@ -188,17 +244,20 @@ struct rb_js_import {
     struct rb_natsstore_about about;    /* in `arena`, like the next */
     struct rb_js_stream_config *config; /* that the stream gets in the end */
     bool limited;                       /* the limits of `discard: new` are in force */
+    bool overlaps;                      /* a work queue's rules for consumers are not in force */
     bool lacks_consumers;
     uint64_t refused;          /* logged messages that nats-server has refused, too */
     uint64_t first_logged_seq; /* 0: there was none */
     uint64_t clean_seq;
+    struct rb_js_comparison comparison;
 };
 /** Takes a BEGIN. NULL: memory refused. */
 struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_command *command);
 /** True if the import may take an item. */
 bool rb_js_import_ready(const struct rb_js_import *import);
-void rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item);
-/** Goes on after the END. True: there was work. */
+/** False: give it the same item again, once it is ready. */
+bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item);
+/** Goes on after FILLED and END. True: there was work. */
 bool rb_js_import_finish(struct rb_js_import *import);
 /** The stream stays. */
 void rb_js_import_free(struct rb_js_import *import);
@@ -214,6 +273,7 @@ struct rb_js_taking {
     struct rb_js_import *current;
     struct rb_list finishing, saved; /* struct rb_js_import.link */
     uint32_t finishing_count;
+    uint32_t served_count; /* streams of the pipe that were looked for in the phase SERVES */
     uint64_t due_ns;
     /* exchange.c */
     struct rb_js_fetch *fetches;
@@ -223,6 +283,6 @@ struct rb_js_taking {
 
 /* exchange.c */
 
-/** Asks other servers for their manifests. */
+/** Asks other servers for their manifests, or in the end for their numbers of differences. */
 void rb_js_exchange_turn(struct rb_js *js);
 void rb_js_exchange_end(struct rb_js *js);

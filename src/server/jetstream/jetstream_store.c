@@ -88,6 +88,9 @@ static enum rb_err take_lock(struct rb_jetstream *jetstream, int flags, char *er
     char path[sizeof(jetstream->directory) + 8];
     (void)snprintf(path, sizeof(path), "%s/lock", jetstream->directory);
     jetstream->lock_fd = open(path, O_RDWR | O_CLOEXEC | flags, LOCK_MODE);
+    if (jetstream->lock_fd < 0 && errno == EISDIR) { /* an account of nats-server has that name */
+        jetstream->lock_fd = open(path, O_RDONLY | O_CLOEXEC);
+    }
     if (jetstream->lock_fd < 0) {
         return errno == ENOENT && flags == 0
                    ? RB_OK

@@ -141,6 +141,9 @@ def damage(binary):
         expect(code == 2 and store.listing() == before, "--check-store ends with %d, or writes" % code)
         with store.node() as node:
             report, found = report_of(node), shown(node)
+        with store.node() as again:
+            for log in (node.log(), again.log()):
+                expect("Keep them: " in log and "2 on this server" in log and "rm -r" not in log, log)
         expect(report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked)))
         for words in ("damaged: stream 'APP > ORDERS': msgs/1.blk: .* fail their checksum; message 23 is lost",
                       "damaged: stream 'APP > PACKED': a block is missing .* messages from", "damaged: stream 'APP > FULL': .* message 3 is lost",
@@ -152,6 +155,16 @@ def damage(binary):
         expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
 
 
+def consumer_differs(binary):
+    """With another ack policy, the import forgets the pending messages."""
+    with Store(binary) as store:
+        meta = store.streams / "ORDERS/obs/work/meta.inf"
+        meta.write_bytes(meta.read_bytes().replace(b'"explicit"', b'"none"'))
+        with store.node() as node:
+            log = node.log()
+        expect(log.count("differs: consumer 'APP > ORDERS > work': it does not wait for the ack of message") == 4 and "rm -r" not in log, log)
+
+
 def torn_end(binary):
     with Store(binary) as store:
         block = store.streams / "SEALED/msgs/1.blk"
@@ -159,6 +172,7 @@ def torn_end(binary):
         with store.node() as node:
             expect_same(store.expected, shown(node))
             expect(report_of(node)[-1].endswith("0 damaged, 1 left out") and "did not finish writing" in node.log(), node.log())
+            expect("no difference" in node.log(), node.log())
 
 
 def refusals(binary):
@@ -269,6 +283,19 @@ def numbered_account(binary):
                 run_command(node.log(), "remove them")
 
 
+def odd_account(binary, name):
+    with Store(binary) as store:
+        os.renames(store.folder + "/jetstream/OTHER", store.folder + "/jetstream/" + name)
+        for removes in (True, False):
+            node = store.node()
+            node.config = node.config.replace("OTHER {", '"%s" {' % name)
+            with node:
+                expect_same(store.expected["other ORDERS"], shown(node, ["other"])["other ORDERS"])
+                if removes:
+                    run_command(node.log(), "remove them")
+            expect(not list(pathlib.Path(store.folder).rglob("meta.inf")), "the command leaves files")
+
+
 def port_in_use(binary):
     """nats-server still runs. A later start must not take what it writes meanwhile for a way back."""
     with Store(binary) as store, socket.create_server(("127.0.0.1", 0)) as listener:
@@ -333,6 +360,8 @@ def three_servers(binary, name):
         expect_cluster(cluster, expected)
         until("all replicas", lambda: list(cluster.holders("PACKED").values()) == [len(expected["app PACKED"]["messages"])] * 3)
         expect("left out: stream 'APP > DOOMED'" in cluster.nodes["n3"].log(), cluster.nodes["n3"].log())
+        for node in cluster.nodes.values():
+            expect(node.wait_line(lambda line: "no difference" in line), node.log())
         expect(list(cluster.holders("ONLY_n2")) == ["n2"], "a stream with one replica has moved")
         go_on(cluster.nodes["n2"], expected)
         cluster.done("STREAM.DELETE.FULL")
@@ -359,15 +388,30 @@ def damaged_and_lost(binary):
         expect("damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log)
 
 
+def without_raft(binary):
+    """n3, which lags, has no raft folder. n2 cannot read a consumer, and that keeps the files of all."""
+    with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
+        shutil.rmtree(cluster.store("n3") + "/jetstream/SYS/_js_")
+        pathlib.Path(cluster.store("n2"), "jetstream/APP/streams/ORDERS/obs/from/meta.inf").write_bytes(b"{")
+        cluster.start("n3")
+        expect(cluster.nodes["n3"].wait_line(lambda line: "has nats-server's raft folder" in line), cluster.nodes["n3"].log())
+        cluster.start("n1", "n2")
+        expect_cluster(cluster, expected)
+        for name, node in cluster.nodes.items():
+            words = "1 on this server, 0 on others" if name == "n2" else "0 on this server, 1 on others"
+            expect(node.wait_line(lambda line, words=words: words in line) and "rm -r" not in node.log(), node.log())
+
+
 def all_killed(binary):
     """The servers end at different points of their take-overs, before the meta group has all streams."""
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
-        for name, words in (("n1", " taken with "), ("n2", "remove them")):
+        for name, words in (("n1", " taken with "), ("n2", "Keep them until")):
             cluster.start(*cluster.names)
             expect(cluster.nodes[name].wait_line(lambda line, words=words: words in line), cluster.nodes[name].log())
             cluster.kill(*cluster.names)
         cluster.start(*cluster.names)
         expect_cluster(cluster, expected)
+        expect(cluster.nodes["n2"].wait_line(lambda line: "remove them" in line), cluster.nodes["n2"].log())
 
 
 def wrong_server(binary):
@@ -391,8 +435,10 @@ def wrong_server(binary):
 def cases(ringbus, unused_oracle, unused):
     for name, (_, sig) in nats_stores.RECORDED.items():
         yield name, given(three_servers if sig is None else whole, ringbus, name)
-    for check in (damage, torn_end, refusals, written_since, own_streams, empty_ringbus, another_disk, numbered_account, port_in_use, killed,
-                  damaged_and_lost, all_killed, wrong_server):
+    for name in ("APP/a", ".internal/a/b", "lock", "0/a"):
+        yield "account " + name, given(odd_account, ringbus, name)
+    for check in (damage, consumer_differs, torn_end, refusals, written_since, own_streams, empty_ringbus, another_disk, numbered_account, port_in_use, killed,
+                  damaged_and_lost, without_raft, all_killed, wrong_server):
         yield check.__name__.replace("_", " "), given(check, ringbus)
 
 

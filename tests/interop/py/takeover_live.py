@@ -9,6 +9,7 @@ import json
 import pathlib
 import random
 import re
+import shutil
 import signal
 import socket
 import sys
@@ -106,6 +107,53 @@ def expect_copied(js, count):
         until("an empty " + origin, lambda origin=origin: js.state(origin)["messages"] == 0)
 
 
+def places(ringbus, nats):
+    """Consumers and sources go on where they were, though the files of a killed server hardly say where."""
+    with folder() as store:
+        with node(nats, store) as old, client(old) as js:
+            js.stream("ORIGIN")
+            js.stream("QUEUE", retention="workqueue")
+            js.stream("COPIED", subjects=None, retention="workqueue", sources=[{"name": "ORIGIN"}, {"name": "QUEUE"}])
+            js.stream("JOBS", retention="workqueue")
+            js.consumer("COPIED", "worker")
+            js.consumer("JOBS", "worker", filter_subject="jobs.b")
+            js.consumer("ORIGIN", "last", deliver_policy="last")
+            js.consumer("ORIGIN", "delayed", ack_wait=S // 10, max_ack_pending=1)
+            for subject in ("origin.a", "origin.a", "queue.a", "jobs.a", "jobs.b"):
+                publish(js, subject)
+            ack(js, pull(js, "JOBS", "worker", 1) + pull(js, "COPIED", "worker", 3))
+            ack(js, pull(js, "ORIGIN", "delayed", 1), "-NAK 1h")
+            js.consumer("JOBS", "worker", filter_subject="jobs.*")
+            js.consumer("JOBS", "other", filter_subject="jobs.c.c")
+            js.consumer("JOBS", "other", filter_subject="")
+            until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
+            looks = []
+            until("a quiet store", lambda: nats_stores.states_written(store, looks))
+            old.stop(signal.SIGKILL)
+        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+            expect("no difference" in new.log(), new.log())
+            expect(js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone")
+            expect(seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages")
+            expect(js.fetch("ORIGIN", "delayed", {"batch": 1, "expires": S})[0].status, "a delay is lost")
+            for subject in ("origin.a", "queue.a"):
+                publish(js, subject, "new")
+                expect(pull(js, "COPIED", "worker", 1)[0].body == b"new", "a finished job comes again")
+
+
+def messages_differ(ringbus, nats):
+    """The stream gets the settings of another one, whose limit costs messages in the import."""
+    with folder() as store:
+        with node(nats, store) as old, client(old) as js, client(old, "other") as other:
+            js.stream("S")
+            other.stream("S", max_msgs=2)
+            for _ in range(5):
+                publish(js, "s.a")
+        for name in ("meta.inf", "meta.sum"):
+            shutil.copy("%s/jetstream/OTHER/streams/S/%s" % (store, name), store + "/jetstream/APP/streams/S")
+        with node(ringbus, store, more=SHARDS) as new:
+            expect("differs: stream 'APP > S': messages 1 to 3: missing" in new.log() and "rm -r" not in new.log(), new.log())
+
+
 class Load(threading.Thread):
     """Publishes in windows and works until the server is gone, and keeps what was acknowledged."""
 
@@ -185,10 +233,32 @@ def cluster_under_load(ringbus, nats):
             load.expect_kept(cluster.nodes["n2"], acks=True)
 
 
+def early_removals(ringbus, nats):
+    """The raft log has a delete and a purge that name sequences which were used only later."""
+    with js_servers.Servers(nats, 3) as cluster:
+        until("three servers for a stream", lambda: cluster.add("FIRST"))
+        with cluster.client() as js:
+            js.stream("S", num_replicas=3)
+            publish(js, "s.a")
+            js.raw("STREAM.MSG.DELETE.S", {"seq": 2})
+            js.raw("STREAM.PURGE.S", {"seq": 9, "filter": "s.b"})
+            for subject in ("s.a", "s.b", "s.a"):
+                publish(js, subject)
+        until("all replicas", lambda: list(cluster.holders("S").values()) == [4] * 3)
+        looks = []
+        until("a quiet store", lambda: nats_stores.states_written(cluster.store("n1"), looks))
+        cluster.kill(*cluster.names)
+        swap(cluster, ringbus)
+        cluster.settled("S", 3)
+        expect(cluster.done("STREAM.INFO.S")["state"]["messages"] == 4, "a message is lost")
+
+
 def cluster_and_back(ringbus, nats):
     with js_servers.Servers(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
         nats_stores.fill(cluster.nodes["n1"], nats_stores.version_of(nats), num_replicas=3)
+        with cluster.client() as js:
+            js.consumer("ORDERS", "in_memory", mem_storage=True)
         expected = shown(cluster.nodes["n1"])
         for name in cluster.names:
             cluster.nodes.pop(name).stop()
@@ -290,7 +360,8 @@ def cases(ringbus, nats, unused):
     for cipher in KEYS:
         for sig in (signal.SIGTERM, signal.SIGKILL):
             yield "%s, %s" % (cipher, sig.name), given(there_and_back, ringbus, nats, cipher, sig)
-    for check in (clocks, copied_queue, killed_under_load, cluster_under_load, cluster_and_back, supervised, guide_swap, guide_backup):
+    for check in (clocks, copied_queue, places, messages_differ, killed_under_load, cluster_under_load, early_removals, cluster_and_back,
+                  supervised, guide_swap, guide_backup):
         yield check.__name__.replace("_", " "), given(check, ringbus, nats)
 
 

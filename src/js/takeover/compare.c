@@ -1,0 +1,303 @@
+/* compare.c - compares an imported stream with a second reading of nats-server's files, and reports each difference.
+ *
+ * 1. Each message of the files is in the stream with the same subject, time and bytes, and the stream has no other.
+ * 2. A message may be missing if the files remove it later, or if they do not show what a limit has removed and that
+ *    limit explains it.
+ * 3. Each consumer holds its unacknowledged messages, and goes on with the message that nats-server would deliver next.
+ */
+#include <inttypes.h>
+
+#include "js/consumer/consumer.h"
+#include "js/doc/msg_headers.h"
+#include "js/takeover/takeover_inside.h"
+#include "proto/subject.h"
+
+#define LINES_MAX 100u /* about the messages of one stream */
+
+struct rb_js_purged {
+    const struct rb_js_purged *next;
+    uint64_t below;
+    struct rb_slice filter;
+};
+
+static struct rb_natsstore *files_of(const struct rb_js_import *import)
+{
+    return &import->js->homes->takeover->store;
+}
+
+/* ---- while the stream is filled ---- */
+
+static void loaded(struct rb_js_body_wait *wait)
+{
+    /* The home's next turn asks again. */
+}
+
+void rb_js_compare_init(struct rb_js_comparison *comparison)
+{
+    rb_js_body_wait_init(&comparison->wait, loaded);
+}
+
+void rb_js_compare_deinit(struct rb_js_comparison *comparison)
+{
+    rb_msgstore_forget(&comparison->wait.wait);
+    rb_natsstore_gaps_deinit(&comparison->removed);
+    rb_natsstore_gaps_deinit(&comparison->refused);
+}
+
+/* Without memory for the note, the comparison reports the messages as missing. */
+void rb_js_compare_note_removal(struct rb_js_import *import, const struct rb_command *command)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(import->stream->store, &state);
+    const uint64_t below =
+        command->seq == 0 || command->seq > state.last_seq ? state.last_seq + 1 : command->seq;
+    if (command->type == RB_COMMAND_DELETE) {
+        rb_natsstore_gaps_add(&own->removed, command->seq, command->seq);
+    } else if (command->text.len == 0) {
+        rb_natsstore_gaps_add(&own->removed, 1, below - 1);
+    } else {
+        struct rb_js_purged *purged = rb_arena_take(import->arena, sizeof(*purged));
+        const char *filter = rb_arena_copy(import->arena, command->text);
+        if (purged != NULL && filter != NULL) {
+            *purged =
+                (struct rb_js_purged){ own->purged, below, rb_slice_of(filter, command->text.len) };
+            own->purged = purged;
+        }
+    }
+}
+
+/* ---- messages ---- */
+
+void rb_js_compare_begin(struct rb_js_import *import)
+{
+    rb_natsstore_gaps_sort(&import->comparison.removed);
+    rb_natsstore_gaps_sort(&import->comparison.refused);
+}
+
+static void say_run(struct rb_js_import *import)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    if (own->run_what == NULL || own->run_count++ >= LINES_MAX) {
+        return;
+    }
+    if (own->run_first == own->run_last) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
+                         "message %" PRIu64 ": %s", own->run_first, own->run_what);
+    } else {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
+                         "messages %" PRIu64 " to %" PRIu64 ": %s", own->run_first, own->run_last,
+                         own->run_what);
+    }
+}
+
+/* Neighbours in the files that differ in the same way share a line. `what` NULL: this one is right. */
+static void judge(struct rb_js_import *import, uint64_t seq, const char *what)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    if (what != own->run_what) {
+        say_run(import);
+        own->run_what = what;
+        own->run_first = seq;
+    }
+    own->run_last = seq;
+}
+
+static bool is_over_limit(const struct rb_js_import *import, const struct rb_command *message,
+                          const struct rb_js_headers *headers)
+{
+    const struct rb_js_stream_config *config = import->config;
+    struct rb_msgstore_state state;
+    struct rb_msgstore_subject subject;
+    rb_msgstore_state(import->stream->store, &state);
+    return ((config->max_msgs > 0 || config->max_bytes > 0) && message->seq < state.first_seq) ||
+           (config->max_msgs_per_subject > 0 &&
+            (!rb_msgstore_subject(import->stream->store, message->subject, &subject) ||
+             message->seq < subject.first_seq)) ||
+           (config->max_age > 0 &&
+            message->time_ns + (uint64_t)config->max_age <= rb_js_stream_time(import->stream)) ||
+           (config->allow_msg_ttl && rb_js_headers_has(headers, RB_JS_H_TTL));
+}
+
+/* Invariant 2. A schedule ends with the last message that it makes. */
+static bool may_be_missing(struct rb_js_import *import, const struct rb_command *message)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    struct rb_js_headers headers;
+    rb_js_headers_scan(rb_slice_of(message->text.ptr, message->header_len), &headers);
+    if (rb_natsstore_gaps_count(&own->removed, message->seq, message->seq) > 0 ||
+        (own->at_most && is_over_limit(import, message, &headers))) {
+        return true;
+    }
+    for (const struct rb_js_purged *purged = own->purged; purged != NULL; purged = purged->next) {
+        if (message->seq < purged->below && rb_subject_overlap(purged->filter, message->subject)) {
+            return true;
+        }
+    }
+    return import->config->allow_msg_schedules && rb_js_headers_has(&headers, RB_JS_H_SCHEDULE);
+}
+
+static struct rb_slice body_of(struct rb_slice payload, uint32_t header_len)
+{
+    return rb_slice_of(payload.ptr + header_len, payload.len - header_len);
+}
+
+/* A stream may change subject and headers of a message that it takes from the log. */
+static bool is_same(const struct rb_command *wanted, const struct rb_message *found, bool logged)
+{
+    return found->time_ns == wanted->time_ns &&
+           (logged ? rb_slice_equal(body_of(found->payload, found->header_len),
+                                    body_of(wanted->text, wanted->header_len))
+                   : found->header_len == wanted->header_len &&
+                         rb_slice_equal(found->subject, wanted->subject) &&
+                         rb_slice_equal(found->payload, wanted->text));
+}
+
+bool rb_js_compare_message(struct rb_js_import *import, struct rb_command message, bool logged)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    struct rb_message found;
+    if (logged && rb_natsstore_gaps_count(&own->refused, message.seq, message.seq) > 0) {
+        own->refused_count++;
+        return true;
+    }
+    message.seq -= logged ? own->refused_count : 0;
+    const enum rb_err err =
+        rb_msgstore_get(import->stream->store, message.seq, &own->wait.wait, &found);
+    if (err == RB_ERR_BUSY) {
+        return false;
+    }
+    own->found_count += err != RB_ERR_MISSING;
+    if (err == RB_ERR_MISSING) {
+        judge(import, message.seq, may_be_missing(import, &message) ? NULL : "missing");
+    } else if (err != RB_OK) {
+        judge(import, message.seq, "the copy cannot be read");
+    } else {
+        judge(import, message.seq, is_same(&message, &found, logged) ? NULL : "changed");
+    }
+    return true;
+}
+
+void rb_js_compare_end(struct rb_js_import *import, uint64_t last_seq)
+{
+    struct rb_js_comparison *own = &import->comparison;
+    struct rb_msgstore_state state;
+    rb_msgstore_state(import->stream->store, &state);
+    judge(import, 0, NULL);
+    if (own->run_count > LINES_MAX) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
+                         "more messages, in %" PRIu64 " places", own->run_count - LINES_MAX);
+    }
+    if (state.messages > own->found_count) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
+                         "it has %" PRIu64 " messages that the files have not",
+                         state.messages - own->found_count);
+    }
+    if (state.last_seq + own->refused_count < last_seq) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, import->about,
+                         "its last sequence is %" PRIu64 ", not %" PRIu64, state.last_seq,
+                         last_seq - own->refused_count);
+    }
+}
+
+/* ---- consumers ---- */
+
+static struct rb_js_consumer *consumer_of(const struct rb_js_import *import,
+                                          const struct rb_command *command,
+                                          struct rb_natsstore_about *ret_about)
+{
+    *ret_about = import->about;
+    ret_about->consumer = (const char *)command->name.ptr;
+    return rb_js_consumer_find(import->stream, rb_slice_text(ret_about->consumer));
+}
+
+/* From where on nats-server would deliver all messages for the consumer; 0: the files do not say. */
+static uint64_t due_from(const struct rb_js_consumer *consumer, const struct rb_command *place)
+{
+    const struct rb_js_consumer_config *config = consumer->config;
+    if (place->value > 0 || config->deliver_policy == RB_JS_DELIVER_ALL) {
+        return place->seq + 1;
+    }
+    if (config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE) {
+        return place->seq < config->opt_start_seq ? config->opt_start_seq : place->seq + 1;
+    }
+    const uint64_t later =
+        config->mem_storage ? 0 : rb_msgstore_at_time(consumer->stream->store, place->time_ns);
+    return later == 0 || later > place->seq ? later : place->seq + 1;
+}
+
+void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *place)
+{
+    struct rb_natsstore_about about;
+    const struct rb_js_consumer *consumer = consumer_of(import, place, &about);
+    const struct rb_msgstore *store = import->stream->store;
+    if (consumer == NULL) {
+        return; /* the report has it as left out */
+    }
+    const struct rb_js_consumer_config *config = consumer->config;
+    const bool one = config->filter_subject.len > 0;
+    const uint64_t from = due_from(consumer, place);
+    const uint64_t next =
+        from == 0 ? 0
+                  : rb_msgstore_first(store,
+                                      one ? &config->filter_subject : config->filter_subjects.items,
+                                      one ? 1 : config->filter_subjects.count, from);
+    if (next != 0 && !rb_js_consumer_needs(consumer, next)) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
+                         "it would skip messages from %" PRIu64 " on", next);
+    }
+    if (place->value > 0 && rb_msgstore_has(store, place->seq) &&
+        rb_js_consumer_needs(consumer, place->seq) && !rb_js_consumer_holds(consumer, place->seq)) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
+                         "it would repeat messages up to %" PRIu64, place->seq);
+    }
+}
+
+void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_command *unacked)
+{
+    struct rb_natsstore_about about;
+    const struct rb_js_consumer *consumer = consumer_of(import, unacked, &about);
+    if (consumer != NULL && rb_msgstore_has(import->stream->store, unacked->seq) &&
+        !rb_js_consumer_holds(consumer, unacked->seq)) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
+                         "it does not wait for the ack of message %" PRIu64, unacked->seq);
+    }
+}
+
+/* ---- in a cluster, when the meta group has the stream ---- */
+
+/* Such consumers end by themselves, or a mirror or source replaces them. */
+static bool is_passing(const json_t *consumer)
+{
+    json_t *config = json_loads(rb_natsstore_text(consumer, "config"), JSON_ALLOW_NUL, NULL);
+    const bool passing = rb_natsstore_number(config, "inactive_threshold") > 0 ||
+                         rb_natsstore_flag(config, "sourcing");
+    json_decref(config);
+    return passing;
+}
+
+uint32_t rb_js_compare_served(struct rb_js *js, const json_t *wanted)
+{
+    const struct rb_natsstore_about about = rb_natsstore_about(wanted);
+    struct rb_log *log = js->homes->takeover->options.log;
+    struct rb_js_account *account = rb_js_account_named(js, rb_slice_text(about.account));
+    struct rb_js_stream *stream =
+        account == NULL ? NULL : rb_js_stream_any(account, rb_slice_text(about.stream));
+    const json_t *consumer;
+    uint32_t count = 0;
+    if (stream == NULL || stream->phase != RB_JS_STREAM_SERVING ||
+        stream->created_ns != rb_natsstore_number(wanted, "created")) {
+        rb_log_wrn(log, RB_JS_TAKEOVER_PREFIX "differs: stream '%s > %s': it is not served",
+                   about.account, about.stream);
+        return 1;
+    }
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(wanted, "consumers")) {
+        if (rb_js_consumer_config_to_come(stream, rb_slice_text(name)) == NULL &&
+            !is_passing(consumer)) {
+            rb_log_wrn(log, RB_JS_TAKEOVER_PREFIX "differs: consumer '%s > %s > %s': it is gone",
+                       about.account, about.stream, name);
+            count++;
+        }
+    }
+    return count;
+}
