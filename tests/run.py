@@ -253,6 +253,8 @@ SUITES = {
         "fuzz": (["fuzz"], fuzz),
         "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED), crash("js_kill", "--rounds", "20", "--seed", SEED),
                                          crash("js_matrix"), crash("js_cluster", "--rounds", "10", "--seed", SEED)]),
+        "takeover": (["release"], lambda: [script(PY + "takeover_random.py", RELEASE, "--seed", SEED, "--seconds", str(10 * float(SECONDS)), env=LIVE,
+                                                  skip=lacks("nats-server"))]),
         "replicas": (["release"], replicas),
         "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so")))),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),

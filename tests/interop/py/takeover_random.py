@@ -1,0 +1,261 @@
+#!/usr/bin/env python3
+"""Lets $NATS_SERVER write stores of random histories, stops or kills it, and compares their take-over with its own restart on a copy:
+streams, messages, consumers, and what each consumer then delivers. Every fifth seed is a cluster of three.
+
+  takeover_random.py --server PATH [--seed N] [--seconds N]
+
+It runs seeds from N on until the time is over, at least one, and keeps the store of a failure.
+"""
+
+import argparse
+import random
+import shutil
+import signal
+import sys
+import tempfile
+import time
+
+import js_servers
+import server as servers
+from checks import Failed, expect
+from js_servers import until
+from nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
+from takeover import expect_same
+from takeover_live import swap
+
+TOKENS = "abcd"
+STEPS = 300
+COPIES = ("MIRROR", "SOURCED")
+
+
+class History:
+    """Requests may be refused: that is history, too."""
+
+    def __init__(self, js, draw, replicas):
+        self.js, self.draw, self.replicas = js, draw, replicas
+        self.streams, self.consumers, self.held = {}, {}, []
+        for number in range(4):
+            self.add_stream("S%d" % number)
+        js.stream("ORIGIN", num_replicas=replicas)
+        js.stream("MIRROR", subjects=None, mirror={"name": "ORIGIN"}, num_replicas=replicas)
+        self.streams["SOURCED"] = js.stream("SOURCED", subjects=None, sources=[{"name": "ORIGIN"}], num_replicas=replicas,
+                                            retention=draw.choice(("limits", "workqueue")))["config"]
+
+    def limits(self):
+        return {key: self.draw.choice((-1, -1, self.draw.randint(low, high)))
+                for key, low, high in (("max_msgs", 3, 40), ("max_bytes", 2000, 60000), ("max_msgs_per_subject", 1, 6))}
+
+    def add_stream(self, name):
+        draw = self.draw
+        self.streams[name] = self.js.stream(
+            name, retention=draw.choice(("limits", "limits", "interest", "workqueue")), discard=draw.choice(("old", "old", "new")),
+            compression=draw.choice(("none", "s2")), allow_rollup_hdrs=True, duplicate_window=FOREVER, num_replicas=self.replicas,
+            **self.limits())["config"]
+
+    def subject(self, name):
+        return "%s.%s" % ("origin" if name == "SOURCED" else name.lower(), self.draw.choice(TOKENS))
+
+    def some_seq(self, name):
+        """A cluster of nats-servers repeats removals at its restart, and so loses a later message whose sequence one has named."""
+        last = self.js.state(name).get("last_seq", 0)
+        return self.draw.randint(1, last + 2) if self.replicas == 1 else self.draw.randint(min(1, last), last)
+
+    def publish(self, name):
+        draw = self.draw
+        for _ in range(draw.randint(1, 5)):
+            headers = draw.choice([None] * 20 + [{"Nats-Msg-Id": draw.randrange(50)}] * 8 + [{"Nats-Rollup": "sub"}, {"Nats-Rollup": "all"}])
+            publish(self.js, self.subject(name), "%d " % draw.randrange(10 ** 6) * draw.choice((1, 1, 200)), headers)
+
+    def delete(self, name):
+        self.js.raw("STREAM.MSG.DELETE." + name, {"seq": self.some_seq(name), "no_erase": self.draw.random() < 0.7})
+
+    def purge(self, name):
+        bound = self.draw.choice(({}, {"seq": self.some_seq(name)}, {"keep": self.draw.randint(1, 5)}))
+        self.js.raw("STREAM.PURGE." + name, bound | self.draw.choice(({}, {"filter": self.subject(name)})))
+
+    def update(self, name):
+        if name != "SOURCED":
+            self.js.raw("STREAM.UPDATE." + name, self.streams[name] | self.limits())
+
+    def configure(self, name):
+        """Makes a consumer, or gives it another filter. A cluster of nats-servers deletes the jobs that a wider one has passed."""
+        draw, key = self.draw, (name, "c%d" % self.draw.randrange(3))
+        if key in self.consumers and self.replicas > 1:
+            return
+        config = self.consumers.get(key, {"durable_name": key[1], "ack_policy": "explicit", "ack_wait": 3600 * S})
+        if key not in self.consumers and self.streams[name]["retention"] != "workqueue":
+            config |= {"ack_policy": draw.choice(("explicit", "explicit", "all", "none"))} | draw.choice((
+                {}, {}, {"deliver_policy": "last"}, {"deliver_policy": "new"},
+                {"deliver_policy": "by_start_sequence", "opt_start_seq": self.some_seq(name)}))
+        config = config | {"filter_subject": draw.choice(("", self.subject(name)))}
+        if self.replicas > 1 and self.streams[name]["retention"] == "workqueue":  # a cluster stays unhealthy after it has refused an overlap
+            config["filter_subject"] = self.subject(name)[:-1] + TOKENS[int(key[1][1])]
+        if "config" in self.js.raw("CONSUMER.CREATE.%s.%s" % key, {"stream_name": name, "config": config}):
+            self.consumers[key] = config
+
+    def drop(self, name):
+        key = (name, "c%d" % self.draw.randrange(3))
+        if self.consumers.pop(key, None):
+            self.js.raw("CONSUMER.DELETE.%s.%s" % key)
+            self.held = [one for one in self.held if one[0] != key]
+
+    def fetch(self, name):
+        for key in [key for key in self.consumers if key[0] == name and self.draw.random() < 0.6]:
+            count = self.draw.randint(1, 8)
+            found = self.js.fetch(*key, {"batch": count, "no_wait": True}, count)
+            self.held += [(key, one.reply) for one in found if not one.status and self.consumers[key]["ack_policy"] != "none"]
+
+    def answer(self, unused):
+        for _ in range(min(len(self.held), self.draw.randint(1, 10))):
+            reply = self.held.pop(self.draw.choice((0, self.draw.randrange(len(self.held)))))[1]
+            self.js.request(reply, self.draw.choice(["+ACK"] * 8 + ["+TERM", "+WPI", "-NAK", "-NAK 2h"]))
+
+    def run(self):
+        """Returns the states of the streams with limits."""
+        steps = [self.publish] * 12 + [self.fetch] * 7 + [self.answer] * 7 + [self.configure] * 3 + [self.delete] * 2 + [self.purge, self.update, self.drop]
+        for _ in range(self.draw.randint(STEPS // 10, STEPS)):
+            self.draw.choice(steps)(self.draw.choice(sorted(self.streams)))
+        await_copies(self.js)
+        return {"app " + name: self.js.state(name) for name in self.streams if name != "SOURCED"}
+
+
+def await_copies(js):
+    """Returns when mirror and source have a message that was published now."""
+    before = js.state("SOURCED")["last_seq"]
+    seq = publish(js, "origin.mark")["seq"]
+
+    def copied():
+        last = js.raw("STREAM.MSG.GET.SOURCED", {"last_by_subj": "origin.mark"}).get("message", {})
+        return js.state("MIRROR")["last_seq"] == seq and last.get("seq", 0) > before
+    until("the copies", copied)
+
+
+def deliveries(js, stream, consumer, stored, last):
+    """The messages that are new to the consumer, and those that it gives out again after a NAK."""
+    seqs = []
+    for seq in stored:
+        js.request("$JS.ACK.%s.%s.1.%d.%d.0.0" % (stream, consumer, seq, last), "-NAK")
+    while found := [seq_of(one) for one in js.fetch(stream, consumer, {"batch": 100, "no_wait": True}, 100) if not one.status]:
+        seqs += found
+    return sorted(seqs)
+
+
+def outcome(running):
+    """Each server gives the newest copied message its own time and headers."""
+    with client(running) as js:
+        await_copies(js)
+        found = shown(running, ["app"])
+        for name, stream in found.items():
+            if name[4:] in (*COPIES, "ORIGIN"):
+                stream["messages"] = [[one[0], one[2], one[4]] for one in stream["messages"]]
+                del stream["state"]["bytes"]
+            for consumer, about in stream["consumers"].items():
+                last = about["delivered"][0] if about["delivered"] else 0
+                stored = [one[0] for one in stream["messages"] if about["config"]["ack_policy"] != "none"]
+                stream["consumers"][consumer] = {"config": about["config"], "delivers": deliveries(js, name[4:], consumer, stored, last)}
+    return found
+
+
+def forget(stream, seqs):
+    stream["messages"] = [one for one in stream["messages"] if one[0] not in seqs]
+    stream["state"] = {"last_seq": stream["state"]["last_seq"]}
+    for consumer in stream["consumers"].values():
+        consumer["delivers"] = [seq for seq in consumer["delivers"] if seq not in seqs]
+
+
+def expect_alike(expected, found, before):
+    """`before`: the states before a kill. The files do not show what limits have removed: either server may bring such messages back,
+    and nats-server's restart may remove one too many. And a cluster of nats-servers takes minutes to remove what no consumer of an interest stream needs."""
+    for name in expected.keys() & found.keys():
+        own, other = ({one[0] for one in side[name]["messages"]} for side in (found, expected))
+        doubtful = set()
+        if name in before:
+            doubtful = {seq for seq in own ^ other if seq < before[name]["first_seq"]} | (own - other - set(before[name].get("deleted", [])))
+        if expected[name]["config"]["retention"] == "interest" and expected[name]["config"]["num_replicas"] > 1:
+            doubtful |= (other - own).difference(*(consumer["delivers"] for consumer in expected[name]["consumers"].values()))
+        if doubtful:
+            forget(expected[name], doubtful)
+            forget(found[name], doubtful)
+        expect_same(*({name: " ".join(str(one[0]) for one in side[name]["messages"])} for side in (expected, found)))
+    expect_same(expected, found)
+
+
+def expect_no_difference(running):
+    expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(),
+           "\n".join(line for line in running.log().splitlines() if "take-over" in line))
+
+
+def single(ringbus, nats, draw, sig, folder):
+    options = draw.choice(list(KEYS.values()))
+    with node(nats, folder + "/store", options) as old:
+        with client(old) as js:
+            before = History(js, draw, 1).run()
+        old.stop(sig)
+    shutil.copytree(folder + "/store", folder + "/copy")
+    with node(nats, folder + "/copy", options) as again:
+        expected = outcome(again)
+    with node(ringbus, folder + "/store", options, "shards: %d\n" % draw.randint(1, 4)) as new:
+        expect_no_difference(new)
+        expect_alike(expected, outcome(new), before if sig == signal.SIGKILL else {})
+
+
+def settled_outcome(cluster):
+    with cluster.client() as js:
+        for name in until("the streams", lambda: cluster.done("STREAM.NAMES")["streams"]):
+            cluster.settled(name, 3)
+            for consumer in js.raw("CONSUMER.NAMES." + name)["consumers"] or []:
+                if consumer[0] == "c":
+                    cluster.settled(name, 3, consumer)
+    return outcome(cluster.nodes["n1"])
+
+
+def three(ringbus, nats, draw, sig, folder):
+    with js_servers.Servers(nats, 3) as cluster:
+        until("three servers for a stream", lambda: cluster.add("FIRST"))
+        with cluster.client() as js:
+            before = History(js, draw, 3).run()
+        for name in draw.sample(cluster.names, 3):
+            cluster.nodes.pop(name).stop(sig)
+        shutil.copytree(cluster.directory, folder + "/store")
+        swap(cluster, nats)
+        expected = settled_outcome(cluster)
+        cluster.kill(*cluster.names)
+        cluster.wipe(*cluster.names)
+        shutil.copytree(folder + "/store", cluster.directory, dirs_exist_ok=True)
+        swap(cluster, ringbus)
+        for running in cluster.nodes.values():
+            expect_no_difference(running)
+        expect_alike(expected, settled_outcome(cluster), before if sig == signal.SIGKILL else {})
+
+
+def passes(ringbus, nats, seed):
+    draw = random.Random(seed)
+    sig, folder = draw.choice((signal.SIGTERM, signal.SIGKILL)), tempfile.mkdtemp(prefix="interop-takeover-random-")
+    try:
+        (single if seed % 5 else three)(ringbus, nats, draw, sig, folder)
+    except (Failed, AssertionError, servers.ServerError) as error:
+        print("FAIL takeover_random: --seed %d --seconds 0 (%s, store in %s): %s" % (seed, sig.name, folder, error), flush=True)
+        return False
+    shutil.rmtree(folder)
+    return True
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--server", metavar="PATH", required=True)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seconds", type=float, default=30)
+    options = parser.parse_args()
+    servers.stop_servers_at_exit()
+    nats, end, results = servers.find_oracle(), time.monotonic() + options.seconds, []
+    if nats is None:
+        print("SKIP takeover_random: needs nats-server\ntakeover_random: 0 passed, 0 failed, 1 skipped")
+        return 0
+    while not results or time.monotonic() < end:
+        results.append(passes(options.server, nats, options.seed + len(results)))
+    print("takeover_random: %d passed, %d failed, 0 skipped" % (sum(results), results.count(False)))
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
