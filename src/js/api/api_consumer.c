@@ -255,7 +255,10 @@ static void create(struct rb_js_request *request, enum form form)
     if (form != FORM_LEGACY) {
         doc->config.name = request->consumer;
     }
-    const struct rb_js_consumer *stored = rb_js_consumer_find(stream, doc->config.name);
+    struct rb_js_consumer *stored = rb_js_consumer_find(stream, doc->config.name);
+    if (stored != NULL && rb_js_is_mqtt_stream(stream)) {
+        rb_js_consumer_use(stored); /* for rb_js_mqtt_keeps() */
+    }
     if (!rb_js_request_fits(request, doc->config.filter_subjects.count,
                             stored == NULL ? 0 : stored->config->filter_subjects.count,
                             "filter subjects") ||

@@ -441,6 +441,17 @@ void rb_js_consumer_imported(struct rb_js_consumer *consumer)
     consumer->inside->restored = false;
 }
 
+void rb_js_consumer_use(struct rb_js_consumer *consumer)
+{
+    consumer->inside->active_ns = rb_js_consumer_js(consumer)->now_ns;
+}
+
+uint64_t rb_js_consumer_used_ns(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    return js->wall_ns - (js->now_ns - consumer->inside->active_ns);
+}
+
 void rb_js_consumer_opened(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;

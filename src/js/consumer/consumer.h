@@ -95,6 +95,10 @@ void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer 
                                 uint64_t last_seq);
 /** Call for a consumer that a take-over has made: no earlier run of this server has lost any of its state. */
 void rb_js_consumer_imported(struct rb_js_consumer *consumer);
+/** Counts as an activity of a client. */
+void rb_js_consumer_use(struct rb_js_consumer *consumer);
+/** The time of day of the last one, or of this leader's start. */
+uint64_t rb_js_consumer_used_ns(const struct rb_js_consumer *consumer);
 void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change *change);
 void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
                           struct rb_js_change *change);

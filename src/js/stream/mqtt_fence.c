@@ -103,8 +103,10 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
 bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply)
 {
     const struct rb_js_consumer_config *config = consumer->config;
+    const uint64_t looked_ns = rb_mqtt_read_order(reply).number;
     return rb_js_is_mqtt_stream(consumer->stream) && config->deliver_group.len > 0 &&
            rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
-           rb_account_has(consumer->stream->account->account, config->deliver_subject,
-                          config->deliver_group);
+           (rb_account_has(consumer->stream->account->account, config->deliver_subject,
+                           config->deliver_group) ||
+            (looked_ns != 0 && rb_js_consumer_used_ns(consumer) > looked_ns));
 }

@@ -113,7 +113,7 @@ struct rb_mqtt_call {
     void (*found)(void *item, uint64_t seq, const struct rb_mqtt_message *message);
     const struct rb_conn *publisher; /* whom a slow disk is to hold back; NULL: nobody */
     struct rb_mqtt_lane *lane; /* of a message to be stored; NULL: it is safe to repeat as it is */
-    uint64_t number;           /* in a lane whose numbers are given */
+    uint64_t number;           /* in a lane whose numbers are given, or without a lane; 0: none */
     uint32_t number_offset;    /* where the payload has the digits of its number; 0: nowhere */
     bool once;                 /* it is not repeated */
 };

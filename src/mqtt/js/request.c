@@ -376,9 +376,9 @@ void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
     at += rb_format_decimal(at, id);
     *at++ = '-';
     at += rb_format_decimal(at, attempt);
-    if (lane != NULL) {
-        rb_mqtt_put_order(at,
-                          (struct rb_mqtt_order){ lane->sender, request->call.number, previous });
+    if (request->call.number != 0) {
+        rb_mqtt_put_order(at, (struct rb_mqtt_order){ lane == NULL ? 0 : lane->sender,
+                                                      request->call.number, previous });
         at += RB_MQTT_ORDER_LEN;
     }
     const struct rb_msg msg = {

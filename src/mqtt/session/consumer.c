@@ -1,13 +1,13 @@
 /* consumer.c - the push consumers on the stream of QoS 1 and 2 messages.
  *
  *   own:     CREATE -> READY          DELETE -> GONE
- *   shared:  JOIN -> CREATE -> READY  QUIT -> COUNT -> DELETE -> RECOUNT -> RECREATE -> GONE
+ *   shared:  JOIN -> CREATE -> READY  QUIT -> LOOK -> COUNT -> DELETE -> RECOUNT -> RECREATE -> GONE
  *
  * 1. Each connection gives a session's own consumers another deliver subject. JetStream then sends
  *    what is not acknowledged first and in order, and nothing more to the connection before.
  * 2. The members of a shared subscription are a queue group at one consumer. Each has a note in the
- *    stream of the sessions, and the last one to quit deletes the consumer. The leader refuses
- *    that while a member listens, who may have joined since the count.
+ *    stream of the sessions, and the last one to quit deletes the consumer. Its request has the
+ *    leader's time from before the count, and the leader refuses it if a member has come since.
  * 3. A gap in the sequence of an own consumer shows that deliveries were lost with a link or a
  *    leader. Later ones must not overtake them, so it gets another deliver subject then, too.
  * 4. The answer to CREATE says where that sequence goes on. The session listens only then, so no
@@ -21,6 +21,7 @@
 
 #include "base/steps.h"
 #include "mqtt/wire/topic.h"
+#include "proto/gotime.h"
 
 #define DELIVER_PREFIX "$MQTT.sub."
 #define SHARED_QUEUE "mqtt"
@@ -279,12 +280,27 @@ static void note_state(struct rb_mqtt_consumer *consumer, const json_t *info)
     }
 }
 
+/* 0: the info has none. */
+static uint64_t time_of(const json_t *info)
+{
+    char why[RB_GO_TIME_ERROR_MAX];
+    int64_t ns;
+    return rb_go_time(rb_mqtt_json_text(json_object_get(info, "ts")), &ns, why) && ns > 0
+               ? (uint64_t)ns
+               : 0;
+}
+
 static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_consumer *consumer = item;
-    const bool gone = consumer->step == RB_MQTT_DELETE && (answer->error == RB_MQTT_E_NO_CONSUMER ||
-                                                           answer->error == RB_MQTT_E_NO_STREAM);
-    if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS || gone) {
+    const bool gone =
+        (consumer->step == RB_MQTT_DELETE || consumer->step == RB_MQTT_LOOK) &&
+        (answer->error == RB_MQTT_E_NO_CONSUMER || answer->error == RB_MQTT_E_NO_STREAM);
+    if (consumer->step == RB_MQTT_LOOK && (gone || answer->result == RB_MQTT_DONE)) {
+        consumer->looked_ns = time_of(answer->document);
+        consumer->step = gone ? RB_MQTT_RECOUNT : RB_MQTT_COUNT;
+    } else if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS ||
+               gone) {
         consumer->step = (uint8_t)next_step(consumer);
         if (consumer->step == RB_MQTT_READY) {
             note_state(consumer, answer->document);
@@ -294,7 +310,7 @@ static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *ans
         consumer->step = RB_MQTT_DENIED;
     } else {
         if (consumer->step == RB_MQTT_DELETE && consumer->shared.len > 0) {
-            consumer->step = RB_MQTT_COUNT;
+            consumer->step = RB_MQTT_LOOK;
             consumer->in_doubt = true;
         }
         return answer->result;
@@ -346,7 +362,11 @@ static void send_request(struct rb_mqtt_consumer *consumer)
                          &(struct rb_mqtt_message){ .payload = RB_S("") }, &call);
     } else if (consumer->step == RB_MQTT_QUIT) {
         rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, rb_slice_text(note), 0, &call);
+    } else if (consumer->step == RB_MQTT_LOOK) {
+        rb_mqtt_js_ask(js, "CONSUMER.INFO", RB_MQTT_MESSAGES, consumer->name, &(struct rb_out){ 0 },
+                       &call);
     } else if (consumer->step == RB_MQTT_DELETE) {
+        call.number = consumer->looked_ns;
         call.once = consumer->shared.len > 0; /* each attempt needs a new count */
         const bool pubrels = rb_slice_starts(rb_slice_text(consumer->name), PUBREL_PREFIX);
         rb_mqtt_js_ask(js, "CONSUMER.DELETE", pubrels ? RB_MQTT_PUBRELS : RB_MQTT_MESSAGES,

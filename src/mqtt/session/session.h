@@ -263,6 +263,7 @@ enum rb_mqtt_consumer_step {
     RB_MQTT_READY,
     RB_MQTT_DENIED,
     RB_MQTT_QUIT, /* a shared one: the session removes its note */
+    RB_MQTT_LOOK,
     RB_MQTT_COUNT,
     RB_MQTT_DELETE,
     RB_MQTT_RECOUNT, /* a member may have joined meanwhile */
@@ -279,9 +280,10 @@ struct rb_mqtt_consumer {
     char token[RB_NUID_LEN + 1];  /* of a shared one, names the member */
     char name[RB_MQTT_CONSUMER_NAME_MAX];
     uint64_t next_number; /* the consumer sequence of its next delivery; 0: not known yet */
-    uint64_t number;   /* of the writer, in the subject of an own one's deliveries; 0: none yet */
-    uint64_t awaited;  /* messages that were waiting when the session resumed, and have not come */
-    uint64_t last_seq; /* of its last delivery */
+    uint64_t number;    /* of the writer, in the subject of an own one's deliveries; 0: none yet */
+    uint64_t awaited;   /* messages that were waiting when the session resumed, and have not come */
+    uint64_t last_seq;  /* of its last delivery */
+    uint64_t looked_ns; /* of a shared one: the leader's time at LOOK */
     uint8_t step;
     bool memory, has_members;
     bool in_doubt; /* a DELETE has had no answer */

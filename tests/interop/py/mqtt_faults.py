@@ -145,14 +145,22 @@ def moves_of_a_consumer(t):
 
 
 def late_delete_of_a_group(t):
-    """A member that has found the group empty cannot delete the consumer of one that has joined since."""
+    """A member that has found the group empty cannot delete the consumer of one that has joined since, and is away."""
     t.serve()
-    member, nats = t.client().subscribe("$share/g/jobs", 1), t.nats()
-    reply = "$MQTT.JSA.late"
+    nats = t.nats()
+    sid = spy(nats, "$JS.API.CONSUMER.DELETE.>")
+    t.client().subscribe("$share/g/jobs", 1).disconnect()
+    late = hear(nats, sid)
+    expect(timing.until(lambda: not consumers(nats)), "the consumer stays")
+    t.session().subscribe("$share/g/jobs", 1).disconnect()
+    expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
+    pub = t.client()
+    pub.publish("jobs", "waits", 1)
+    reply = "$MQTT.JSA.late" + late.reply[-49:]
     spy(nats, reply)
-    nats.publish("$JS.API.CONSUMER.DELETE.%s.%s" % (MESSAGES, consumers(nats)[0]["name"]), reply=reply)
+    nats.publish(late.subject, reply=reply)
     same(json.loads(nats.answer(reply).body)["error"]["err_code"], 10013)
-    same(member.rest(member, "jobs", 1), [])
+    same(t.resume().payloads(1), ["waits"])
 
 
 def leaving_at_once(t):
