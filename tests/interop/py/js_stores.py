@@ -143,6 +143,25 @@ def an_encrypted_store_needs_its_key(binary, top):
     expect_export(binary, top / "out/$G/S", seqs)
 
 
+def a_store_is_exported_in_the_middle_of_a_conversion(binary, top):
+    """The log has its new form, the stream's files have the old one, and the mark is empty."""
+    for name, before, after in (("on", "", KEY), ("next", KEY, "key: next, prev_" + KEY), ("off", KEY, "prev_" + KEY)):
+        store, config = top / name / "store", top / "server.conf"
+        seqs = killed_store(binary, store, before)
+        with server_of(binary, store, before):
+            pass  # from here on a start changes no file of the stream
+        streams = store / "jetstream/0/streams"
+        shutil.copytree(streams, top / name / "old")
+        with server_of(binary, store, after):
+            pass
+        shutil.copytree(top / name / "old", streams, dirs_exist_ok=True)
+        (store / "jetstream/0/encryption").write_bytes(b"")
+        config.write_text("jetstream { %s }" % after)
+        said = read_only(binary, store, "-c", config, "--export-store", store, top / name / "out")
+        expect("was being changed" in said, said)
+        expect_export(binary, top / name / "out/$G/S", seqs)
+
+
 def backups_go_past_a_damaged_message(binary, top):
     store = top / "store"
     seqs = killed_store(binary, store)
@@ -204,12 +223,14 @@ def a_missing_home_is_unhealthy_until_it_is_noted(binary, top):
 def stores_of_earlier_releases_are_exported(binary, top):
     archives = sorted(COMPAT.glob("*-*.tar.gz"))
     expect(archives, "no archives in %s" % COMPAT)
-    for archive in [one for one in archives if "keys" not in one.name]:
+    (top / "key.conf").write_text('jetstream { key: "no secret" }')
+    for archive in archives:
+        keys = ("-c", top / "key.conf") if "keys" in archive.name else ()
         with tarfile.open(archive) as packed:
             packed.extractall(top / archive.name)
         for lock in (top / archive.name).rglob("jetstream/lock"):
             out = pathlib.Path(tempfile.mkdtemp(dir=top))
-            said = read_only(binary, lock.parent, "--export-store", lock.parent, out)
+            said = read_only(binary, lock.parent, *keys, "--export-store", lock.parent, out)
             counts = re.findall(r": (\d+) messages up to (\d+), (\d+) consumers, in ([^,\n]+)", said)
             expect(counts, said)
             with tempfile.TemporaryDirectory() as store, server_of(binary, store) as server, jetstream.Js(server) as js:
@@ -316,7 +337,8 @@ def cases(binary):
             with tempfile.TemporaryDirectory() as top:
                 check(binary, pathlib.Path(top))
         return timing.timed(whole) if timing.is_timed(check) else whole
-    every = (an_export_has_what_only_the_log_has, an_encrypted_store_needs_its_key, backups_go_past_a_damaged_message,
+    every = (an_export_has_what_only_the_log_has, an_encrypted_store_needs_its_key,
+             a_store_is_exported_in_the_middle_of_a_conversion, backups_go_past_a_damaged_message,
              a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
              a_missing_home_is_unhealthy_until_it_is_noted, stores_of_earlier_releases_are_exported,
              the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,
