@@ -166,6 +166,13 @@ def judge(name, qos, got, publishers, ordered=True):
         last[topic] = number
 
 
+def is_drained(nodes):
+    """All replicas have to agree: that of a server that has just started may be empty because it is behind."""
+    states = [stream["state"] for node in nodes for account in node.page("/jsz?accounts=1&streams=1").get("account_details", [])
+              for stream in account.get("stream_detail", []) if stream["name"] == "$MQTT_msgs"]
+    return len(states) == len(nodes) and all((one["messages"], one["last_seq"]) == (0, states[0]["last_seq"]) for one in states)
+
+
 def play(t, nodes, options):
     chance = random.Random(options.seed)
     publishers = [Publisher(nodes, chance, "p%d%d" % (version, qos), version, qos) for version in (4, 5) for qos in (1, 2)]
@@ -203,7 +210,7 @@ def play(t, nodes, options):
             else:
                 chance.choice(actors).fault = chance.choice(("drop", "leave", "take over"))
     wait(lambda: all(one.count >= one.limit and not one.open for one in publishers), "messages stay unanswered")
-    wait(lambda: mqtt_servers.contents(nodes[0]).get("$MQTT_msgs", [1])[0] == 0, "messages stay undelivered")
+    wait(lambda: is_drained(nodes), "messages stay undelivered")
     for actor in actors:
         actor.ends = True
     for actor in actors:
