@@ -35,16 +35,15 @@
 
 void rb_js_check_source(const struct rb_js_source *source)
 {
-    const enum rb_js_source_state state = source->state;
     rb_assert_slow(source->applied <= source->proposed);
-    rb_assert_slow(source->applied == source->proposed || state >= RB_JS_SOURCE_PULLING);
-    rb_assert_slow(source->hears_messages == (state == RB_JS_SOURCE_PULLING) ||
-                   state == RB_JS_SOURCE_STOPPING);
+    rb_assert_slow(source->applied == source->proposed || source->state >= RB_JS_SOURCE_PULLING);
+    rb_assert_slow(source->hears_messages == (source->state == RB_JS_SOURCE_PULLING) ||
+                   source->state == RB_JS_SOURCE_STOPPING);
     rb_assert_slow(source->confirm_to[0] == '\0' || source->confirm_at <= source->proposed);
     /* What it would confirm is proposed, or known to be in the copy. */
-    rb_assert_slow(state != RB_JS_SOURCE_PULLING || source->last_seq <= source->expected);
-    rb_assert_slow(state == RB_JS_SOURCE_ENDED || state == RB_JS_SOURCE_STOPPING ||
-                   state == RB_JS_SOURCE_WAITING || source->token[0] != '\0' ||
+    rb_assert_slow(source->state != RB_JS_SOURCE_PULLING || source->last_seq <= source->expected);
+    rb_assert_slow(source->state == RB_JS_SOURCE_ENDED || source->state == RB_JS_SOURCE_STOPPING ||
+                   source->state == RB_JS_SOURCE_WAITING || source->token[0] != '\0' ||
                    source->hears_messages);
 }
 

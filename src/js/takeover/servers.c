@@ -171,7 +171,7 @@ void rb_js_takeover_stand_by(struct rb_js_takeover *takeover)
 {
     for (bool answered = takeover->manifest != NULL;
          !takeover->stops && (takeover->awaits || !answered);) {
-        uint64_t sum;
+        uint64_t sum = 0;
         pthread_mutex_lock(&takeover->lock);
         const bool all = takeover->awaits && sum_counts(takeover, &sum);
         const bool asked = takeover->wanted && !answered;
