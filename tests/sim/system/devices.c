@@ -419,6 +419,8 @@ static bool read_nats(struct world *w)
     if (nats->peer != NULL &&
         (w->servers[d->nats_host].unreachable || rb_sim_peer_ended(nats->peer))) {
         client_close(nats);
+        /* The next subscription is another one: a route that was cut may still hold a copy for its server. */
+        ledger_forget(w, d->nats_target);
     }
     const size_t len = nats->peer == NULL ? 0
                                           : rb_sim_peer_recv(nats->peer, nats->in + nats->in_len,

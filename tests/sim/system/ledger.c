@@ -48,6 +48,13 @@ void ledger_arrive(struct world *w, uint32_t number, uint32_t target)
     w->totals->arrivals++;
 }
 
+void ledger_forget(struct world *w, uint32_t target)
+{
+    for (uint32_t number = 0; number < w->ledger.entry_count; number++) {
+        w->ledger.entries[number].targets[target].arrived = false;
+    }
+}
+
 bool ledger_owes(const struct world *w, uint32_t number, uint32_t target)
 {
     const struct ledger_entry *entry = &w->ledger.entries[number];

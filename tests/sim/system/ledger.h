@@ -46,6 +46,8 @@ void ledger_expect(struct world *w, uint32_t number, uint32_t target, enum promi
 void ledger_acknowledge(struct world *w, uint32_t number);
 /** Rule 1. `number` comes from a server, and may be anything. */
 void ledger_arrive(struct world *w, uint32_t number, uint32_t target);
+/** Another receiver takes the place of a target that is owed nothing: what has arrived may arrive again. */
+void ledger_forget(struct world *w, uint32_t target);
 /** The message need not arrive, though it may. `why` goes to the trace. */
 void ledger_excuse(struct world *w, uint32_t number, uint32_t target, const char *why);
 /** Whether the target has yet to get an acknowledged message. */
