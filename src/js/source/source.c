@@ -167,6 +167,9 @@ static void ask_when_due(struct rb_js_source *source)
     if (source->stream->inside->restoring) {
         return; /* rb_js_sources_resume() continues */
     }
+    if (!rb_js_held_compared(source)) {
+        return;
+    }
     if (source->try_ns > js->now_ns) {
         rb_js_source_arm(source, source->try_ns);
     } else if (js->asks >= ASKS_MAX) {

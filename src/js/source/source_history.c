@@ -7,9 +7,13 @@
  *    goes back with its origin. A mirror keeps sequences, so it stops.
  * 2. Any other message is held: it is neither stored nor confirmed until a later one proves that the copy has it. The
  *    position's message does so, and for a mirror each message that it still has.
- * 3. Without such a proof, held messages count as repeats if the origin's times can be trusted. Otherwise a source
- *    takes all that the origin has as new, and a mirror stops.
- * 4. A consumer without confirmations starts behind the position's time, or at the beginning where a proof is needed.
+ * 3. Without such a proof, held messages count as repeats if the origin keeps them and its times can be trusted.
+ *    Otherwise a source takes all that the origin has as new, and a mirror stops.
+ * 4. An origin that removes what is confirmed may have had a wrong clock without a trace. Before a source takes its
+ *    messages as new for that reason alone, it looks for them in its own stream. If they are there, the last is a proof.
+ * 5. A position of release 0.3.0 or of nats-server has no time. Held messages that the stream lacks then count as
+ *    repeats if they are not later than its last message. Workers may have removed them, and would get them twice.
+ * 6. A consumer without confirmations starts behind the position's time, or at the beginning where a proof is needed.
  */
 #include "js/source/source_inside.h"
 
@@ -24,20 +28,37 @@ struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source
     return place;
 }
 
+/* Invariants 4 and 5. */
+static void take_comparison(struct rb_js_source_history *history)
+{
+    const bool timed = history->time_ns != 0 && !history->approximate;
+    if (history->comparison == RB_JS_COMPARED_SAME ||
+        (history->comparison == RB_JS_COMPARED_MISSING && !timed &&
+         history->held.last_ns <= history->stored_ns + SKEW_NS)) {
+        history->proven_seq = history->held.last_seq;
+        history->proven_ns = history->held.last_ns;
+    } else {
+        history->fresh |= history->comparison != RB_JS_COMPARED_NOTHING;
+    }
+    history->comparison = RB_JS_COMPARED_NOTHING;
+}
+
 void rb_js_history_begin(struct rb_js_source *source)
 {
     struct rb_js_source_history *history = &source->history;
     struct rb_js_source_header place = rb_js_history_place(source);
     struct rb_msgstore_state state;
+    rb_msgstore_state(source->stream->store, &state);
+    take_comparison(history);
     if (source->role == RB_JS_MIRROR) {
-        rb_msgstore_state(source->stream->store, &state);
         place.seq = state.last_seq;
         place.time_ns = state.last_ns;
     }
     source->expected = place.seq;
     history->time_ns = place.time_ns;
     history->approximate = place.approximate;
-    history->held = false;
+    history->stored_ns = history->stored_ns == 0 ? state.last_ns : history->stored_ns;
+    history->held = (struct rb_js_source_run){ 0 };
     history->fresh |= history->replaced && place.time_ns == 0;
 }
 
@@ -61,7 +82,7 @@ static bool needs_proof(const struct rb_js_source *source)
            (source->history.replaced && (source->config->external != NULL || source->confirms));
 }
 
-/* Invariant 4. */
+/* Invariant 6. */
 static enum rb_js_source_start choose_start(const struct rb_js_source *source)
 {
     const struct rb_js_source_history *history = &source->history;
@@ -117,11 +138,17 @@ static enum rb_js_verdict start_over(struct rb_js_source *source)
 
 bool rb_js_history_settle(struct rb_js_source *source)
 {
-    if (source->history.held && needs_proof(source)) {
-        return start_over(source) != RB_JS_VERDICT_STOP;
+    if (source->history.held.count == 0 || !(source->confirms || needs_proof(source))) {
+        source->history.held = (struct rb_js_source_run){ 0 };
+        return true;
     }
-    source->history.held = false;
-    return true;
+    if (needs_proof(source) || source->role == RB_JS_MIRROR) {
+        (void)start_over(source);
+    } else { /* invariant 4 */
+        rb_js_held_compare(source);
+        rb_js_source_again(source, 0);
+    }
+    return false;
 }
 
 /* The time that the copy knows of the origin's message `seq`; 0: none. */
@@ -136,34 +163,35 @@ static uint64_t known_ns(const struct rb_js_source *source, uint64_t seq)
 
 static enum rb_js_verdict judge_new(struct rb_js_source *source, uint64_t time_ns)
 {
-    if (source->history.held && time_ns < source->history.time_ns && !source->history.approximate) {
+    if (source->history.held.count > 0 && time_ns < source->history.time_ns &&
+        !source->history.approximate) {
         return start_over(source); /* the origin's clock has stepped back */
     }
     return rb_js_history_settle(source) ? RB_JS_VERDICT_NEW : RB_JS_VERDICT_STOP;
 }
 
-enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source, uint64_t seq, uint64_t time_ns)
+enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source,
+                                       const struct rb_js_arrival *message)
 {
     struct rb_js_source_history *history = &source->history;
+    const uint64_t seq = message->seq, time_ns = message->time_ns;
     const bool mirror = source->role == RB_JS_MIRROR;
     if (seq > source->expected || (history->fresh && !mirror)) {
         return judge_new(source, time_ns);
     }
     const uint64_t known = known_ns(source, seq), latest = latest_ns(source);
-    if (time_ns <= known && (history->approximate || known - time_ns < INDEX_ROUNDING_NS)) {
-        history->held = false;
+    if ((seq == history->proven_seq && time_ns == history->proven_ns) ||
+        (time_ns <= known && (history->approximate || known - time_ns < INDEX_ROUNDING_NS))) {
+        history->held = (struct rb_js_source_run){ 0 };
         return RB_JS_VERDICT_REPEAT;
     }
-    if (latest == 0 && !mirror) { /* a position of release 0.3.0, or of nats-server */
-        return RB_JS_VERDICT_REPEAT;
-    }
-    if (time_ns > latest) { /* invariant 1 */
+    if (time_ns > latest && (latest != 0 || mirror)) { /* invariant 1 */
         return mirror ? stop_mirror(source) : judge_new(source, time_ns);
     }
     if (known != 0) {
         return start_over(source);
     }
-    history->held = true;
+    rb_js_run_add(&history->held, message);
     return RB_JS_VERDICT_REPEAT;
 }
 

@@ -1,6 +1,7 @@
 /* source_inside.h - declarations shared by the files of sources: source.c (start, retry, end),
  * source_set.c (the configured set), source_message.c (messages), source_request.c (requests to the
- * origin), source_listen.c (subjects), source_history.c (repeats and new messages). */
+ * origin), source_listen.c (subjects), source_history.c (repeats and new messages),
+ * source_compare.c (held messages against stored ones). */
 #pragma once
 
 #include "js/source/source.h"
@@ -20,6 +21,26 @@ enum rb_js_source_form {
 enum rb_js_source_start { RB_JS_START_FIRST, RB_JS_START_BY_TIME, RB_JS_START_BY_SEQ };
 enum rb_js_verdict { RB_JS_VERDICT_NEW, RB_JS_VERDICT_REPEAT, RB_JS_VERDICT_STOP };
 
+enum rb_js_comparison {
+    RB_JS_COMPARED_NOTHING,
+    RB_JS_COMPARING,
+    RB_JS_COMPARED_SAME,
+    RB_JS_COMPARED_OTHERS,  /* the stream has other messages from these sequences */
+    RB_JS_COMPARED_MISSING, /* it has more or fewer from these sequences */
+};
+
+/** A message of the origin, with its sequence and time there. */
+struct rb_js_arrival {
+    uint64_t seq, time_ns, consumer_seq, pending;
+    struct rb_slice subject, header, body;
+};
+
+/** Messages of the origin, in their order. */
+struct rb_js_source_run {
+    uint64_t count, hash;
+    uint64_t first_seq, first_ns, last_seq, last_ns;
+};
+
 /** What a source knows of its origin's history. The next new message resets it. */
 struct rb_js_source_history {
     uint64_t time_ns;              /* of the message at `expected`; 0: unknown */
@@ -29,7 +50,13 @@ struct rb_js_source_history {
     bool replaced;                 /* the origin has another identity than the position */
     bool behind;                   /* the origin's clock is behind the position's time */
     bool fresh;                    /* all that the origin has counts as new */
-    bool held;                     /* messages were taken for repeats without proof */
+    struct rb_js_source_run held;  /* messages that may be repeats, and have no proof yet */
+    uint64_t stored_ns; /* of the stream's last message, when the source began to wait for one */
+    uint64_t proven_seq, proven_ns; /* the last message that a comparison has found */
+    enum rb_js_comparison comparison;
+    uint64_t compared_seq;         /* of the stream, where the comparison goes on; 0: nowhere */
+    struct rb_js_source_run found; /* by the comparison so far */
+    bool differs;                  /* it has found other messages from the held sequences */
 };
 
 enum rb_js_source_state {
@@ -129,11 +156,19 @@ uint64_t rb_js_history_start(struct rb_js_source *source);
  */
 bool rb_js_history_accepts(struct rb_js_source *source, uint64_t passed_seq, int64_t origin_now_ns);
 /** With RB_JS_VERDICT_STOP the source has stopped. */
-enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source, uint64_t seq, uint64_t time_ns);
+enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source,
+                                       const struct rb_js_arrival *message);
 /** Decides on held messages when no proof will come. False: the source has stopped. */
 bool rb_js_history_settle(struct rb_js_source *source);
 /** Call when a new message was proposed. */
 void rb_js_history_advance(struct rb_js_source *source, uint64_t seq, uint64_t time_ns);
+
+/* source_compare.c */
+void rb_js_run_add(struct rb_js_source_run *run, const struct rb_js_arrival *message);
+/** Begins to look for history.held in the stream. The source must stop. */
+void rb_js_held_compare(struct rb_js_source *source);
+/** True: no comparison is under way. Otherwise the source's timer follows. */
+bool rb_js_held_compared(struct rb_js_source *source);
 
 /* source_set.c */
 /** Frees a source that has ended and has nothing in flight. */

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "js/source/source_inside.h"
+#include "js/stream/publish.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
@@ -40,7 +41,7 @@ static void confirm_later(struct rb_js_source *source, struct rb_slice to)
     source->confirm_fields[0] = '\0';
     source->confirmed_seq = source->consumer_seq;
     /* a consumer of a work queue reads this as an acknowledgement */
-    if (source->last_seq > 0 && !source->history.held) {
+    if (source->last_seq > 0 && source->history.held.count == 0) {
         (void)snprintf(source->confirm_fields, sizeof(source->confirm_fields),
                        "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                        (unsigned long long)source->consumer_seq,
@@ -164,14 +165,8 @@ static void put_lines(struct rb_writer *out, const struct rb_js_source *source,
     }
 }
 
-/* A received message in the form in which it will be stored. */
-struct arrival {
-    uint64_t seq, time_ns, consumer_seq, pending;
-    struct rb_slice subject, header, body;
-};
-
 static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
-                       const struct arrival *arrival)
+                       const struct rb_js_arrival *arrival)
 {
     rb_write_slice(out, SOURCE_HEADER);
     rb_write_slice(out, source->key.origin);
@@ -190,8 +185,20 @@ static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
     rb_write_slice(out, RB_S("\r\n"));
 }
 
-/* `timed`: see RB_JS_SOURCE_TIMES_BYTES. */
-static enum rb_err propose(struct rb_js_source *source, const struct arrival *arrival, bool timed)
+/* Release 0.3.0 moves the position past a message that the stream refuses for good, so the leader tries it first. */
+static bool is_refused(struct rb_js_stream *stream, const struct rb_command *command,
+                       struct rb_js_error *ret_why)
+{
+    struct rb_js_outcome outcome;
+    struct rb_js_trial trial;
+    rb_js_outcome_begin(&outcome);
+    rb_js_publish_try(stream, command, &outcome, &trial);
+    *ret_why = outcome.error;
+    return outcome.error.code != 0;
+}
+
+/* `timed`: see RB_JS_SOURCE_TIMES_BYTES. False: the source has stopped. */
+static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arrival, bool timed)
 {
     struct rb_js_stream *stream = source->stream;
     struct rb_js_pools *pools = &rb_js_source_js(source)->pools;
@@ -202,7 +209,8 @@ static enum rb_err propose(struct rb_js_source *source, const struct arrival *ar
     size_t subject_len = map_subject(source, arrival->subject, subject);
     uint8_t *bytes = subject_len == 0 ? NULL : rb_js_pools_take(pools, cap);
     if (bytes == NULL) {
-        return subject_len == 0 ? RB_ERR_LIMIT : RB_ERR_MEMORY;
+        not_proposed(source, subject_len == 0 ? RB_ERR_LIMIT : RB_ERR_MEMORY);
+        return false;
     }
     struct rb_writer out = rb_writer_over(bytes, cap);
     put_lines(&out, source, arrival->header);
@@ -233,13 +241,22 @@ static enum rb_err propose(struct rb_js_source *source, const struct arrival *ar
         command.seq = arrival->seq;
         command.time_ns = arrival->time_ns;
     }
+    struct rb_js_error why;
+    if (!timed && source->role == RB_JS_SOURCE && is_refused(stream, &command, &why)) {
+        rb_js_pools_give(pools, bytes, cap);
+        not_stored(source, &why);
+        return false;
+    }
     enum rb_err err = stream->config->storage == RB_JS_FILE &&
                               rb_msgstore_home_pressure(rb_js_source_js(source)->store_home)
                           ? RB_ERR_FULL
                           : rb_js_group_propose_reply(&stream->group, &command, applied, source,
                                                       rb_slice_of(NULL, 0));
     rb_js_pools_give(pools, bytes, cap);
-    return err;
+    if (err != RB_OK) {
+        not_proposed(source, err);
+    }
+    return err == RB_OK;
 }
 
 /* Checks the subject, because any client that may publish to the deliver subject could choose where
@@ -295,7 +312,8 @@ static void take_heartbeat(struct rb_js_source *source, struct rb_slice block)
         rb_js_source_failed(source); /* a message was missed */
         return;
     }
-    if (!rb_js_history_settle(source)) {
+    /* A consumer that wants confirmations may only be slow; it asks when it has to wait. */
+    if (!source->confirms && !rb_js_history_settle(source)) {
         return;
     }
     source->delay_ns -= source->delay_ns / DELAY_DECAY;
@@ -311,7 +329,7 @@ static void take_heartbeat(struct rb_js_source *source, struct rb_slice block)
 
 /* Reads the reply subject: $JS.ACK.<stream>.<consumer>.<delivered>.<seq>.<consumer
  * seq>.<time>.<pending>, or with domain and account before the stream. */
-static bool read_reply(struct rb_slice reply, struct arrival *ret_arrival)
+static bool read_reply(struct rb_slice reply, struct rb_js_arrival *ret_arrival)
 {
     struct rb_slice words[TOKENS_MAX];
     struct rb_tokens tokens = rb_tokens_over(reply);
@@ -329,7 +347,7 @@ static bool read_reply(struct rb_slice reply, struct arrival *ret_arrival)
 
 static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
 {
-    struct arrival arrival = {
+    struct rb_js_arrival arrival = {
         .subject = msg->shown.len > 0 ? msg->shown : msg->subject,
         .header = rb_slice_of(msg->payload.ptr, msg->header_len),
         .body = rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len),
@@ -346,11 +364,10 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
         return;
     }
     const bool timed = rb_js_stream_release(source->stream) != RB_JS_RELEASE_OLD;
-    const enum rb_js_verdict verdict = rb_js_history_judge(source, arrival.seq, arrival.time_ns);
-    const enum rb_err err = verdict == RB_JS_VERDICT_NEW ? propose(source, &arrival, timed) : RB_OK;
-    source->lag = arrival.pending + (verdict == RB_JS_VERDICT_STOP || err != RB_OK);
-    if (err != RB_OK) {
-        not_proposed(source, err);
+    const enum rb_js_verdict verdict = rb_js_history_judge(source, &arrival);
+    const bool refused = verdict == RB_JS_VERDICT_NEW && !propose(source, &arrival, timed);
+    source->lag = arrival.pending + (verdict == RB_JS_VERDICT_STOP || refused);
+    if (refused) {
         return;
     }
     flows(source);

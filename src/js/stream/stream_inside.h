@@ -256,6 +256,7 @@ struct rb_js_stream_inside {
     struct rb_chore making;   /* creates the sources of a long list */
     uint32_t sources_made;    /* sources created so far, in the configuration's order */
     bool restoring;           /* being restored: pulls no messages, expires none */
+    struct rb_msgstore_wait compared; /* of sources that read the stream; they poll */
     /* batches */
     struct rb_list batches; /* struct rb_js_batch, oldest activity first */
     uint32_t batch_count;

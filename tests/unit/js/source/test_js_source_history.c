@@ -9,6 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/source/source_inside.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -19,7 +20,7 @@
 
 struct origin {
     struct js_rig *rig;
-    const char *identity, *ack_policy;
+    const char *identity, *ack_policy, *body;
     uint32_t clock_s, passed_seq, consumer_seq;
     char reply[64], deliver[64], subject[128], request[1024]; /* of the last request */
 };
@@ -27,9 +28,11 @@ struct origin {
 static int setup(void **state)
 {
     static struct origin origin;
-    origin = (struct origin){
-        .rig = js_rig_new(29), .identity = "first", .ack_policy = "flow_control", .clock_s = LATE
-    };
+    origin = (struct origin){ .rig = js_rig_new(29),
+                              .identity = "first",
+                              .ack_policy = "flow_control",
+                              .body = "m",
+                              .clock_s = LATE };
     js_rig_listen(origin.rig, "far.CONSUMER.CREATE.>");
     js_rig_listen(origin.rig, "$JS.FC.test");
     *state = &origin;
@@ -90,7 +93,9 @@ static void deliver(struct origin *o, uint32_t from, uint32_t to, uint32_t time_
         char reply[96];
         (void)snprintf(reply, sizeof(reply), "$JS.ACK.O.c.1.%u.%u.%u000000000.0", seq,
                        ++o->consumer_seq, time_s + seq - from);
-        js_rig_publish(o->rig, o->deliver, reply, NULL, "m");
+        js_rig_begin(o->rig);
+        (void)rb_account_deliver(o->rig->account, rb_slice_text(o->deliver), RB_S("o"),
+                                 rb_slice_text(reply), 0, rb_slice_text(o->body));
     }
     js_rig_advance(o->rig, SECOND_NS / 100);
 }
@@ -124,7 +129,9 @@ static void expect_info(struct origin *o, const char *wanted)
 static struct origin *copy_ten(void **state, const char *config)
 {
     struct origin *o = *state;
-    js_rig_make(o->rig, config);
+    if (config != NULL) {
+        js_rig_make(o->rig, config);
+    }
     grant(o);
     deliver(o, 1, 10, 21);
     assert_int_equal(confirmed(o), 10);
@@ -149,9 +156,12 @@ static void repeats_are_confirmed_when_the_position_proves_them(void **state)
 static void source_goes_back_with_its_origin(void **state)
 {
     struct origin *o = copy_ten(state, SOURCE);
-    grant(o);
-    deliver(o, 3, 4, 23); /* still in the backup */
-    deliver(o, 5, 12, 41);
+    for (uint32_t i = 0; i < 2; i++) {
+        grant(o);
+        deliver(o, 3, 4, 23); /* still in the backup */
+        deliver(o, 5, 12, 41);
+        assert_int_equal(count(o), i == 0 ? 10 : 18); /* first it looks for 3 and 4 */
+    }
     assert_int_equal(confirmed(o), 12);
     assert_int_equal(count(o), 18);
     assert_true(js_rig_logged(o->rig, "had reached its sequence 10, and goes on at 5"));
@@ -230,6 +240,113 @@ static void messages_from_a_clock_that_is_behind_count_as_new(void **state)
     deliver(o, 5, 7, 25);
     assert_int_equal(confirmed(o), 7);
     assert_int_equal(count(o), 13);
+}
+
+/* Delivers 5 to 7 with the times that the copy's have, waits for a confirmation, and does so again. */
+static void deliver_in_doubt(struct origin *o)
+{
+    grant(o);
+    deliver(o, 5, 7, 25);
+    assert_int_equal(confirmed(o), 0);
+    assert_int_equal(confirmed(o), 0);
+    grant(o);
+    deliver(o, 5, 7, 25);
+}
+
+/* The origin has started from an old copy with that copy's time, and its clock is right by now. */
+static void messages_from_a_clock_that_was_behind_count_as_new(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    o->body = "new";
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 13);
+}
+
+static void messages_that_the_stream_has_removed_have_no_proof(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    js_rig_expect(o->rig, "$JS.API.STREAM.MSG.DELETE.C", NULL, "{\"seq\":6}", "\"success\":true");
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 12);
+}
+
+/* They lie behind more of the stream than a turn reads. */
+static void the_backlog_of_an_old_copy_is_found_in_the_stream(void **state)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, "{\"name\":\"C\",\"subjects\":[\"c\"],\"sources\":[" ORIGIN "]}");
+    for (uint32_t i = 0; i < 2500; i++) {
+        js_rig_expect(o->rig, "c", NULL, "own", "\"seq\"");
+    }
+    copy_ten(state, NULL);
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 2510);
+}
+
+static void a_heartbeat_does_not_end_the_wait_for_a_proof(void **state)
+{
+    const struct rb_slice beat = RB_S("NATS/1.0 100 Idle Heartbeat\r\n\r\n");
+    struct origin *o = copy_ten(state, SOURCE);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
+    grant(o);
+    deliver(o, 5, 7, 25);
+    js_rig_publish_bytes(o->rig, o->deliver, NULL, (uint32_t)beat.len, beat);
+    deliver(o, 8, 11, 28);
+    assert_int_equal(confirmed(o), 11);
+    assert_int_equal(count(o), 1);
+}
+
+static void emptied_mirror_confirms_nothing_without_proof(void **state)
+{
+    struct origin *o = copy_ten(state, MIRROR);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 0);
+    expect_info(o, "another history");
+}
+
+/* As release 0.3.0 leaves it. */
+static struct origin *copy_ten_without_times(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
+    struct rb_js_source_header place = rb_js_history_place(RB_CONTAINER(
+        js_rig_stream(o->rig, "C")->inside->sources.next, struct rb_js_source, of_stream));
+    place.time_ns = 0;
+    place.identity = RB_S("first");
+    assert_true(rb_js_place_set(&js_rig_stream(o->rig, "C")->inside->places, &place));
+    rb_js_sources_resume(js_rig_stream(o->rig, "C"));
+    js_rig_forget(o->rig);
+    return o;
+}
+
+static void a_position_without_time_hides_no_other_messages(void **state)
+{
+    struct origin *o = copy_ten_without_times(state);
+    o->body = "new";
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 13);
+}
+
+static void a_position_without_time_repeats_no_finished_job(void **state)
+{
+    struct origin *o = copy_ten_without_times(state);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 0);
+    for (uint32_t i = 0; i < 2; i++) { /* these are later than the stream's last message */
+        deliver(o, 8, 9, 4000000000u);
+        assert_int_equal(confirmed(o), i == 0 ? 0 : 9);
+        if (i == 0) {
+            assert_int_equal(confirmed(o), 0);
+            grant(o);
+        }
+    }
+    assert_int_equal(count(o), 2);
 }
 
 /* Its clock is right by now, but not its message with the position's sequence. */
@@ -368,6 +485,13 @@ int main(void)
         WITH(a_restarted_origin_shows_its_position_before_it_delivers),
         WITH(a_refusal_is_not_passed_by_way_of_the_former_position),
         WITH(messages_from_a_clock_that_is_behind_count_as_new),
+        WITH(messages_from_a_clock_that_was_behind_count_as_new),
+        WITH(messages_that_the_stream_has_removed_have_no_proof),
+        WITH(the_backlog_of_an_old_copy_is_found_in_the_stream),
+        WITH(a_heartbeat_does_not_end_the_wait_for_a_proof),
+        WITH(emptied_mirror_confirms_nothing_without_proof),
+        WITH(a_position_without_time_hides_no_other_messages),
+        WITH(a_position_without_time_repeats_no_finished_job),
         WITH(an_earlier_message_at_the_position_shows_a_wrong_clock),
         WITH(a_restored_origin_repeats_nothing),
         WITH(a_new_origin_is_copied_whatever_its_times),
