@@ -12,7 +12,6 @@
 #include "proto/subject.h"
 
 #define EPOCH_MAX (UINT64_MAX >> 21)
-#define LAST_WILL_BYTES_MAX (128u << 10) /* of a living connection's, which each write repeats */
 
 /* Reading it */
 
@@ -271,8 +270,7 @@ static void put_last_will(struct rb_out *out, const struct rb_mqtt_session *sess
     uint8_t mapped[RB_MAPPED_MAX];
     struct rb_mqtt_message message;
     struct rb_mqtt_will will;
-    if (rb_mqtt_will_preview(session, mapped, &message, &will) &&
-        message.payload.len <= LAST_WILL_BYTES_MAX) {
+    if (rb_mqtt_will_preview(session, mapped, &message, &will)) {
         put_will(out, "last_will", &will);
         if (session->will_expires) {
             rb_out_printf(out, ",\"lifetime\":%u", session->will_expiry_s);

@@ -20,6 +20,8 @@
 #include "mqtt/wire/topic.h"
 #include "proto/reserved.h"
 
+#define WILL_BYTES_MAX (128u << 10) /* with its headers; each write of the record repeats it */
+
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
                                        const struct rb_mqtt_packet *packet)
 {
@@ -36,6 +38,10 @@ struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
     rb_mqtt_write_header(&payload, &facts, packet->properties.bytes);
     message.header_len = (uint32_t)payload.len;
     rb_out_put(&payload, packet->payload);
+    if (payload.len > WILL_BYTES_MAX) {
+        rb_out_deinit(&payload);
+        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "will exceeds 128 KiB" };
+    }
     message.payload = rb_out_slice(&payload);
     message.reply = facts.reply;
     session->conn_will =
