@@ -314,6 +314,7 @@ def check_burst(binary):
             subject = "in%d" % at
             near.create("S%d" % at, subjects=[subject], placement={"tags": ["n%d" % at]})
             far.until(subject)
+            far.client.sock.settimeout(timing.LIMIT)  # of the send, which is slowed
             far.client.send(b"PUB %s 500\r\n%s\r\n" % (subject.encode(), bytes(500)) * count)
             last = far.ask(subject)
             expect(last.get("seq") == count + 2, "the last publish gets %r" % last)

@@ -22,6 +22,11 @@ static bool is_clean(uint32_t index)
     return index == SENSOR_COUNT - 1;
 }
 
+static uint64_t cut_count(const struct world *w)
+{
+    return w->totals->faults[FAULT_CUT] + w->totals->faults[FAULT_ONE_WAY_CUT];
+}
+
 void devices_begin(struct world *w)
 {
     static const char *const names[] = { "the QoS 2 reader", "the QoS 1 reader", "the QoS 0 reader",
@@ -37,6 +42,7 @@ void devices_begin(struct world *w)
                                            : ledger_target(w, names[i - SENSOR_COUNT]);
     }
     devices.nats_target = ledger_target(w, "the NATS subscriber");
+    devices.cuts_before = cut_count(w);
 }
 
 void devices_end(struct world *w)
@@ -419,8 +425,10 @@ static bool read_nats(struct world *w)
     if (nats->peer != NULL &&
         (w->servers[d->nats_host].unreachable || rb_sim_peer_ended(nats->peer))) {
         client_close(nats);
-        /* The next subscription is another one: a route that was cut may still hold a copy for its server. */
-        ledger_forget(w, d->nats_target);
+        /* A route that was cut may still hold a copy for the server of the next subscription. */
+        if (cut_count(w) > d->cuts_before) {
+            ledger_forget(w, d->nats_target);
+        }
     }
     const size_t len = nats->peer == NULL ? 0
                                           : rb_sim_peer_recv(nats->peer, nats->in + nats->in_len,

@@ -63,6 +63,7 @@ struct devices {
     struct device all[DEVICE_COUNT];
     struct client nats;
     uint32_t nats_host, nats_target;
+    uint64_t cuts_before; /* in earlier seeds */
     uint8_t qos[LEDGER_ENTRIES_MAX];
     uint64_t looked_ns; /* for the retained messages */
     bool calm;          /* rule 5 holds, */
