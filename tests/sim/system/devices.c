@@ -22,11 +22,6 @@ static bool is_clean(uint32_t index)
     return index == SENSOR_COUNT - 1;
 }
 
-static uint64_t cut_count(const struct world *w)
-{
-    return w->totals->faults[FAULT_CUT] + w->totals->faults[FAULT_ONE_WAY_CUT];
-}
-
 void devices_begin(struct world *w)
 {
     static const char *const names[] = { "the QoS 2 reader", "the QoS 1 reader", "the QoS 0 reader",
@@ -42,7 +37,6 @@ void devices_begin(struct world *w)
                                            : ledger_target(w, names[i - SENSOR_COUNT]);
     }
     devices.nats_target = ledger_target(w, "the NATS subscriber");
-    devices.cuts_before = cut_count(w);
 }
 
 void devices_end(struct world *w)
@@ -83,7 +77,8 @@ static void connect_device(struct world *w, struct device *device)
     struct mqtt_packet will = { .qos = 2, .retain = true };
     char name[16];
     device->host = seed_below(&w->seed, w->server_count);
-    if (!w->servers[device->host].node.listens) {
+    if (!w->servers[device->host].node.listens ||
+        (w->devices->shunned && device->host == w->devices->faulty)) {
         return;
     }
     if (index < SENSOR_COUNT) {
@@ -151,12 +146,13 @@ static uint16_t free_id(const struct device *sensor)
     return (uint16_t)__builtin_ctz(~used);
 }
 
-static void publish(struct world *w, struct device *sensor)
+void device_publish(struct world *w, struct device *sensor, bool exact)
 {
-    const uint32_t index = index_of(w, sensor), topic = seed_below(&w->seed, TOPIC_COUNT);
+    const uint32_t index = index_of(w, sensor),
+                   topic = exact ? 0 : seed_below(&w->seed, TOPIC_COUNT);
     const uint32_t entry = ledger_open(w);
     struct mqtt_packet message = { .id = free_id(sensor), .retain = topic == 2 };
-    message.qos = (uint8_t)(message.retain ? 2 - index % 2 : seed_below(&w->seed, 3));
+    message.qos = (uint8_t)(exact ? 2 : message.retain ? 2 - index % 2 : seed_below(&w->seed, 3));
     (void)snprintf(message.topic, sizeof(message.topic), "d/%u/%c", index, "abv"[topic]);
     (void)snprintf(message.body, sizeof(message.body), "#%u;", entry);
     seed_trace(&w->seed, "d%u publishes %u to %s with QoS %u and id %u", index, entry,
@@ -218,7 +214,7 @@ static void step(struct world *w, struct device *device)
     struct devices *d = w->devices;
     const uint32_t index = index_of(w, device);
     const uint64_t patience_ns =
-        d->calm && device->host != d->faulty ? CALM_PATIENCE_NS : PATIENCE_NS;
+        d->calm && device->host != d->faulty ? CALM_PATIENCE_NS : PATIENCE_NS << device->gave_up;
     if (device->client.peer == NULL) {
         if (w->now_ns >= device->away_ns) {
             connect_device(w, device);
@@ -227,6 +223,7 @@ static void step(struct world *w, struct device *device)
         if (patience_ns == CALM_PATIENCE_NS) { /* rule 5 */
             seed_fail(&w->seed, "the healthy n%u does not answer d%u", device->host, index);
         }
+        device->gave_up += !device->accepted && device->gave_up < 2;
         device_drop(w, device, 0);
     } else if (!device->accepted) {
         return;
@@ -239,7 +236,7 @@ static void step(struct world *w, struct device *device)
                device->flight_count < FLIGHTS_MAX &&
                w->ledger.entry_count < LEDGER_ENTRIES_MAX - ENTRIES_SPARE &&
                seed_chance(&w->seed, 100)) {
-        publish(w, device);
+        device_publish(w, device, false);
     } else if (!waits(device) && index == READER_LIVE && w->now_ns >= d->looked_ns + LOOK_NS) {
         d->looked_ns = w->now_ns;
         device_subscribe(w, device);
@@ -278,6 +275,7 @@ static void take_connack(struct world *w, struct device *device, const struct mq
                   packet->present ? "present" : "gone");
     }
     device->accepted = device->known = true;
+    device->gave_up = 0;
     if (index < SENSOR_COUNT) {
         resume_sensor(w, device);
     } else if (!device->subscribed || seed_chance(&w->seed, 500)) {
@@ -356,7 +354,11 @@ static void take_message(struct world *w, struct device *reader, const struct mq
         if (index <= READER_LEAST) {
             check_order(w, reader, from, topic, number);
         }
-        ledger_arrive(w, number, reader->target);
+        if (index <= READER_LIVE && packet->qos == 0) {
+            ledger_arrive_at(w, number, reader->target, reader->host);
+        } else {
+            ledger_arrive(w, number, reader->target);
+        }
     }
 }
 
@@ -425,10 +427,6 @@ static bool read_nats(struct world *w)
     if (nats->peer != NULL &&
         (w->servers[d->nats_host].unreachable || rb_sim_peer_ended(nats->peer))) {
         client_close(nats);
-        /* A route that was cut may still hold a copy for the server of the next subscription. */
-        if (cut_count(w) > d->cuts_before) {
-            ledger_forget(w, d->nats_target);
-        }
     }
     const size_t len = nats->peer == NULL ? 0
                                           : rb_sim_peer_recv(nats->peer, nats->in + nats->in_len,
@@ -437,7 +435,8 @@ static bool read_nats(struct world *w)
     for (char *last; (last = memchr(line, '\n', (size_t)(end - line))) != NULL; line = last + 1) {
         const char *mark = memchr(line, '#', (size_t)(last - line));
         if (mark != NULL) {
-            ledger_arrive(w, (uint32_t)strtoul(mark + 1, NULL, 10), d->nats_target);
+            ledger_arrive_at(w, (uint32_t)strtoul(mark + 1, NULL, 10), d->nats_target,
+                             d->nats_host);
         } else if (line[0] == 'P') {
             client_say(nats, "PONG\r\n");
         }

@@ -43,8 +43,9 @@ struct device {
     uint64_t heard_ns;    /* the last answer, or since when it waits for one */
     uint64_t away_ns;     /* it does not connect before */
     bool accepted, known; /* this connection was; any was */
-    bool subscribed;      /* it has had the answers to all its filters */
-    bool lowered;         /* it subscribes with QoS 0 */
+    uint8_t gave_up; /* CONNECTs in a row, up to 2; each doubles its patience, as slow links need */
+    bool subscribed; /* it has had the answers to all its filters */
+    bool lowered;    /* it subscribes with QoS 0 */
 
     /* A sensor */
     struct flight flights[FLIGHTS_MAX]; /* oldest first */
@@ -63,9 +64,9 @@ struct devices {
     struct device all[DEVICE_COUNT];
     struct client nats;
     uint32_t nats_host, nats_target;
-    uint64_t cuts_before; /* in earlier seeds */
     uint8_t qos[LEDGER_ENTRIES_MAX];
     uint64_t looked_ns; /* for the retained messages */
+    bool shunned;       /* no client connects to the faulty server */
     bool calm;          /* rule 5 holds, */
     uint32_t faulty;    /* except on this server */
     bool stay;          /* clients do not move by themselves */
@@ -75,6 +76,8 @@ struct devices {
 /* devices.c */
 /** Ends its connection without DISCONNECT. */
 void device_drop(struct world *w, struct device *device, uint64_t away_ns);
+/** `exact`: with QoS 2. */
+void device_publish(struct world *w, struct device *sensor, bool exact);
 void device_subscribe(struct world *w, struct device *device);
 
 /* devices_faults.c */

@@ -38,14 +38,31 @@ static uint32_t host_of_a_sensor(struct world *w)
     return w->devices->all[seed_below(&w->seed, SENSOR_COUNT)].host;
 }
 
+static const char *const streams[] = { "$MQTT_sess", "$MQTT_msgs", "$MQTT_msgs", "$MQTT_qos2in",
+                                       "$MQTT_rmsgs" };
+#define STREAM_COUNT (sizeof(streams) / sizeof(streams[0]))
+
+static void step_down(struct world *w, const char *stream)
+{
+    client_say(&w->servers[workload_host(w)].client,
+               "PUB $JS.API.STREAM.LEADER.STEPDOWN.%s nobody 0\r\n\r\n", stream);
+    seed_trace(&w->seed, "a client asks the leader of %s to step down", stream);
+}
+
 void devices_step_down(struct world *w)
 {
-    static const char *const streams[] = { "sess", "msgs", "msgs", "qos2in", "rmsgs" };
-    char subject[64];
-    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.LEADER.STEPDOWN.$MQTT_%s",
-                   streams[seed_below(&w->seed, 5)]);
-    client_say(&w->servers[workload_host(w)].client, "PUB %s nobody 0\r\n\r\n", subject);
-    seed_trace(&w->seed, "a client asks %s", subject);
+    step_down(w, streams[seed_below(&w->seed, STREAM_COUNT)]);
+}
+
+static void take_leads_from(struct world *w, uint32_t host)
+{
+    for (uint32_t i = 0; i < STREAM_COUNT; i++) {
+        const struct rb_js_stream *replica = check_replica(w, host, streams[i]);
+        if (replica != NULL && rb_js_stream_leads(replica)) {
+            step_down(w, streams[i]);
+            live(w, 300 * MS, false);
+        }
+    }
 }
 
 static void step_downs(struct world *w)
@@ -82,6 +99,47 @@ static void long_pauses(struct world *w)
         await_clients(w, 20 * SECOND, "a pause");
         d->calm = false;
     }
+}
+
+static void publish_exactly(struct world *w)
+{
+    for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
+        if (w->devices->all[i].accepted) {
+            device_publish(w, &w->devices->all[i], true);
+        }
+    }
+}
+
+static void move_sensors(struct world *w)
+{
+    for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
+        device_drop(w, &w->devices->all[i], 0);
+    }
+}
+
+/* A server wakes with messages of QoS 2 that their sensors have finished elsewhere, and still has its routes. The next
+ * messages have the same ids. */
+static void late_publishes(struct world *w)
+{
+    struct devices *d = w->devices;
+    for (uint32_t i = 0; i < 4 && !w->seed.failed; i++) {
+        await_clients(w, 20 * SECOND, "the sensors' last messages");
+        d->calm = d->shunned = true;
+        d->faulty = host_of_a_sensor(w);
+        take_leads_from(w, d->faulty);
+        seed_trace(&w->seed, "n%u pauses with messages of QoS 2", d->faulty);
+        w->servers[d->faulty].node.paused_until_ns = w->now_ns + 3500 * MS;
+        w->totals->faults[FAULT_PAUSE]++;
+        publish_exactly(w);
+        live(w, STEP_NS, false);
+        move_sensors(w);
+        live(w, 5 * SECOND, false);
+        move_sensors(w);
+        await_clients(w, 20 * SECOND, "a pause");
+        d->calm = d->shunned = false;
+        publish_exactly(w);
+    }
+    await_clients(w, 20 * SECOND, "the sensors' last messages");
 }
 
 /* Some of its sensors end with it, and the others move. */
@@ -144,8 +202,9 @@ static void lowered_qos(struct world *w)
 
 void devices_scenario(struct world *w, uint64_t number)
 {
-    static void (*const scenarios[])(struct world *w) = { step_downs,  long_pauses, dead_server,
-                                                          long_pauses, cut_off,     lowered_qos };
+    static void (*const scenarios[])(struct world *w) = {
+        step_downs, late_publishes, dead_server, long_pauses, cut_off, lowered_qos
+    };
     /* No promise may depend on the duplicate window. */
     static const char config[] =
         "{\"name\":\"$MQTT_msgs\",\"subjects\":[\"$MQTT.msgs.>\"],\"num_replicas\":3,"

@@ -48,11 +48,17 @@ void ledger_arrive(struct world *w, uint32_t number, uint32_t target)
     w->totals->arrivals++;
 }
 
-void ledger_forget(struct world *w, uint32_t target)
+void ledger_arrive_at(struct world *w, uint32_t number, uint32_t target, uint32_t host)
 {
-    for (uint32_t number = 0; number < w->ledger.entry_count; number++) {
-        w->ledger.entries[number].targets[target].arrived = false;
+    _Static_assert(HOSTS_MAX <= 8, "a bit for each host");
+    if (number < w->ledger.entry_count) {
+        struct ledger_entry *entry = &w->ledger.entries[number];
+        if (w->ledger.cut && (entry->targets[target].hosts & 1u << host) == 0) {
+            entry->targets[target].arrived = false;
+        }
+        entry->targets[target].hosts |= (uint8_t)(1u << host);
     }
+    ledger_arrive(w, number, target);
 }
 
 bool ledger_owes(const struct world *w, uint32_t number, uint32_t target)

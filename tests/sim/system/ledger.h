@@ -26,12 +26,14 @@ struct ledger_entry {
     bool acknowledged;
     struct {
         uint8_t promise;
+        uint8_t hosts; /* a bit for each, of ledger_arrive_at() */
         bool arrived, excused;
     } targets[LEDGER_TARGETS_MAX];
 };
 
 struct ledger {
     uint32_t entry_count, target_count;
+    bool cut; /* a link has been cut */
     char names[LEDGER_TARGETS_MAX][24];
     struct ledger_entry entries[LEDGER_ENTRIES_MAX];
 };
@@ -46,8 +48,11 @@ void ledger_expect(struct world *w, uint32_t number, uint32_t target, enum promi
 void ledger_acknowledge(struct world *w, uint32_t number);
 /** Rule 1. `number` comes from a server, and may be anything. */
 void ledger_arrive(struct world *w, uint32_t number, uint32_t target);
-/** Another receiver takes the place of a target that is owed nothing: what has arrived may arrive again. */
-void ledger_forget(struct world *w, uint32_t target);
+/**
+ * The same for a message that routes carry to each server with a subscription. After a cut, a route may bring it so late
+ * that a target which has moved gets it on another server, too.
+ */
+void ledger_arrive_at(struct world *w, uint32_t number, uint32_t target, uint32_t host);
 /** The message need not arrive, though it may. `why` goes to the trace. */
 void ledger_excuse(struct world *w, uint32_t number, uint32_t target, const char *why);
 /** Whether the target has yet to get an acknowledged message. */

@@ -21,6 +21,7 @@ static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
 void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link)
 {
     w->links[from][to] = link;
+    w->ledger.cut |= link.cut;
     link.cut |= w->servers[from].unreachable || w->servers[to].unreachable;
     rb_sim_net_set_link(w->net, from, to, link);
 }
