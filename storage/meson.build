@@ -1,7 +1,7 @@
 lib_storage_static = static_library('rbstorage',
   'disk/choose.c', 'disk/file.c', 'disk/posix.c', 'disk/shadow.c', 'disk/sim.c', 'disk/sim_faults.c', 'disk/sim_moves.c', 'disk/sim_names.c', 'disk/sim_ops.c', 'disk/uring.c',
   'crypt/convert.c', 'crypt/crypt.c', 'crypt/crypt_file.c', 'crypt/crypt_pages.c', 'crypt/seal.c',
-  'log/files.c', 'log/format.c', 'log/read.c', 'log/recover.c', 'log/recover_find.c', 'log/recover_scan.c',
+  'log/files.c', 'log/format.c', 'log/newest.c', 'log/read.c', 'log/recover.c', 'log/recover_find.c', 'log/recover_scan.c',
   'log/recover_window.c', 'log/wal.c', 'log/wal_index.c', 'log/wal_info.c', 'log/wal_options.c', 'log/wipe.c',
   'index/chunks.c', 'index/cursor.c', 'index/filter.c', 'index/index.c', 'index/index_clear.c', 'index/index_load.c',
   'index/index_query.c', 'index/pages.c', 'index/pages_cache.c', 'index/pages_load.c', 'index/pages_memory.c', 'index/pages_wipe.c',

@@ -21,7 +21,8 @@
  *  6. After a restart every durable write is there, once and in order; what was truncated or
  *     dropped does not come back. Writes in flight at a crash: a prefix of them is there. Damaged
  *     records are never given out: each damaged place is one RB_WAL_DAMAGED event, and the file it
- *     is in is kept aside under its name + ".damaged".
+ *     is in is kept aside under its name + ".damaged". A missing file is such an event, too, also
+ *     if it was the newest.
  */
 #pragma once
 
@@ -104,6 +105,7 @@ struct rb_wal_damage {
     char file[RB_WAL_NAME_MAX];    /* name in the log's directory */
     uint64_t offset, bytes;        /* 0 bytes: the file is missing, or short, from `offset` on */
     uint64_t first_batch, batches; /* sequence numbers of lost or incomplete batches; 0: unknown */
+    uint64_t missing_serial;       /* of a file that is missing, or has no batch left; else 0 */
 };
 
 struct rb_wal_event {

@@ -27,6 +27,8 @@
  *    that free space could not be written.
  * 9. A record above half a file gets a larger file, which takes the place of `next`. The other files
  *    stay, so a disk without room for that one refuses only such records.
+ * 10. After a rotation the marker (newest.c) is renamed first. So it does not wait for a new file to be
+ *    filled, and the sync of that file's name covers it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -274,6 +276,9 @@ static void make_files(struct wal *w)
         make_long_file(w);
         return;
     }
+    if (!w->full && rb_wal_newest_is_near(w)) {
+        return; /* invariant 10 */
+    }
     w->making_bytes = w->options.file_bytes;
     if (w->next == SLOT_NONE && w->spare_count > 0) {
         uint16_t slot = w->spares[w->spare_count - 1];
@@ -324,6 +329,7 @@ void rb_wal_files_step(struct wal *w)
         w->long_bytes = w->long_retry_ns = 0; /* its writer asks again */
     }
     start_again(w);
+    rb_wal_newest_step(w);
     reuse_oldest(w);
     if (w->files_step == FILES_IDLE) {
         mark_damaged(w);
@@ -430,6 +436,10 @@ void rb_wal_files_complete(struct wal *w)
 {
     enum rb_wal_files_step step = w->files_step;
     enum rb_err err = w->files_op.err;
+    if (step == FILES_MARK_NEWEST) {
+        rb_wal_newest_complete(w);
+        return;
+    }
     bool repeated = is_repeated(w, err);
     if (repeated || step != FILES_DROP_FAILED) {
         w->files_failure = repeated ? err : RB_OK;

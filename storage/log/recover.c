@@ -65,11 +65,16 @@ static bool next_name(struct wal *w, struct found *ret_found)
         const char *suffix;
         uint64_t serial;
         r->names_at += strlen(name) + 1;
-        if (!parse_name(name, &serial, &suffix)) {
+        const bool marker = strncmp(name, NEWEST_PREFIX, strlen(NEWEST_PREFIX)) == 0;
+        if (!parse_name(marker ? name + strlen(NEWEST_PREFIX) : name, &serial, &suffix) ||
+            (marker && *suffix != '\0')) {
             continue;
         }
         if (serial >= w->next_serial) {
             w->next_serial = serial + 1;
+        }
+        if (marker && serial > w->marker_serial) {
+            w->marker_serial = serial;
         }
         bool marked = strcmp(suffix, ".wal.damaged") == 0;
         if (marked || strcmp(suffix, ".wal.aside") == 0) {
@@ -214,23 +219,43 @@ static void end_chain(struct wal *w)
     w->tail_closed = true;
 }
 
+static void name_missing(struct wal *w, uint64_t serial)
+{
+    struct found gone = { .serial = serial, .slot = SLOT_NONE };
+    struct found *destroyed = rb_recover_find_serial(w->recover, serial);
+    if (serial < w->oldest_limit) {
+        w->oldest_limit = serial;
+    }
+    if (destroyed != NULL && (destroyed->use == FOUND_UNKNOWN || destroyed->use == FOUND_FREE)) {
+        destroyed->use = FOUND_DESTROYED;
+    }
+    rb_recover_name_damage(w, &gone, 0, 0, 0, 0);
+}
+
+/* True if the chain ends before the file, or goes past it (newest.c, invariant 2). */
+static bool leaves_out(struct wal_recover *r, uint64_t serial)
+{
+    for (uint32_t i = 0; i < r->chain_count; i++) {
+        const struct found *f = chain_file(r, i);
+        if (f->serial >= serial) {
+            return f->serial > serial && f->header.prev_serial < serial;
+        }
+    }
+    return true;
+}
+
 /* Reports needed files that are missing, or have no batch at all. */
 static void report_missing(struct wal *w)
 {
     struct wal_recover *r = w->recover;
     for (uint32_t i = 0; i < r->chain_count; i++) {
-        struct found gone = { .serial = chain_file(r, i)->missing_before, .slot = SLOT_NONE };
-        if (gone.serial == 0 || gone.serial < accepted_oldest(r)) {
-            continue;
+        const uint64_t serial = chain_file(r, i)->missing_before;
+        if (serial >= accepted_oldest(r)) {
+            name_missing(w, serial);
         }
-        if (gone.serial < w->oldest_limit) {
-            w->oldest_limit = gone.serial;
-        }
-        struct found *destroyed = rb_recover_find_serial(r, gone.serial);
-        if (destroyed != NULL && destroyed->use == FOUND_UNKNOWN) {
-            destroyed->use = FOUND_DESTROYED;
-        }
-        rb_recover_name_damage(w, &gone, 0, 0, 0, 0);
+    }
+    if (w->marker_serial != 0 && leaves_out(r, w->marker_serial)) {
+        name_missing(w, w->marker_serial);
     }
 }
 
@@ -288,6 +313,10 @@ static void settle(struct wal *w)
     w->sequence = r->expect == 0 ? 1 : r->expect;
     w->released = w->sequence - 1;
     w->found = w->recorded = r->last_records;
+    for (uint32_t i = 0; i < r->chain_count; i++) {
+        const struct found *f = chain_file(r, i);
+        w->recorded_serial = f->record_count > 0 ? f->serial : w->recorded_serial;
+    }
     w->epoch = r->epoch + 1;
     w->durable_oldest = r->chain_count == 0 ? 1 : chain_file(r, r->chain_count - 1)->oldest;
     struct wal_file *last = rb_wal_current(w);

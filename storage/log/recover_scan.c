@@ -253,7 +253,8 @@ void rb_recover_name_damage(struct wal *w, struct found *f, uint64_t from, uint6
     struct rb_wal_damage damage = { .offset = from,
                                     .bytes = end > from ? end - from : 0,
                                     .first_batch = first_batch,
-                                    .batches = batches };
+                                    .batches = batches,
+                                    .missing_serial = f->file == NULL ? f->serial : 0 };
     rb_wal_base_name(damage.file, f->serial, ".wal");
     rb_wal_damage(w, &damage);
     f->damaged = true;

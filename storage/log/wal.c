@@ -109,7 +109,10 @@ static void release(struct wal *w)
         w->released = batch->sequence;
         w->released_serial = w->files[batch->slot].serial;
         w->released_end = batch->offset + wal_pad(batch->used);
-        w->recorded = batch->record_count > 0 ? batch->sequence : w->recorded;
+        if (batch->record_count > 0) {
+            w->recorded = batch->sequence;
+            w->recorded_serial = w->released_serial;
+        }
         w->durable_oldest = batch->oldest;
         end_waiters(w, batch, RB_OK);
     }
@@ -546,6 +549,7 @@ static void wal_close(struct rb_wal *log)
     struct wal *w = wal_of(log);
     wal_repeat_failed(log, false);
     w->close_wanted = true;
+    w->marker_retry_ns = 0;
 }
 
 static bool something_in_flight(struct wal *w)
@@ -576,6 +580,7 @@ static void close_step(struct wal *w)
             (void)rb_wal_submit_mark(w, WAL_FLAG_SEAL);
         }
     }
+    rb_wal_newest_step(w);
     if (!something_in_flight(w)) {
         rb_wal_files_close(w);
         w->phase = WAL_CLOSED;

@@ -16,6 +16,8 @@
 #define FILES_KEPT 3u
 #define FILES_BEYOND 8u /* files beyond files_max, for records that are not entries */
 #define READS_MAX 256u
+/* of the marker's name (newest.c); it sorts first, so a copy that ends early has it */
+#define NEWEST_PREFIX "0000000000000000.newest-"
 
 _Static_assert(RB_WAL_FILES_MAX + SPARES_BUSY_MAX + FILES_BEYOND + 2 <= SLOT_COUNT,
                "a slot for every file");
@@ -143,6 +145,7 @@ enum rb_wal_files_step {
     FILES_MARK_DAMAGED,
     FILES_ZERO,
     FILES_SYNC_WIPED,
+    FILES_MARK_NEWEST,
 };
 
 struct wal_recover; /* recover.c */
@@ -215,6 +218,12 @@ struct wal {
     struct rb_wal_write *done_first, *done_last;
     uint64_t waiting;
 
+    /* newest.c */
+    uint64_t recorded_serial; /* of the newest file with durable records; 0: none */
+    uint64_t marker_serial;   /* in the marker's name; 0: there is no marker */
+    uint64_t marking_serial;  /* the same after FILES_MARK_NEWEST */
+    uint64_t marker_retry_ns;
+
     /* wipe.c */
     uint8_t *zeroes; /* NULL: no wipe is under way */
 
@@ -279,6 +288,13 @@ void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *su
 
 /** Makes `next` a spare; there is room for one. */
 void rb_wal_spare_next(struct wal *w);
+
+/* newest.c */
+/** Starts FILES_MARK_NEWEST if that is due, and no operation on files is in flight. */
+void rb_wal_newest_step(struct wal *w);
+void rb_wal_newest_complete(struct wal *w);
+/** True while the first records of the current file are on their way, and most of it is free. */
+bool rb_wal_newest_is_near(struct wal *w);
 
 /* wipe.c */
 enum rb_err rb_wal_wipe_begin(struct rb_wal *log);

@@ -32,7 +32,9 @@ void disk_copy_put_back(const struct disk_copy *copy, struct rb_disk *disk)
 {
     const char *name;
     for (uint32_t i = 0; (name = rb_sim_disk_name(disk, i)) != NULL;) {
-        if (rb_sim_disk_bytes(disk, name, NULL) == NULL) {
+        uint64_t size = UINT64_MAX; /* only a file changes it, also an empty one */
+        (void)rb_sim_disk_bytes(disk, name, &size);
+        if (size == UINT64_MAX) {
             i++;
         } else {
             char own[128];

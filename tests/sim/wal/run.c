@@ -3,7 +3,7 @@
  *   session: open -> writes and reads for some turns -> close | power cut | kill -> (damage) -> open and compare
  *
  * What is compared after each opening: everything the log gives out is read back, and must be exactly the state after some
- * number of accepted writes, at least all that were acknowledged. After bits were flipped on purpose it may be less; then
+ * number of accepted writes, at least all that were acknowledged. After bits were flipped or files removed it may be less; then
  * damage must have been named, and each record given out must still be one that was written there.
  */
 #include "run.h"
@@ -586,6 +586,25 @@ static void flip(struct run *r)
     }
 }
 
+/* Removes one of the newest files, or several, or all. */
+static void lose_files(struct run *r)
+{
+    const uint32_t most = 1 + seed_below(&r->seed, 6);
+    uint32_t at = 0;
+    while (rb_sim_disk_name(r->rig.disk, at) != NULL) {
+        at++;
+    }
+    for (uint32_t seen = 0; at-- > 0 && seen < most;) {
+        char name[RB_DISK_NAME_MAX + 1];
+        snprintf(name, sizeof(name), "%s", rb_sim_disk_name(r->rig.disk, at));
+        if (strstr(name, ".wal") != NULL && (++seen == most || seed_chance(&r->seed, 500))) {
+            seed_trace(&r->seed, "%s is lost", name);
+            r->totals->lost_files += rb_sim_disk_unlink(r->rig.disk, name);
+            r->flipped = true;
+        }
+    }
+}
+
 static void end_session(struct run *r)
 {
     uint32_t how = seed_below(&r->seed, 1000);
@@ -606,6 +625,8 @@ static void end_session(struct run *r)
     }
     if (seed_chance(&r->seed, r->clean ? 400 : 100)) {
         flip(r);
+    } else if (seed_chance(&r->seed, r->clean ? 300 : 50)) {
+        lose_files(r);
     }
     r->clean = r->clean && !r->rig.stopped; /* a log whose write fails as it closes has no seal */
 }

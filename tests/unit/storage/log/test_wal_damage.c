@@ -2,6 +2,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -177,6 +178,122 @@ static void a_missing_file_is_named(void **state)
     expect_entry(f, 1, 60, 3000);
 }
 
+/* Removes the log's files from this serial on. */
+static void lose_from(struct fixture *f, uint32_t serial)
+{
+    for (; serial < 30; serial++) {
+        char name[40];
+        snprintf(name, sizeof(name), "wal/%016x.wal", serial);
+        (void)rb_sim_disk_unlink(f->rig.disk, name);
+    }
+}
+
+/* Returns the serial of the file that the opening misses; 0: it names no damage. */
+static uint64_t open_and_miss(struct fixture *f)
+{
+    assert_int_equal(rig_open(&f->rig), RB_OK);
+    assert_int_equal(stats_of(f).damages, f->rig.damage_count);
+    assert_in_range(f->rig.damage_count, 0, 1);
+    assert_true(f->rig.damage_count == 0 || f->rig.damages[0].missing_serial != 0);
+    return f->rig.damage_count == 0 ? 0 : f->rig.damages[0].missing_serial;
+}
+
+/* File 1 has the entries 1 to 3, and file 2 the fourth. */
+static void write_two_files(struct fixture *f)
+{
+    append_some(f, 1, 1, 3, 100);
+    rig_close(&f->rig);
+    lose_from(f, 2); /* they are unused */
+    assert_int_equal(open_and_miss(f), 0);
+    append_some(f, 1, 4, 4, 100);
+}
+
+static void a_missing_newest_file_is_named_until_that_is_handled(void **state)
+{
+    struct fixture *f = *state;
+    write_two_files(f);
+    rig_close(&f->rig);
+    assert_true(rb_sim_disk_unlink(f->rig.disk, "wal/0000000000000002.wal"));
+    assert_int_equal(open_and_miss(f), 2);
+    assert_int_equal(info_of(f, 1).last, 3);
+    assert_true(info_of(f, 1).in_doubt);
+    for (uint64_t i = 1; i <= 60; i++) { /* files could be reused meanwhile */
+        append_some(f, 2, i, i, 3000);
+        assert_int_equal(rb_wal_drop_prefix(f->rig.log, next_write(f), 2, i, 1), RB_OK);
+    }
+    rig_close(&f->rig);
+    assert_int_equal(open_and_miss(f), 2);
+    rb_wal_damage_handled(f->rig.log);
+    rig_close(&f->rig);
+    assert_int_equal(open_and_miss(f), 0);
+    expect_entry(f, 1, 3, 100);
+}
+
+static void the_loss_of_all_files_is_named(void **state)
+{
+    struct fixture *f = *state;
+    write_two_files(f);
+    rig_close(&f->rig);
+    lose_from(f, 1);
+    for (int i = 0; i < 2; i++) {
+        assert_int_equal(open_and_miss(f), 2);
+        rig_close(&f->rig);
+    }
+    assert_int_equal(open_and_miss(f), 2);
+    rb_wal_damage_handled(f->rig.log);
+    rig_close(&f->rig);
+    assert_int_equal(open_and_miss(f), 0);
+}
+
+/* The marker does not wait for the next file, which is still to be created. */
+static void the_marker_follows_the_first_acknowledgement(void **state)
+{
+    struct fixture *f = *state;
+    write_two_files(f);
+    assert_true(rig_turn(&f->rig));
+    rig_cut(&f->rig, false);
+    lose_from(f, 2);
+    assert_int_equal(open_and_miss(f), 2);
+}
+
+/* A store of an earlier release has no marker, or one that stayed behind. */
+static void an_opening_brings_the_marker_up_to_date(void **state)
+{
+    struct fixture *f = *state;
+    write_two_files(f);
+    for (int stale = 0; stale < 2; stale++) {
+        rig_close(&f->rig);
+        assert_true(
+            rb_sim_disk_unlink(f->rig.disk, "wal/0000000000000000.newest-0000000000000002"));
+        if (stale) {
+            rb_sim_disk_plant(f->rig.disk, "wal/0000000000000000.newest-0000000000000001", "", 0);
+        }
+        assert_int_equal(open_and_miss(f), 0);
+    }
+    rig_close(&f->rig);
+    lose_from(f, 2);
+    assert_int_equal(open_and_miss(f), 2);
+}
+
+static void a_marker_without_room_holds_nothing_up(void **state)
+{
+    struct fixture *f = *state;
+    append_some(f, 1, 1, 3, 100);
+    rig_close(&f->rig);
+    lose_from(f, 2);
+    assert_int_equal(open_and_miss(f), 0);
+    rb_sim_disk_fail_next(f->rig.disk, RB_DISK_RENAME, RB_ERR_SPACE);
+    for (uint64_t i = 4; i <= 9; i++) {
+        append_some(f, 1, i, i, 100);
+    }
+    assert_false(stats_of(f).full || stats_of(f).stopped);
+    assert_string_equal(rb_sim_disk_name(f->rig.disk, 1),
+                        "wal/0000000000000000.newest-0000000000000001");
+    rig_close(&f->rig);
+    lose_from(f, 2);
+    assert_int_equal(open_and_miss(f), 2);
+}
+
 static void a_later_version_is_refused(void **state)
 {
     struct fixture *f = *state;
@@ -230,6 +347,11 @@ int main(void)
         WITH(a_lost_first_block_loses_its_batch_only),
         WITH(damage_found_by_a_read_is_named),
         WITH(a_missing_file_is_named),
+        WITH(a_missing_newest_file_is_named_until_that_is_handled),
+        WITH(the_loss_of_all_files_is_named),
+        WITH(the_marker_follows_the_first_acknowledgement),
+        WITH(an_opening_brings_the_marker_up_to_date),
+        WITH(a_marker_without_room_holds_nothing_up),
         WITH(a_later_version_is_refused),
         cmocka_unit_test(crashes_at_every_step_keep_what_was_acknowledged),
     };

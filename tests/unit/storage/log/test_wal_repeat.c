@@ -134,9 +134,11 @@ static void operations_on_files_are_repeated_but_a_sync(void **state)
     bool failed = false;
     rb_wal_repeat_failed(f->rig.log, true);
     for (size_t i = 0; i < sizeof(kinds) / sizeof(kinds[0]); i++) {
-        rb_sim_disk_fail_next(f->rig.disk, kinds[i], RB_ERR_IO);
         failed = false;
-        index = fill_files(f, index, &failed);
+        for (int n = 0; n < 2 && !failed; n++) { /* the first fault may hit the marker */
+            rb_sim_disk_fail_next(f->rig.disk, kinds[i], RB_ERR_IO);
+            index = fill_files(f, index, &failed);
+        }
         assert_true(failed);
         assert_false(f->rig.stopped);
         while (stats_of(f).failure != RB_OK) {
