@@ -134,6 +134,8 @@ struct rb_js_options {
      * after a start until rb_js_stream_lead(). NULL: as the log says.
      */
     bool (*is_replicated)(void *ctx, uint64_t group);
+    /** Called once for each missing file of the log, unless all streams have other replicas. May be NULL. */
+    void (*note_missing)(void *ctx);
     void *ctx;
     /**
      * The homes of other servers, which may have other replicas of streams (replica/peers.h); lives

@@ -39,6 +39,11 @@ bool rb_js_take_stores(struct rb_js *js);
 
 /* home_state.c */
 
+/** A state of RB_JS_HOME_GROUP, key: the serial of a missing file of the log, which was noted. */
+enum { RB_JS_STATE_MISSED = 22 };
+
+/** Calls options.note_missing, unless an earlier start has met this file, or other servers refill all. */
+void rb_js_home_note_missing(struct rb_js *js, uint64_t serial, bool refilled);
 /** The home's incarnation, as the log has it; 0: none yet. */
 uint64_t rb_js_home_incarnation(struct rb_js *js);
 /** Draws one and writes it into the log. */
@@ -206,6 +211,8 @@ struct rb_js_start {
     uint32_t job_count;
     uint64_t total, done, started_ns;
     uint32_t damages;
+    uint64_t missing[RB_WAL_DAMAGES_MAX]; /* serials of files that the log lacks */
+    uint32_t missing_count;
     uint32_t expiring; /* streams from which expired messages are being removed */
     char *names;       /* names of the stores' directories, while they are listed */
     /* home states were read; groups of the log were listed; the stores' directories were

@@ -200,6 +200,18 @@ void rb_js_recover_put_passed(struct rb_js *js, uint64_t group, uint64_t index)
     write_decision(js, group, RB_JS_STATE_PASSED, index, RB_S("p"));
 }
 
+/* The log may name a missing file at several starts, but the operator confirms the loss only once. */
+void rb_js_home_note_missing(struct rb_js *js, uint64_t serial, bool refilled)
+{
+    if (rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_MISSED, serial)) {
+        return;
+    }
+    if (!refilled && js->options.note_missing != NULL) {
+        js->options.note_missing(js->options.ctx);
+    }
+    write_decision(js, RB_JS_HOME_GROUP, RB_JS_STATE_MISSED, serial, RB_S("m"));
+}
+
 void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, struct rb_slice body,
                               bool lost)
 {

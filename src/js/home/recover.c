@@ -216,12 +216,22 @@ void rb_js_recover_begin(struct rb_js *js)
 
 void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage)
 {
-    rb_log_err(js->text_log,
-               "JetStream: the log is damaged: %s, %llu bytes at %llu (batches %llu from %llu)",
-               damage->file, (unsigned long long)damage->bytes, (unsigned long long)damage->offset,
-               (unsigned long long)damage->batches, (unsigned long long)damage->first_batch);
-    if (js->start != NULL) {
-        js->start->damages++;
+    if (damage->missing_serial == 0) {
+        rb_log_err(js->text_log,
+                   "JetStream: the log is damaged: %s, %llu bytes at %llu (batches %llu from %llu)",
+                   damage->file, (unsigned long long)damage->bytes,
+                   (unsigned long long)damage->offset, (unsigned long long)damage->batches,
+                   (unsigned long long)damage->first_batch);
+    } else {
+        rb_log_err(js->text_log, "JetStream: the log is damaged: %s is missing", damage->file);
+    }
+    struct rb_js_start *const start = js->start;
+    if (start == NULL) {
+        return;
+    }
+    start->damages++;
+    if (damage->missing_serial != 0 && start->missing_count < RB_WAL_DAMAGES_MAX) {
+        start->missing[start->missing_count++] = damage->missing_serial;
     }
 }
 
@@ -298,6 +308,7 @@ static void finish(struct rb_js *js)
     struct rb_js_start *start = js->start;
     uint64_t ms = (js->now_ns - start->started_ns) / 1000000;
     uint32_t streams = 0;
+    bool all_replicated = js->peers != NULL;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *own = RB_CONTAINER(at, struct rb_js_account, link);
         for (struct rb_list *link = own->streams.next, *next; link != &own->streams; link = next) {
@@ -308,6 +319,7 @@ static void finish(struct rb_js *js)
                 continue;
             }
             streams += !own->hidden;
+            all_replicated &= stream->replicated;
             if (stream->phase == RB_JS_STREAM_OPENING && half_restored(stream)) {
                 drop_half_restored(stream);
             } else if (stream->phase == RB_JS_STREAM_OPENING) {
@@ -322,6 +334,9 @@ static void finish(struct rb_js *js)
                 (void)rb_js_staging_end(stream);
             }
         }
+    }
+    for (uint32_t i = 0; i < start->missing_count; i++) {
+        rb_js_home_note_missing(js, start->missing[i], all_replicated);
     }
     js->damaged = start->damages > 0 && js->peers != NULL;
     if (start->damages > 0 && !js->damaged) {

@@ -2,7 +2,8 @@
  *
  * An assignment names the first members of a stream by the incarnation of one home, but the replica may be in any.
  * If that one is lost, the server must not begin the replica anew as the member that it was. So each log lists the
- * incarnations of all other homes, and each home draws a new one when one of those is missing. */
+ * incarnations of all other homes, and each home draws a new one when one of those is missing.
+ * A log that lacks a file counts as missing, since that file may have had all records of a replica. */
 #include "js/home/home_inside.h"
 
 static bool is_among(const _Atomic uint64_t *incarnations, uint32_t count, uint64_t incarnation)
@@ -34,20 +35,22 @@ enum rb_err rb_js_siblings_check(struct rb_js *js)
     if (!homes->options.clustered || js->start->siblings_checked) {
         return RB_OK;
     }
+    const bool lacks_file = js->start->missing_count > 0;
     uint64_t own = rb_js_home_incarnation(js);
-    homes->found_incarnations[home] = own;
+    homes->found_incarnations[home] = lacks_file ? 0 : own;
     if (!rb_js_homes_reach(homes, home, RB_JS_HOME_OPENED)) {
         return RB_ERR_BUSY;
     }
     js->start->siblings_checked = true;
     if (own == 0 || rb_js_home_retires(homes, home) ||
-        find_missing(js, homes->found_incarnations, homes->options.home_count) == 0) {
+        (!lacks_file &&
+         find_missing(js, homes->found_incarnations, homes->options.home_count) == 0)) {
         return RB_OK;
     }
     if (!atomic_exchange(&homes->told_of_loss, true)) {
         rb_log_err(js->text_log,
-                   "JetStream: the log of a shard is missing in the storage directory: "
-                   "its replicas return from the other servers");
+                   "JetStream: the log of a shard is missing in the storage directory, in whole or "
+                   "in part: its replicas return from the other servers");
     }
     return rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, own);
 }

@@ -206,6 +206,12 @@ static void take_no_frames(struct rb_jetstream_part *part)
     }
 }
 
+static void note_missing(void *ctx)
+{
+    const struct home *home = ctx;
+    rb_jetstream_miss_home(home->part->jetstream, home->number);
+}
+
 static enum rb_err open_js(struct home *home, char why[128])
 {
     struct rb_jetstream *jetstream = home->part->jetstream;
@@ -218,6 +224,7 @@ static enum rb_err open_js(struct home *home, char why[128])
                                      .log_write_ns = &home->log_metrics.write_ns,
                                      .log_batch_records = &home->log_metrics.batch_records,
                                      .limits = limits_of,
+                                     .note_missing = note_missing,
                                      .homes = jetstream->homes,
                                      .home = home->number,
                                      .ctx = home };

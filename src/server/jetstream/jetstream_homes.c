@@ -3,8 +3,9 @@
  * 1. The lock file has the number of homes that the last start left, as text. Earlier releases write none;
  *    there a home is missed if a later one has streams.
  * 2. The start makes a missing home anew, so a file "missing-home-N" keeps the finding until the operator
- *    removes it.
- * 3. A server of a cluster gets its replicas back from the others (js/home/siblings.c), and notes nothing.
+ *    removes it. The same file stands for a missing file of the home's log, which the log itself notices.
+ * 3. A server of a cluster gets its replicas back from the others (js/home/siblings.c). It notes only
+ *    a missing file of a log that has streams without other replicas.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -85,28 +86,40 @@ static bool put_marker(const char *directory, const char *marker)
     return durable;
 }
 
-void rb_jetstream_miss_homes(struct rb_jetstream *jetstream)
+void rb_jetstream_miss_home(struct rb_jetstream *jetstream, uint32_t home)
 {
-    if (jetstream->options.members != NULL || jetstream->options.simulated) {
+    char marker[PATH_BYTES];
+    const uint64_t bit = UINT64_C(1) << home;
+    if (jetstream->options.simulated ||
+        (atomic_fetch_or(&jetstream->missing_homes, bit) & bit) != 0) {
         return;
     }
-    jetstream->missing_homes = rb_jetstream_missing_homes(
+    marker_of(jetstream->directory, home, marker);
+    rb_log_err(
+        jetstream->options.log,
+        "JetStream: the log of home %u was missing in \"%s\", in whole or in part: its streams "
+        "are lost, or lack their newest messages. Put the directory back or restore them, "
+        "remove \"%s\", and restart",
+        home, jetstream->homes_directory, marker);
+    if (!put_marker(jetstream->directory, marker)) {
+        rb_log_err(jetstream->options.log, "JetStream: \"%s\" cannot be made: %s", marker,
+                   strerror(errno));
+    }
+}
+
+void rb_jetstream_miss_homes(struct rb_jetstream *jetstream)
+{
+    if (jetstream->options.simulated) {
+        return;
+    }
+    const uint64_t missing = rb_jetstream_missing_homes(
         jetstream->directory, jetstream->homes_directory, jetstream->lock_fd);
     for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) {
         char marker[PATH_BYTES];
-        if ((jetstream->missing_homes >> home & 1) == 0) {
-            continue;
-        }
         marker_of(jetstream->directory, home, marker);
-        rb_log_err(
-            jetstream->options.log,
-            "JetStream: the log of home %u was missing in \"%s\": its streams are lost, or lack "
-            "their newest messages. Put the directory back or restore them, remove \"%s\", "
-            "and restart",
-            home, jetstream->homes_directory, marker);
-        if (!put_marker(jetstream->directory, marker)) {
-            rb_log_err(jetstream->options.log, "JetStream: \"%s\" cannot be made: %s", marker,
-                       strerror(errno));
+        if (jetstream->options.members == NULL ? (missing >> home & 1) != 0
+                                               : access(marker, F_OK) == 0) {
+            rb_jetstream_miss_home(jetstream, home);
         }
     }
 }

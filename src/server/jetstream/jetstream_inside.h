@@ -22,7 +22,7 @@ struct rb_jetstream {
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     int lock_fd;
     uint32_t home_count;
-    uint64_t missing_homes; /* as bits */
+    _Atomic uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;
     struct rb_js_homes *homes;
     struct rb_js_feed *feed;                      /* NULL: there is no cluster */
@@ -46,6 +46,8 @@ void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t hom
 /* jetstream_homes.c */
 /** Returns the homes that a store lacks, as bits. Only reads. `lock_fd` may be -1. */
 uint64_t rb_jetstream_missing_homes(const char *directory, const char *homes, int lock_fd);
+/** Logs and notes that a home is missing, or a file of its log. Any thread. */
+void rb_jetstream_miss_home(struct rb_jetstream *jetstream, uint32_t home);
 /** Call before the homes are opened: logs and notes those that are missing. */
 void rb_jetstream_miss_homes(struct rb_jetstream *jetstream);
 /** Call when all homes have recovered, and before one retires. */

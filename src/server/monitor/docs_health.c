@@ -173,11 +173,10 @@ static void examine_jetstream(struct examination *e)
     }
     if (e->view->jetstream.missing_homes != 0) {
         const int home = __builtin_ctzll(e->view->jetstream.missing_homes);
-        (void)found(
-            e, 503, "JETSTREAM",
-            "JetStream storage: home %d was missing, with its streams (" RB_JETSTREAM_MISSING_HOME
-            "%d)",
-            home, home);
+        (void)found(e, 503, "JETSTREAM",
+                    "JetStream storage: home %d was missing, in whole or in part "
+                    "(" RB_JETSTREAM_MISSING_HOME "%d)",
+                    home, home);
     }
     if (options->js_meta_only) {
         return;

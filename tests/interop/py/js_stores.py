@@ -219,6 +219,88 @@ def a_missing_home_is_unhealthy_until_it_is_noted(binary, top):
     run(binary, "--check-store", top)
 
 
+def newest_files(store, home):
+    """The newest file with records in a home's log, and those behind it."""
+    log = pathlib.Path(store, "jetstream", str(home), "log")
+    marker, = log.glob("*.newest-*")
+    return sorted(path for path in log.glob("*.wal") if path.stem >= marker.name[-16:])
+
+
+def a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
+    """The newest file alone; with those behind it, encrypted; and before a start that has written nothing."""
+    for name, keys, idle, count in (("one", "", False, 1), ("all", KEY, False, None), ("idle", "", True, 1)):
+        store, config = top / name, top / "server.conf"
+        config.write_text("jetstream { %s }" % keys)
+        killed_store(binary, store, keys)
+        lost = newest_files(store, 0)[:count]
+        if idle:
+            with server_of(binary, store) as server:
+                server.stop(signal.SIGKILL)
+        for path in lost:
+            path.unlink()
+        expect(lost[0].name + " is missing" in read_only(binary, store, "-c", config, "--check-store", store, code=1), "no finding")
+        for _ in range(2):
+            with server_of(binary, store, keys) as server:
+                expect("home 0 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+        (store / "jetstream/missing-home-0").unlink()
+        with server_of(binary, store, keys) as server, jetstream.Js(server) as js:
+            expect(not health(server), health(server))
+            expect_stream(js, "S", range(1, 21))
+            fill(js, "S", [21])
+        if not idle:
+            run(binary, "-c", config, "--check-store", store)
+
+
+@timing.timed
+def a_replica_without_the_end_of_its_log_elects_nobody(binary, top):
+    """Only the leader and `hurt` have the messages from 6 on, and no running server has heard of them."""
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("S"))
+        c.fill("S", 5)
+        c.kill(*c.names)
+        c.start(*c.names)
+        leader, hurt, behind = c.settled("S", 3)
+        c.kill(behind)
+        c.kill(hurt)
+        c.start(hurt)
+        c.fill("S", 5, 6)
+        c.kill(leader, hurt)
+        for home in range(c.shards[hurt]):
+            newest_files(c.store(hurt), home)[0].unlink()
+        c.start(hurt, behind)
+        with c.client(name=behind) as js:
+            for _ in range(8):
+                answer = js.request("S", "too early", seconds=1.0)
+                expect(answer is None or b'"seq"' not in answer.body or b'"error"' in answer.body, "a leader without all messages")
+                timing.pause(1)
+        expect(".wal is missing" in c.nodes[hurt].log(), c.nodes[hurt].log())
+        c.start(leader)
+        c.settled("S", 3)
+        c.expect_messages("S", range(1, 11))
+        until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 10) and not health(c.nodes[hurt]))
+
+
+@timing.timed
+def an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, top):
+    with Servers(binary, 3) as c:
+        until("a stream", lambda: c.add("S", num_replicas=1))
+        name, = c.settled("S", 1)
+        c.nodes.pop(name).stop()
+        c.start(name)
+        c.fill("S", 5)
+        c.kill(name)
+        for home in range(c.shards[name]):
+            newest_files(c.store(name), home)[0].unlink()
+        for _ in range(2):
+            c.start(name)
+            until("a finding", lambda: "was missing" in health(c.nodes[name]))
+            c.nodes.pop(name).stop()
+        note, = pathlib.Path(c.store(name)).glob("jetstream/missing-home-*")
+        note.unlink()
+        c.start(name)
+        until("health", lambda: not health(c.nodes[name]))
+
+
 @timing.timed
 def stores_of_earlier_releases_are_exported(binary, top):
     archives = sorted(COMPAT.glob("*-*.tar.gz"))
@@ -340,7 +422,9 @@ def cases(binary):
     every = (an_export_has_what_only_the_log_has, an_encrypted_store_needs_its_key,
              a_store_is_exported_in_the_middle_of_a_conversion, backups_go_past_a_damaged_message,
              a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
-             a_missing_home_is_unhealthy_until_it_is_noted, stores_of_earlier_releases_are_exported,
+             a_missing_home_is_unhealthy_until_it_is_noted, a_missing_end_of_the_log_is_unhealthy_until_it_is_noted,
+             a_replica_without_the_end_of_its_log_elects_nobody, an_only_replica_without_the_end_of_its_log_is_unhealthy,
+             stores_of_earlier_releases_are_exported,
              the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,
              followers_take_what_a_reload_lets_the_leader_take, a_stream_in_memory_holds_as_much_with_any_number_of_replicas,
              an_erasure_waits_for_no_follower_for_ever)
