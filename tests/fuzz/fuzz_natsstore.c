@@ -120,8 +120,9 @@ static void read_store(struct rb_natsstore *store)
     for (size_t i = 0; i < json_array_size(streams); i++) {
         uint64_t last_seq = 0;
         struct rb_natsstore_totals totals;
-        rb_assert(rb_natsstore_read(store, json_array_get(streams, i),
-                                    &(struct rb_natsstore_sink){ take, &last_seq }, &totals));
+        rb_assert(rb_natsstore_read(
+            store, json_array_get(streams, i),
+            &(struct rb_natsstore_sink){ take, &last_seq, .wants_positions = true }, &totals));
         rb_assert(totals.last_seq >= last_seq);
     }
     json_decref(streams);

@@ -9,7 +9,6 @@
 #include <inttypes.h>
 
 #include "js/natsstore/natsstore_inside.h"
-#include "proto/header.h"
 
 #define ARENA_BYTES 2048
 #define DAMAGE_LINES_MAX 20u /* of one stream */
@@ -159,24 +158,11 @@ static bool is_gone(struct scan *scan, const struct rb_archive_record *record)
 
 /* ---- messages ---- */
 
-/* nats-server writes sources.db only at a stop, so after a kill only the records say how far a source has come. */
-static bool take_removed(struct rb_natsstore_reading *reading,
-                         const struct rb_archive_record *record)
-{
-    if (record->erased || record->header_len == 0 || reading->config->sources.count == 0) {
-        return true;
-    }
-    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                        .text = rb_header_get(
-                                            rb_slice_of(record->text.ptr, record->header_len),
-                                            RB_S("Nats-Stream-Source")) };
-    return command.text.len == 0 || rb_natsstore_emit(reading, RB_NATSSTORE_SOURCED, &command);
-}
-
 static bool take_record(struct scan *scan, const struct rb_archive_record *record)
 {
     struct rb_natsstore_reading *reading = scan->reading;
-    if (record->seq > reading->used_seq) {
+    if (record->seq > reading->used_seq ||
+        (record->seq == reading->used_seq && reading->used_ns <= 0)) {
         reading->used_seq = record->seq;
         reading->used_ns = record->time_ns;
     }
@@ -189,8 +175,16 @@ static bool take_record(struct scan *scan, const struct rb_archive_record *recor
     }
     say_lost(scan, record->seq);
     scan->last_seq = record->seq;
-    if (record->erased || is_gone(scan, record)) {
-        return take_removed(reading, record);
+    if (record->erased) {
+        return true;
+    }
+    const bool gone = is_gone(scan, record);
+    if (!rb_natsstore_sources_see(reading, record->seq, record->time_ns,
+                                  rb_slice_of(record->text.ptr, record->header_len), !gone)) {
+        return false;
+    }
+    if (gone) {
+        return true;
     }
     if (record->subject.len == 0 || record->subject.len > RB_MSGSTORE_SUBJECT_MAX ||
         record->bytes.len > RB_MSGSTORE_BYTES_MAX) {
@@ -232,7 +226,7 @@ static bool read_blocks(struct scan *scan)
                 return false;
             }
         }
-        scan->reading->store->read_bytes += blocks->file_bytes;
+        scan->reading->store->read_bytes += scan->reading->sink->aside ? 0 : blocks->file_bytes;
     }
     return true;
 }
@@ -279,6 +273,17 @@ static bool remove_acked(struct rb_natsstore_reading *reading)
     return goes_on;
 }
 
+/* 0: the files do not have it. */
+static int64_t last_time(const struct scan *scan)
+{
+    const struct rb_natsstore_reading *reading = scan->reading;
+    if (reading->used_seq == reading->totals->last_seq && reading->used_ns > 0) {
+        return reading->used_ns;
+    }
+    return scan->indexed && scan->index.last_seq == reading->totals->last_seq ? scan->index.last_ns
+                                                                              : 0;
+}
+
 static bool read_folder(struct scan *scan)
 {
     struct rb_natsstore_reading *reading = scan->reading;
@@ -312,7 +317,8 @@ static bool read_folder(struct scan *scan)
            rb_natsstore_read_schedules(reading) && rb_natsstore_read_sources(reading) &&
            rb_natsstore_finish_batch(reading, rb_out_slice(&scan->last_headers)) &&
            rb_natsstore_replay(reading) && remove_acked(reading) &&
-           skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0);
+           skip_to(reading, last_seq, scan->indexed ? scan->index.last_ns : 0) &&
+           rb_natsstore_sources_settle(reading, last_time(scan));
 }
 
 bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
@@ -340,7 +346,8 @@ bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
                       rb_slice_text(rb_natsstore_text(stream, "config")), false, &config, why);
     rb_natsstore_stream_folder(store, reading.about, reading.folder);
     rb_archive_index_init(&scan.index, NULL);
-    const bool goes_on = read_folder(&scan);
+    const bool goes_on = rb_natsstore_sources_init(&reading) && read_folder(&scan);
+    rb_natsstore_sources_deinit(&reading.sources);
     rb_natsstore_blocks_close(&scan.blocks);
     rb_archive_index_deinit(&scan.index);
     rb_natsstore_gaps_deinit(&scan.unlisted);

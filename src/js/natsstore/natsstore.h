@@ -170,11 +170,9 @@ enum rb_natsstore_step {
     RB_NATSSTORE_COMMAND,
     /** The schedule on `subject`, whose message is `seq`, is not due before `time_ns`. */
     RB_NATSSTORE_SCHEDULE,
-    /** A source: `subject` names it, `seq` is its position, `text` the origin's identity; `value` 1: no message is newer. */
+    /** A source: `subject` names it, `seq` is its position, `text` the origin's identity. */
     RB_NATSSTORE_SOURCE,
-    /** A message that came from a source, and was removed: `text` is its Nats-Stream-Source. */
-    RB_NATSSTORE_SOURCED,
-    /** The files may lack the positions of sources whose messages were all removed. */
+    /** The source with the index `value` has no position, and begins at `time_ns`. */
     RB_NATSSTORE_UNPLACED,
 };
 struct rb_natsstore_totals {
@@ -189,6 +187,8 @@ struct rb_natsstore_sink {
     /** False ends the reading. NULL: messages are only counted. */
     bool (*take)(void *ctx, enum rb_natsstore_step step, const struct rb_command *command);
     void *ctx;
+    bool wants_positions; /* of sources; the report then names those that are in doubt */
+    bool aside;           /* the reading does not count as progress */
 };
 /** Reads a stream of a manifest, checks each record, and reports damage. False: the sink or goes_on() has ended that. */
 bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,

@@ -3,6 +3,7 @@
 
 #include "js/archive/archive_index.h"
 #include "js/archive/record.h"
+#include "js/archive/uvarint.h"
 #include "js/doc/config.h"
 #include "js/natsstore/natsstore.h"
 
@@ -164,6 +165,17 @@ int rb_natsstore_index_load(struct rb_natsstore *store, struct rb_natsstore_abou
 
 /* messages.c */
 
+/** What the files have shown of a stream's sources (sources.c). */
+struct rb_natsstore_sources {
+    struct rb_natsstore_position *positions; /* as in the configuration; NULL: none is wanted */
+    json_t *indexes;                         /* of those, by their keys */
+    struct rb_natsstore_gaps seen;           /* messages whose headers the files have */
+    uint64_t seen_seq;                       /* the last of them */
+    int64_t gap_ns;                          /* time of the one behind the last gap among them */
+    uint64_t listed_seq;                     /* all positions are known as of this sequence */
+    struct rb_out key;
+};
+
 /** A stream that is being read. */
 struct rb_natsstore_reading {
     struct rb_natsstore *store;
@@ -177,6 +189,7 @@ struct rb_natsstore_reading {
     uint64_t newest_seq;        /* of a message among them, even a removed one */
     int64_t used_ns, newest_ns; /* their times */
     bool checks_late;           /* nats-server may have logged messages that it then refused */
+    struct rb_natsstore_sources sources;
 };
 /** Counts a step, and passes it to the sink. False: the reading ends. */
 bool rb_natsstore_emit(struct rb_natsstore_reading *reading, enum rb_natsstore_step step,
@@ -186,6 +199,19 @@ bool rb_natsstore_emit(struct rb_natsstore_reading *reading, enum rb_natsstore_s
 
 /** Emits what the stream's raft log has beyond the blocks. False: the reading ends. */
 bool rb_natsstore_replay(struct rb_natsstore_reading *reading);
+
+/* sources.c; false: the reading ends */
+
+bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading);
+void rb_natsstore_sources_deinit(struct rb_natsstore_sources *sources);
+/** Takes the headers of a message that the stream has or had. `emitted`: the sink gets the message. */
+bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns,
+                              struct rb_slice headers, bool emitted);
+/** Takes the positions that nats-server has listed when `as_of` was the stream's last sequence. */
+bool rb_natsstore_sources_list(struct rb_natsstore_reading *reading, uint64_t as_of, uint64_t count,
+                               struct rb_uvarints entries);
+/** Call last: places the sources that are in doubt. `last_ns` is the time of the last sequence; 0: not known. */
+bool rb_natsstore_sources_settle(struct rb_natsstore_reading *reading, int64_t last_ns);
 
 /* side_files.c; false: the reading ends */
 

@@ -123,7 +123,13 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
     const uint64_t seq = message.number > own->refused ? message.number - own->refused : 0;
     own->in_tail = seq >= reading->used_seq;
     own->passed = message.number;
-    if (seq <= reading->totals->last_seq) {
+    /* Once the stream has refused an entry, an old one may be that entry, or have another sequence. */
+    const bool is_new = seq > reading->totals->last_seq;
+    if ((is_new || own->refused == 0) &&
+        !rb_natsstore_sources_see(reading, seq, message.time_ns, message.headers, is_new)) {
+        return false;
+    }
+    if (!is_new) {
         return true;
     }
     if (message.subject.len == 0) { /* a gap of a mirror */

@@ -9,7 +9,6 @@
 
 #define VERSION 1u
 #define HEAD_BYTES 17u
-#define ID_BYTES_MAX 64u
 
 struct side_file {
     struct rb_out file;
@@ -50,19 +49,9 @@ bool rb_natsstore_read_schedules(struct rb_natsstore_reading *reading)
 
 bool rb_natsstore_read_sources(struct rb_natsstore_reading *reading)
 {
-    static const struct rb_command nothing = { .type = RB_COMMAND_PUBLISH };
     struct side_file side = load(reading, "sources.db");
-    bool goes_on = side.next_seq > reading->used_seq || reading->config->sources.count == 0 ||
-                   rb_natsstore_emit(reading, RB_NATSSTORE_UNPLACED, &nothing);
-    for (uint64_t i = 0; goes_on && side.entries.good && i < side.count; i++) {
-        struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                      .value = side.next_seq > reading->used_seq };
-        command.subject = rb_uvarints_bytes(&side.entries, rb_uvarints_next(&side.entries));
-        command.seq = rb_uvarints_next(&side.entries);
-        command.text = rb_uvarints_bytes(&side.entries, rb_uvarints_next(&side.entries));
-        goes_on = !side.entries.good || command.text.len > ID_BYTES_MAX ||
-                  rb_natsstore_emit(reading, RB_NATSSTORE_SOURCE, &command);
-    }
+    const bool goes_on = side.next_seq == 0 || rb_natsstore_sources_list(reading, side.next_seq - 1,
+                                                                         side.count, side.entries);
     rb_out_deinit(&side.file);
     return goes_on;
 }
@@ -93,7 +82,10 @@ static bool emit_record(struct rb_natsstore_reading *reading,
                                       record->text.len - record->header_len));
         command.text = rb_out_slice(&text);
     }
-    const bool goes_on = !text.failed && rb_natsstore_emit(reading, RB_NATSSTORE_LOGGED, &command);
+    const bool goes_on =
+        !text.failed &&
+        rb_natsstore_sources_see(reading, command.seq, reading->newest_ns, RB_S(""), true) &&
+        rb_natsstore_emit(reading, RB_NATSSTORE_LOGGED, &command);
     rb_out_deinit(&text);
     return goes_on;
 }

@@ -307,7 +307,7 @@ static void take_logged(struct rb_js_import *import, struct rb_command command)
     rb_out_deinit(&text);
 }
 
-/* The file is older than the messages, unless `value` says otherwise. */
+/* A position that a stored message has set also has that message's time, and stays. */
 static void take_source(struct rb_js_import *import, const struct rb_command *command)
 {
     struct rb_js_places *places = &import->stream->inside->places;
@@ -319,35 +319,20 @@ static void take_source(struct rb_js_import *import, const struct rb_command *co
         return;
     }
     const uint64_t seq = rb_js_place_of(places, &source, &identity);
-    const bool newer =
-        seq == 0 ||
-        (rb_slice_equal(identity, source.identity) ? source.seq > seq : command->value != 0);
-    if (newer && source.seq > 0 && !rb_js_place_set(places, &source)) {
+    if ((seq != source.seq || !rb_slice_equal(identity, source.identity)) &&
+        !rb_js_place_set(places, &source)) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }
 
-static void take_sourced(struct rb_js_import *import, struct rb_slice header)
-{
-    struct rb_js_source_header source;
-    if (rb_js_source_header_parse(header, &source) &&
-        !rb_js_place_set(&import->stream->inside->places, &source)) {
-        fail(import, rb_err_text(RB_ERR_MEMORY));
-    }
-}
-
-/* As in nats-server, such a source goes on from the time of the stream's last message. */
-static void take_unplaced(struct rb_js_import *import)
+static void take_unplaced(struct rb_js_import *import, const struct rb_command *command)
 {
     const struct rb_js_source_config *sources = import->config->sources.items;
-    struct rb_msgstore_state state;
-    rb_msgstore_state(import->stream->store, &state);
-    for (uint32_t i = 0; state.first_seq > 1 && i < import->config->sources.count; i++) {
-        struct rb_js_source_header since = rb_js_place_since(&sources[i]);
-        since.seq = state.last_ns;
-        if (!rb_js_place_set(&import->stream->inside->places, &since)) {
-            fail(import, rb_err_text(RB_ERR_MEMORY));
-        }
+    rb_assert(command->value < import->config->sources.count);
+    struct rb_js_source_header since = rb_js_place_since(&sources[command->value]);
+    since.seq = command->time_ns;
+    if (!rb_js_place_set(&import->stream->inside->places, &since)) {
+        fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }
 
@@ -433,11 +418,8 @@ static void fill(struct rb_js_import *import, const struct rb_js_item *item)
     case RB_NATSSTORE_SOURCE:
         take_source(import, command);
         break;
-    case RB_NATSSTORE_SOURCED:
-        take_sourced(import, command->text);
-        break;
     case RB_NATSSTORE_UNPLACED:
-        take_unplaced(import);
+        take_unplaced(import, command);
         break;
     case RB_JS_IMPORT_CONSUMER:
         take_consumer(import, *command);

@@ -126,7 +126,7 @@ static bool put_again(struct rb_js_pipe *pipe, const json_t *stream)
 static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
 {
     const struct rb_natsstore_about about = rb_natsstore_about(stream);
-    const struct rb_natsstore_sink sink = { put_step, pipe };
+    const struct rb_natsstore_sink sink = { put_step, pipe, .wants_positions = true };
     const struct rb_command begin = { .subject = with_nul(about.account),
                                       .name = with_nul(about.stream),
                                       .time_ns = rb_natsstore_number(stream, "created"),

@@ -415,7 +415,7 @@ uint64_t rb_js_takeover_bytes(const struct rb_js_takeover *takeover)
 
 static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *error)
 {
-    static const struct rb_natsstore_sink counts;
+    static const struct rb_natsstore_sink counts = { .wants_positions = true };
     struct rb_natsstore *store = &takeover->store;
     struct rb_log *log = takeover->options.log;
     find_store(takeover->options.from, store->directory);

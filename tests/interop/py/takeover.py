@@ -71,6 +71,10 @@ def report_of(node):
     return [line.split(PREFIX)[1] for line in node.log().splitlines() if re.search(PREFIX + r"(taken|damaged|left out|\d+ stream)", line)]
 
 
+def differences_of(node):
+    return [line.split(PREFIX + "differs: ")[1] for line in node.log().splitlines() if PREFIX + "differs: " in line]
+
+
 def run_command(log, words):
     """Runs the shell command with which a line of the log ends."""
     subprocess.run(re.search(re.escape(words) + r".*?: (cd .*)", log).group(1), shell=True, check=True, timeout=timing.LIMIT)

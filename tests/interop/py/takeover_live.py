@@ -27,9 +27,10 @@ from checks import Skipped, expect, given
 from js_migration import Shell, blocks
 from js_servers import until
 from nats_stores import KEYS, S, ack, client, files_of, messages_of, node, publish, pull, seq_of, shown
-from takeover import PREFIX, expect_cluster, expect_same, go_on, report_of, run_command
+from takeover import PREFIX, differences_of, expect_cluster, expect_same, go_on, report_of, run_command
 
 SHARDS = "shards: 4\n"
+SKIPS, COPIES = "It skips them: publish again any that the stream never had", "It copies them: delete any that the stream gets twice"
 
 
 def folder():
@@ -107,6 +108,155 @@ def expect_copied(js, count):
         until("an empty " + origin, lambda origin=origin: js.state(origin)["messages"] == 0)
 
 
+def kill_quiet(running, store):
+    looks = []
+    until("a quiet store", lambda: nats_stores.states_written(store, looks))
+    running.stop(signal.SIGKILL)
+
+
+def exporting(binary, store, more=""):
+    """A server on which FAR, of the account OTHER, can copy from APP."""
+    running = node(binary, store, more=more)
+    running.config = running.config.replace(
+        "APP {", 'APP { exports: [{service: "$JS.API.CONSUMER.>"}, {service: "$JS.FC.>"}, {stream: "far.>"}],').replace(
+        "OTHER {", """OTHER { imports: [{service: {account: APP, subject: "$JS.API.CONSUMER.>"}, to: "app.CONSUMER.>"},
+                                       {service: {account: APP, subject: "$JS.FC.>"}}, {stream: {account: APP, subject: "far.>"}}],""")
+    return running
+
+
+def add_far(other):
+    other.stream("FAR", subjects=None, retention="workqueue", sources=[{"name": "ORIGIN", "external": {"api": "app", "deliver": "far"}}])
+
+
+def doubt(stream, source, seqs, action, account="APP"):
+    return "stream '%s > %s': source %s: the files do not show whether it has copied the origin's messages %s. %s" % (
+        account, stream, source, seqs, action)
+
+
+def doubts_of(running):
+    return [re.sub(r"\d\S+T\S+Z", "TIME", line) for line in differences_of(running)]
+
+
+def empty(js, stream, last_seq):
+    """nats-server removes the block with the last message, and so the headers that have the source's position."""
+    until("the copies in " + stream, lambda: js.state(stream)["last_seq"] == last_seq)
+    for one in messages_of(js, stream):
+        nats_stores.done(js, "STREAM.MSG.DELETE." + stream, {"seq": one[0], "no_erase": True})
+
+
+def expect_copies(js, stream, bodies):
+    def copies():
+        found = [one[4] for one in messages_of(js, stream)]
+        return found if "new" in found else None
+    expect_same({stream: [*map(str, bodies), "new"]}, {stream: until("the copies in " + stream, copies)})
+
+
+def put_back(saved, path):
+    shutil.rmtree(path)
+    shutil.move(saved, path)
+
+
+def lagging_sources(ringbus, nats):
+    """The sources have copied five of ten messages: the origin shows them no more, and gets the others back after the kill."""
+    with folder() as store:
+        origin, queue = store + "/jetstream/APP/streams/ORIGIN", {"retention": "workqueue"}
+        with exporting(nats, store) as old, client(old) as js, client(old, "other") as other:
+            js.stream("ORIGIN")
+            for seq in range(1, 11):
+                publish(js, "origin." + "ab"[seq % 2], str(seq))
+            shutil.copytree(origin, store + "/saved")
+            for seq in range(6, 11):
+                nats_stores.done(js, "STREAM.MSG.DELETE.ORIGIN", {"seq": seq})
+            for name, source, config, count in (
+                    ("JOBS", {}, queue, 5), ("EMPTIED", {}, {"first_seq": 101}, 105), ("MIXED", {}, {"subjects": ["mixed"]}, 5),
+                    ("LATE", {"opt_start_seq": 3}, queue, 3),
+                    ("MAPPED", {"subject_transforms": [{"src": "origin.a", "dest": "a"}, {"src": "origin.c"}]}, queue, 2)):
+                js.stream(name, **{"subjects": None, "sources": [{"name": "ORIGIN"} | source]} | config)
+                empty(js, name, count)
+            add_far(other)
+            empty(other, "FAR", 5)
+            js.stream("KEPT", max_msgs=1, sources=[{"name": "ORIGIN", "filter_subject": "origin.a"}])
+            js.stream("QUIET", sources=[{"name": "ORIGIN", "filter_subject": "origin.c"}])
+            until("the copies", lambda: js.state("KEPT")["last_seq"] == 2)
+            for subject in ("kept.a", "quiet.a"):
+                publish(js, subject, "own")
+            empty(js, "QUIET", 1)
+            kill_quiet(old, store)
+        put_back(store + "/saved", origin)
+        with exporting(ringbus, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
+            until("the copies", lambda: js.state("KEPT")["last_seq"] == 6)
+            publish(js, "origin.a", "new")
+            for name, bodies in (("JOBS", range(6, 11)), ("EMPTIED", range(6, 11)), ("MIXED", range(1, 11)), ("LATE", range(6, 11)),
+                                 ("MAPPED", (6, 8, 10))):
+                expect_copies(js, name, bodies)
+            expect_copies(other, "FAR", ())
+            expect_same([doubt("EMPTIED", "'ORIGIN'", "1 to 5", SKIPS), doubt("JOBS", "'ORIGIN'", "1 to 5", SKIPS),
+                         doubt("LATE", "'ORIGIN'", "3 to 5", SKIPS),
+                         doubt("MAPPED", "'ORIGIN' for 'origin.a'", "2 to 4", SKIPS), doubt("MIXED", "'ORIGIN'", "1 to 5", COPIES),
+                         doubt("FAR", "'ORIGIN' at 'app'", "from 1 on with a time up to TIME", SKIPS, "OTHER")], doubts_of(new))
+            expect("rm -r" not in new.log(), new.log())
+
+
+def old_positions(ringbus, nats):
+    """sources.db and the state of a source's durable consumer are older than the last copies."""
+    with folder() as store:
+        consumers = store + "/jetstream/APP/streams/NEWS/obs"
+        sources = {"JOBS": {"name": "ORIGIN"}, "HELD": {"name": "NEWS"}}
+
+        def copy(js, other, *seqs):
+            for seq in seqs:
+                publish(js, "origin.a", str(seq))
+                publish(js, "news.a", str(seq))
+            for name in sources:
+                empty(js, name, seqs[-1])
+            empty(other, "FAR", seqs[-1])
+        with exporting(nats, store) as old, client(old) as js, client(old, "other") as other:
+            js.stream("ORIGIN")
+            js.stream("NEWS", retention="interest")
+            js.consumer("NEWS", "keeps")
+            for name, source in sources.items():
+                js.stream(name, subjects=None, retention="workqueue", sources=[source])
+            durable, = until("the source's consumer", lambda: set(js.raw("CONSUMER.NAMES.NEWS")["consumers"]) - {"keeps"})
+            add_far(other)
+            copy(js, other, 1, 2)
+            until("a confirmation", lambda: js.about("NEWS", durable)["ack_floor"]["stream_seq"] == 2)
+        shutil.copytree(consumers, store + "/saved")
+        with exporting(nats, store) as old, client(old) as js, client(old, "other") as other:
+            copy(js, other, 3, 4)
+            kill_quiet(old, store)
+        put_back(store + "/saved", consumers)
+        pathlib.Path(store, "jetstream/APP/streams/HELD/sources.db").unlink()
+        with exporting(ringbus, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
+            for subject in ("origin.a", "news.a"):
+                publish(js, subject, "new")
+            expect_copies(js, "JOBS", ())
+            expect_copies(js, "HELD", (3, 4))
+            expect_copies(other, "FAR", ())
+            both = "It skips those up to 4 and copies the rest: publish again any that the stream never had, and delete any that it gets twice"
+            expect_same([doubt("HELD", "'NEWS'", "3 to 4", COPIES), doubt("JOBS", "'ORIGIN'", "3 to 4", SKIPS),
+                         doubt("FAR", "'ORIGIN' at 'app'", "from 3 on with a time up to TIME", both, "OTHER")], doubts_of(new))
+
+
+def logged_position(ringbus, nats):
+    """Only the raft log has the source's position."""
+    with js_servers.Servers(nats, 3) as cluster:
+        until("three servers for a stream", lambda: cluster.add("ORIGIN", subjects=["origin.a"]))
+        with cluster.client() as js:
+            js.stream("JOBS", subjects=None, retention="workqueue", sources=[{"name": "ORIGIN"}], num_replicas=3)
+            publish(js, "origin.a", "done")
+            empty(js, "JOBS", 1)
+        until("all replicas", lambda: list(cluster.holders("JOBS").values()) == [0] * 3)
+        cluster.kill(*cluster.names)
+        for name in cluster.names:
+            pathlib.Path(cluster.store(name), "jetstream/APP/streams/JOBS/sources.db").unlink(missing_ok=True)
+        swap(cluster, ringbus)
+        for running in cluster.nodes.values():
+            expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(), running.log())
+        with cluster.client() as js:
+            publish(js, "origin.a", "new")
+            expect_copies(js, "JOBS", ())
+
+
 def places(ringbus, nats):
     """Consumers and sources go on where they were, though the files of a killed server hardly say where."""
     with folder() as store:
@@ -127,11 +277,9 @@ def places(ringbus, nats):
             js.consumer("JOBS", "other", filter_subject="jobs.c.c")
             js.consumer("JOBS", "other", filter_subject="")
             until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
-            looks = []
-            until("a quiet store", lambda: nats_stores.states_written(store, looks))
-            old.stop(signal.SIGKILL)
+            kill_quiet(old, store)
         with node(ringbus, store, more=SHARDS) as new, client(new) as js:
-            expect("no difference" in new.log(), new.log())
+            expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", SKIPS)], differences_of(new))
             expect(js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone")
             expect(seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages")
             expect(js.fetch("ORIGIN", "delayed", {"batch": 1, "expires": S})[0].status, "a delay is lost")
@@ -360,8 +508,8 @@ def cases(ringbus, nats, unused):
     for cipher in KEYS:
         for sig in (signal.SIGTERM, signal.SIGKILL):
             yield "%s, %s" % (cipher, sig.name), given(there_and_back, ringbus, nats, cipher, sig)
-    for check in (clocks, copied_queue, places, messages_differ, killed_under_load, cluster_under_load, early_removals, cluster_and_back,
-                  supervised, guide_swap, guide_backup):
+    for check in (clocks, copied_queue, lagging_sources, old_positions, logged_position, places, messages_differ,
+                  killed_under_load, cluster_under_load, early_removals, cluster_and_back, supervised, guide_swap, guide_backup):
         yield check.__name__.replace("_", " "), given(check, ringbus, nats)
 
 

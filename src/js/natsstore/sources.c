@@ -1,0 +1,435 @@
+/* sources.c - finds how far each source of a stream has come.
+ *
+ * A position is *as of* a sequence of the stream. It comes from the header of a copy, even a removed one, in the blocks or
+ * the raft log, or from sources.db. The newest counts.
+ *
+ * 1. A position is exact if the files have the headers of all later messages. Each one that they lack may be a copy.
+ * 2. A source copies in order, and only what the origin has stored before. So with n such messages, at most the origin's
+ *    next n are in doubt, and none that is newer than the last of them.
+ * 3. The source copies the messages in doubt again, but not into a work queue, and not those that the count shows as
+ *    copied if the stream has no other input. It skips none if the origin's files show that it would then remove them.
+ * 4. The report names each doubt as a difference, because the stream may have had other inputs before.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "js/natsstore/natsstore_inside.h"
+#include "proto/header.h"
+#include "proto/subject.h"
+
+#define IDENTITY_MAX 64u
+#define SKEW_NS INT64_C(2000000000) /* between the clocks of two servers */
+
+struct rb_natsstore_position {
+    const char *key; /* in `indexes`; NULL: an earlier source has the same */
+    uint64_t seq, as_of;
+    uint32_t identity_len;
+    uint8_t identity[IDENTITY_MAX];
+};
+
+/* ---- keys, as in the header Nats-Stream-Source: origin, filters and destinations ---- */
+
+static void put_hash(struct rb_out *out, const char *before, struct rb_slice text)
+{
+    char hash[RB_JS_SHORT_HASH_LEN + 1];
+    (void)rb_js_short_hash(text, hash);
+    rb_out_printf(out, "%s%s", before, hash);
+}
+
+static uint32_t filter_count(const struct rb_js_source_config *source)
+{
+    return source->subject_transforms.count > 0 ? source->subject_transforms.count : 1;
+}
+
+static struct rb_js_transform nth_transform(const struct rb_js_source_config *source, uint32_t n)
+{
+    const struct rb_js_transform *items = source->subject_transforms.items;
+    const struct rb_js_transform given = source->subject_transforms.count > 0
+                                             ? items[n]
+                                             : (struct rb_js_transform){ source->filter_subject };
+    return (struct rb_js_transform){ given.src.len > 0 ? given.src : RB_S(">"),
+                                     given.dest.len > 0 ? given.dest : RB_S(">") };
+}
+
+static void put_key(struct rb_out *out, const struct rb_js_source_config *source)
+{
+    rb_out_put(out, source->name);
+    if (source->external != NULL) {
+        put_hash(out, ":", source->external->api);
+    }
+    if (source->consumer != NULL) {
+        put_hash(out, ":C=", source->consumer->name);
+    }
+    for (uint32_t i = 0, count = filter_count(source); i < 2 * count; i++) {
+        const struct rb_js_transform transform = nth_transform(source, i % count);
+        rb_out_put(out, i % count == 0 ? RB_S(" ") : RB_S("\f"));
+        rb_out_put(out, i < count ? transform.src : transform.dest);
+    }
+}
+
+/* Ends the key in `own->key`, and empties that for the next. NULL: memory refused. */
+static const char *take_key(struct rb_natsstore_sources *own)
+{
+    rb_out_put(&own->key, rb_slice_of("", 1));
+    own->key.len = 0;
+    return own->key.failed ? NULL : (const char *)own->key.bytes;
+}
+
+bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    const struct rb_js_source_config *sources = reading->config->sources.items;
+    const uint32_t count = reading->config->sources.count;
+    if (count == 0 || !reading->sink->wants_positions) {
+        return true;
+    }
+    own->indexes = json_object();
+    own->positions = calloc(count, sizeof(*own->positions));
+    for (uint32_t i = 0; own->positions != NULL && i < count; i++) {
+        put_key(&own->key, &sources[i]);
+        const char *key = take_key(own);
+        if (json_object_get(own->indexes, key) != NULL) {
+            continue;
+        }
+        if (json_object_set_new_nocheck(own->indexes, key, json_integer(i)) != 0) {
+            return false;
+        }
+        own->positions[i].key = json_object_iter_key(json_object_iter_at(own->indexes, key));
+    }
+    return own->positions != NULL;
+}
+
+void rb_natsstore_sources_deinit(struct rb_natsstore_sources *sources)
+{
+    free(sources->positions);
+    json_decref(sources->indexes);
+    rb_natsstore_gaps_deinit(&sources->seen);
+    rb_out_deinit(&sources->key);
+}
+
+/* ---- what the files show ---- */
+
+static bool emit_position(struct rb_natsstore_reading *reading,
+                          const struct rb_natsstore_position *position)
+{
+    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
+                                        .subject = rb_slice_text(position->key),
+                                        .seq = position->seq,
+                                        .text = rb_slice_of(position->identity,
+                                                            position->identity_len) };
+    return position->seq == 0 || rb_natsstore_emit(reading, RB_NATSSTORE_SOURCE, &command);
+}
+
+/* Of the source whose key is in `key`. `implied`: the sink gets the message that says so. */
+static bool set_position(struct rb_natsstore_reading *reading, uint64_t as_of, uint64_t seq,
+                         struct rb_slice identity, bool implied)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    const json_t *index = json_object_get(own->indexes, take_key(own));
+    if (index == NULL || identity.len > IDENTITY_MAX) {
+        return !own->key.failed;
+    }
+    struct rb_natsstore_position *position = &own->positions[json_integer_value(index)];
+    if (as_of < position->as_of) {
+        return true;
+    }
+    position->seq = seq;
+    position->as_of = as_of;
+    position->identity_len = (uint32_t)identity.len;
+    if (identity.len > 0) {
+        memcpy(position->identity, identity.ptr, identity.len);
+    }
+    return implied || emit_position(reading, position);
+}
+
+/* The header has origin, sequence, filters, destinations, subject and identity. Before 2.10 it ends after the second. */
+bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns,
+                              struct rb_slice headers, bool emitted)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    if (own->positions == NULL) {
+        return true;
+    }
+    struct rb_slice rest =
+        headers.len == 0 ? headers : rb_header_get(headers, RB_S("Nats-Stream-Source"));
+    struct rb_slice words[6] = { { NULL, 0 } };
+    uint64_t origin_seq = 0;
+    uint32_t count = 0;
+    while (count < 6 && rest.len > 0 && rb_slice_next_part(&rest, ' ', &words[count])) {
+        count++;
+    }
+    if (count > 0 && (count < 4 || !rb_slice_decimal(words[1], 19, &origin_seq))) {
+        return true;
+    }
+    rb_natsstore_gaps_add(&own->seen, seq, seq);
+    if (seq > own->seen_seq) {
+        own->gap_ns = seq - 1 > own->seen_seq ? time_ns : own->gap_ns;
+        own->seen_seq = seq;
+    }
+    if (count == 0) {
+        return true;
+    }
+    rb_out_printf(&own->key, "%.*s %.*s %.*s", RB_S_ARG(words[0]), RB_S_ARG(words[2]),
+                  RB_S_ARG(words[3]));
+    return set_position(reading, seq, origin_seq, words[5], emitted);
+}
+
+/* Each entry has key, position and identity. A source that the list lacks had copied nothing. */
+bool rb_natsstore_sources_list(struct rb_natsstore_reading *reading, uint64_t as_of, uint64_t count,
+                               struct rb_uvarints entries)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    if (own->positions == NULL || count == 0) {
+        return true;
+    }
+    for (uint64_t i = 0; i < count; i++) {
+        const struct rb_slice key = rb_uvarints_bytes(&entries, rb_uvarints_next(&entries));
+        const uint64_t seq = rb_uvarints_next(&entries);
+        const struct rb_slice identity = rb_uvarints_bytes(&entries, rb_uvarints_next(&entries));
+        if (!entries.good) {
+            return true;
+        }
+        rb_out_put(&own->key, key);
+        if (!set_position(reading, as_of, seq, identity, false)) {
+            return false;
+        }
+    }
+    own->listed_seq = as_of > own->listed_seq ? as_of : own->listed_seq;
+    return true;
+}
+
+/* ---- what they do not ---- */
+
+struct doubt {
+    const struct rb_js_source_config *source;
+    uint64_t after_seq; /* the origin's messages up to here are copied */
+    uint64_t count;     /* n of invariant 2 */
+    int64_t until_ns;   /* INT64_MAX: not known */
+    /* from the origin's files */
+    uint64_t first_seq, last_seq; /* 0: no message is in doubt */
+    uint64_t counted_seq;         /* the last of them that is copied if all n are copies */
+    uint64_t found_count, unwanted_count;
+    bool ended;
+};
+
+static bool is_wanted(const struct rb_js_source_config *source, const struct rb_command *message)
+{
+    bool matches = false;
+    for (uint32_t i = 0; !matches && i < filter_count(source); i++) {
+        matches = rb_subject_overlap(nth_transform(source, i).src, message->subject);
+    }
+    return matches && (int64_t)message->time_ns >= source->opt_start_time;
+}
+
+/* Invariant 2. A message that the origin has removed may be among the copied ones. */
+static bool take_of_origin(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+{
+    struct doubt *doubt = ctx;
+    if ((step != RB_NATSSTORE_STORED && step != RB_NATSSTORE_LOGGED) ||
+        command->seq <= doubt->after_seq) {
+        return true;
+    }
+    if ((int64_t)command->time_ns > doubt->until_ns) {
+        doubt->ended = true;
+    } else if (!is_wanted(doubt->source, command)) {
+        doubt->unwanted_count++;
+    } else {
+        if (command->seq - doubt->after_seq - doubt->unwanted_count <= doubt->count) {
+            doubt->counted_seq = command->seq;
+        }
+        doubt->first_seq = doubt->first_seq == 0 ? command->seq : doubt->first_seq;
+        doubt->last_seq = command->seq;
+        doubt->ended = ++doubt->found_count == doubt->count;
+    }
+    return !doubt->ended;
+}
+
+/* NULL: this server has no files of it. */
+static const json_t *origin_of(const struct rb_natsstore_reading *reading,
+                               const struct rb_js_source_config *source)
+{
+    char key[RB_NATSSTORE_CONTEXT_BYTES];
+    RB_NATSSTORE_PRINT(key, "%s %.*s", reading->about.account, RB_S_ARG(source->name));
+    const json_t *origin =
+        json_object_get(json_object_get(reading->store->manifest, "streams"), key);
+    return source->external == NULL && rb_natsstore_flag(origin, "files") ? origin : NULL;
+}
+
+static bool is_consumer_of(const struct rb_natsstore_reading *reading,
+                           const struct rb_js_source_config *source, const json_t *consumer)
+{
+    json_t *config = json_loads(rb_natsstore_text(consumer, "config"), JSON_ALLOW_NUL, NULL);
+    const json_t *metadata = json_object_get(config, "metadata");
+    const char *filter =
+        json_string_value(json_array_get(json_object_get(config, "filter_subjects"), 0));
+    filter = filter != NULL ? filter : rb_natsstore_text(config, "filter_subject");
+    const bool same =
+        strcmp(rb_natsstore_text(config, "ack_policy"), "flow_control") == 0 &&
+        strcmp(rb_natsstore_text(metadata, "_nats.src.stream"), reading->about.stream) == 0 &&
+        strcmp(rb_natsstore_text(metadata, "_nats.src.acc"), reading->about.account) == 0 &&
+        rb_slice_equal(nth_transform(source, 0).src, rb_slice_text(*filter == '\0' ? ">" : filter));
+    json_decref(config);
+    return same;
+}
+
+/* The ack floor of the source's durable consumer; the lowest if several fit. UINT64_MAX: it has none. */
+static uint64_t confirmed_seq(const struct rb_natsstore_reading *reading,
+                              const struct rb_js_source_config *source, const json_t *origin)
+{
+    uint64_t lowest = UINT64_MAX;
+    const json_t *consumer;
+    RB_NATSSTORE_EACH (name, consumer, json_object_get(origin, "consumers")) {
+        const uint64_t seq = rb_natsstore_number(
+            json_object_get(json_object_get(consumer, "state"), "ack_floor"), "stream_seq");
+        if (seq < lowest &&
+            (source->consumer != NULL ? rb_slice_equal(source->consumer->name, rb_slice_text(name))
+                                      : is_consumer_of(reading, source, consumer))) {
+            lowest = seq;
+        }
+    }
+    return lowest;
+}
+
+static bool has_one_input(const struct rb_js_stream_config *config)
+{
+    return config->subjects.count == 0 && config->sources.count == 1;
+}
+
+/* Invariant 4. The source skips the messages in doubt up to `skipped_seq`; UINT64_MAX: all. */
+static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt,
+                      uint64_t skipped_seq)
+{
+    const struct rb_js_source_config *source = doubt->source;
+    const struct rb_slice filter = nth_transform(source, 0).src;
+    struct rb_out text = { .budget = NULL };
+    rb_out_printf(&text, "source '%.*s'", RB_S_ARG(source->name));
+    if (source->external != NULL) {
+        rb_out_printf(&text, " at '%.*s'", RB_S_ARG(source->external->api));
+    }
+    if (!rb_slice_equal(filter, RB_S(">"))) {
+        rb_out_printf(&text, " for '%.*s'", RB_S_ARG(filter));
+    }
+    rb_out_put(&text, RB_S(": the files do not show whether it has copied the origin's messages "));
+    if (doubt->first_seq > 0) {
+        rb_out_printf(&text, "%" PRIu64 " to %" PRIu64, doubt->first_seq, doubt->last_seq);
+    } else {
+        rb_out_printf(&text, "from %" PRIu64 " on", doubt->after_seq + 1);
+        if (doubt->until_ns != INT64_MAX) {
+            rb_out_put(&text, RB_S(" with a time up to "));
+            rb_out_plain_time(&text, doubt->until_ns);
+        }
+    }
+    if (skipped_seq == UINT64_MAX || (doubt->last_seq > 0 && skipped_seq == doubt->last_seq)) {
+        rb_out_put(&text, RB_S(". It skips them: publish again any that the stream never had"));
+    } else if (skipped_seq > doubt->after_seq) {
+        rb_out_printf(&text,
+                      ". It skips those up to %" PRIu64 " and copies the rest: publish again any "
+                      "that the stream never had, and delete any that it gets twice",
+                      skipped_seq);
+    } else {
+        rb_out_put(&text, RB_S(". It copies them: delete any that the stream gets twice"));
+    }
+    rb_natsstore_say(reading->store, RB_NATSSTORE_DIFFERS, reading->about, "%.*s",
+                     RB_S_ARG(rb_out_slice(&text)));
+    rb_out_deinit(&text);
+}
+
+static bool move_to(struct rb_natsstore_reading *reading, struct rb_natsstore_position *position,
+                    uint64_t seq)
+{
+    if (seq <= position->seq) {
+        return true;
+    }
+    position->seq = seq;
+    return emit_position(reading, position);
+}
+
+/* Invariant 3. */
+static bool settle_with_origin(struct rb_natsstore_reading *reading,
+                               struct rb_natsstore_position *position, struct doubt *doubt,
+                               const json_t *origin)
+{
+    const struct rb_natsstore_sink sink = { take_of_origin, doubt, .aside = true };
+    const uint64_t confirmed = confirmed_seq(reading, doubt->source, origin);
+    struct rb_natsstore_totals totals;
+    if (confirmed != UINT64_MAX && confirmed > doubt->after_seq) {
+        doubt->after_seq = confirmed;
+        if (!move_to(reading, position, confirmed)) {
+            return false;
+        }
+    }
+    if (rb_natsstore_of_cluster(reading->store) && doubt->until_ns < INT64_MAX - SKEW_NS) {
+        doubt->until_ns += SKEW_NS;
+    }
+    if (!rb_natsstore_read(reading->store, origin, &sink, &totals) && !doubt->ended) {
+        return false;
+    }
+    if (doubt->first_seq == 0) {
+        return true;
+    }
+    uint64_t skipped_seq = 0;
+    if (confirmed == UINT64_MAX && !rb_natsstore_configured(origin, "retention", "workqueue")) {
+        skipped_seq = reading->config->retention == RB_JS_WORKQUEUE ? doubt->last_seq
+                      : has_one_input(reading->config)              ? doubt->counted_seq
+                                                                    : 0;
+    }
+    say_doubt(reading, doubt, skipped_seq);
+    return move_to(reading, position, skipped_seq);
+}
+
+/* Invariant 3. Without an identity, a count may lead past the messages of an origin that was made anew. */
+static bool settle_without_origin(struct rb_natsstore_reading *reading, uint32_t index,
+                                  const struct doubt *doubt)
+{
+    struct rb_natsstore_position *position = &reading->sources.positions[index];
+    const bool may_skip = doubt->source->consumer == NULL; /* else its ack floor decides */
+    if (may_skip && position->seq == 0 && reading->config->retention == RB_JS_WORKQUEUE &&
+        doubt->until_ns != INT64_MAX) {
+        say_doubt(reading, doubt, UINT64_MAX);
+        return rb_natsstore_emit(reading, RB_NATSSTORE_UNPLACED,
+                                 &(struct rb_command){ .type = RB_COMMAND_PUBLISH,
+                                                       .value = index,
+                                                       .time_ns = (uint64_t)doubt->until_ns });
+    }
+    const bool counts = may_skip && position->identity_len > 0 && has_one_input(reading->config);
+    const uint64_t skipped_seq = counts ? position->seq + doubt->count : 0;
+    say_doubt(reading, doubt, skipped_seq);
+    return move_to(reading, position, skipped_seq);
+}
+
+/* Invariant 1. */
+static uint64_t unseen_count(struct rb_natsstore_reading *reading,
+                             const struct rb_natsstore_position *position)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    const uint64_t last = reading->totals->last_seq;
+    uint64_t known = position->as_of > own->listed_seq ? position->as_of : own->listed_seq;
+    known = reading->config->first_seq > known ? reading->config->first_seq - 1 : known;
+    own->seen.at = 0;
+    return known >= last ? 0 : last - known - rb_natsstore_gaps_count(&own->seen, known + 1, last);
+}
+
+bool rb_natsstore_sources_settle(struct rb_natsstore_reading *reading, int64_t last_ns)
+{
+    struct rb_natsstore_sources *own = &reading->sources;
+    const struct rb_js_source_config *sources = reading->config->sources.items;
+    const int64_t until_ns = reading->totals->last_seq > own->seen_seq ? last_ns : own->gap_ns;
+    bool goes_on = true;
+    rb_natsstore_gaps_sort(&own->seen);
+    for (uint32_t i = 0; goes_on && own->positions != NULL && i < reading->config->sources.count;
+         i++) {
+        struct rb_natsstore_position *position = &own->positions[i];
+        const json_t *origin = origin_of(reading, &sources[i]);
+        struct doubt doubt = { .source = &sources[i],
+                               .after_seq = position->seq == 0 && sources[i].opt_start_seq > 0
+                                                ? sources[i].opt_start_seq - 1
+                                                : position->seq,
+                               .count = unseen_count(reading, position),
+                               .until_ns = until_ns > 0 ? until_ns : INT64_MAX };
+        if (position->key != NULL && doubt.count > 0) {
+            goes_on = origin != NULL ? settle_with_origin(reading, position, &doubt, origin)
+                                     : settle_without_origin(reading, i, &doubt);
+        }
+    }
+    return goes_on;
+}
