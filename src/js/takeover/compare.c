@@ -4,6 +4,7 @@
  * 2. A message may be missing if the files remove it later, or if they do not show what a limit has removed and that
  *    limit explains it.
  * 3. Each consumer holds its unacknowledged messages, and goes on with the message that nats-server would deliver next.
+ *    The report names those of them that may have been acknowledged.
  */
 #include <inttypes.h>
 
@@ -13,6 +14,7 @@
 #include "proto/subject.h"
 
 #define LINES_MAX 100u /* about the messages of one stream */
+#define RANGES_MAX 30u /* in one line */
 
 struct rb_js_purged {
     const struct rb_js_purged *next;
@@ -42,6 +44,7 @@ void rb_js_compare_deinit(struct rb_js_comparison *comparison)
     rb_msgstore_forget(&comparison->wait.wait);
     rb_natsstore_gaps_deinit(&comparison->removed);
     rb_natsstore_gaps_deinit(&comparison->refused);
+    rb_natsstore_gaps_deinit(&comparison->doubtful);
 }
 
 /* Without memory for the note, the comparison reports the messages as missing. */
@@ -226,6 +229,33 @@ static uint64_t due_from(const struct rb_js_consumer *consumer, const struct rb_
     return later == 0 || later > place->seq ? later : place->seq + 1;
 }
 
+static void say_doubtful(struct rb_js_import *import, struct rb_natsstore_about about)
+{
+    struct rb_natsstore_gaps *seqs = &import->comparison.doubtful;
+    struct rb_out text = { .budget = NULL };
+    rb_natsstore_gaps_sort(seqs);
+    for (uint32_t i = 0; i < seqs->count; i++) {
+        const bool last = i + 1 == seqs->count;
+        rb_out_printf(&text, "%s%" PRIu64, i == 0 ? "" : ", ", seqs->items[i].first);
+        if (seqs->items[i].last > seqs->items[i].first) {
+            rb_out_printf(&text, " to %" PRIu64, seqs->items[i].last);
+        }
+        if (last || (i + 1) % RANGES_MAX == 0) {
+            rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
+                             "the files do not show whether these pending messages below its ack "
+                             "floor were acknowledged, so it delivers them again: %.*s",
+                             RB_S_ARG(rb_out_slice(&text)));
+            text.len = 0;
+        }
+    }
+    if (seqs->failed) {
+        rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
+                         "memory was refused for the list of its pending messages");
+    }
+    seqs->count = 0;
+    rb_out_deinit(&text);
+}
+
 void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *place)
 {
     struct rb_natsstore_about about;
@@ -234,6 +264,7 @@ void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *p
     if (consumer == NULL) {
         return; /* the report has it as left out */
     }
+    say_doubtful(import, about);
     const struct rb_js_consumer_config *config = consumer->config;
     const bool one = config->filter_subject.len > 0;
     const uint64_t from = due_from(consumer, place);
@@ -257,10 +288,15 @@ void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_command 
 {
     struct rb_natsstore_about about;
     const struct rb_js_consumer *consumer = consumer_of(import, unacked, &about);
-    if (consumer != NULL && rb_msgstore_has(import->stream->store, unacked->seq) &&
-        !rb_js_consumer_holds(consumer, unacked->seq)) {
+    if (consumer == NULL || !rb_msgstore_has(import->stream->store, unacked->seq)) {
+        return;
+    }
+    if (!rb_js_consumer_holds(consumer, unacked->seq)) {
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
                          "it does not wait for the ack of message %" PRIu64, unacked->seq);
+    } else if (unacked->value != 0 && import->config->retention != RB_JS_WORKQUEUE) {
+        /* In a work queue an ack would have removed the message. */
+        rb_natsstore_gaps_add(&import->comparison.doubtful, unacked->seq, unacked->seq);
     }
 }
 

@@ -94,20 +94,33 @@ static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t
     return good;
 }
 
+/* A purge by subject can raise the ack floor past a pending message. nats-server's store then ignores the message's
+ * ack, except that it drops the count of redeliveries. */
+static bool may_be_acked(const json_t *state, const char *seq, const json_t *pending)
+{
+    const json_t *floor = json_object_get(state, "ack_floor");
+    const uint64_t consumer_seq = rb_natsstore_number(pending, "Sequence");
+    return (strtoull(seq, NULL, 10) <= rb_natsstore_number(floor, "stream_seq") ||
+            (consumer_seq > 0 && consumer_seq <= rb_natsstore_number(floor, "consumer_seq"))) &&
+           json_object_get(json_object_get(state, "redelivered"), seq) == NULL;
+}
+
 static bool put_place(struct rb_js_pipe *pipe, const char *name, const json_t *consumer)
 {
     const json_t *state = json_object_get(consumer, "state"), *entry;
     const json_t *delivered = json_object_get(state, "delivered");
-    struct rb_command command = { .name = with_nul(name),
-                                  .time_ns = rb_natsstore_number(consumer, "created"),
-                                  .seq = rb_natsstore_number(delivered, "stream_seq"),
-                                  .value = rb_natsstore_number(delivered, "consumer_seq") };
-    bool good = put(pipe, RB_JS_IMPORT_PLACE, &command);
+    const struct rb_command place = { .name = with_nul(name),
+                                      .time_ns = rb_natsstore_number(consumer, "created"),
+                                      .seq = rb_natsstore_number(delivered, "stream_seq"),
+                                      .value = rb_natsstore_number(delivered, "consumer_seq") };
+    bool good = true;
     RB_NATSSTORE_EACH (seq, entry, json_object_get(state, "pending")) {
-        command.seq = strtoull(seq, NULL, 10);
-        good = good && put(pipe, RB_JS_IMPORT_UNACKED, &command);
+        const struct rb_command unacked = { .name = place.name,
+                                            .seq = strtoull(seq, NULL, 10),
+                                            .value = may_be_acked(state, seq, entry) };
+        good = good && put(pipe, RB_JS_IMPORT_UNACKED, &unacked);
     }
-    return good;
+    return good && put(pipe, RB_JS_IMPORT_PLACE, &place);
 }
 
 /* The second reading, for the comparison. */

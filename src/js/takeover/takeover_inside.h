@@ -76,8 +76,8 @@ enum rb_js_import_step {
     RB_JS_IMPORT_CONSUMER, /* name; time_ns: created; text: as in an archive; value: 1 it has a state */
     RB_JS_IMPORT_FILLED, /* value: 1 some consumers are left out; seq: 1 totals.at_most. The messages come once more */
     RB_JS_IMPORT_PLACE, /* of a consumer. name; time_ns: created; seq, value: its last delivery's sequences */
-    RB_JS_IMPORT_UNACKED, /* name; seq */
-    RB_JS_IMPORT_END,     /* seq: the last sequence */
+    RB_JS_IMPORT_UNACKED, /* before its consumer's PLACE. name; seq; value: 1 the state may lack its ack */
+    RB_JS_IMPORT_END, /* seq: the last sequence */
 };
 /** In a chunk; the bytes of the command's name, subject and text follow it. */
 struct rb_js_item {
@@ -200,8 +200,9 @@ struct rb_js_comparison {
     struct rb_natsstore_gaps removed;  /* by commands */
     const struct rb_js_purged *purged; /* by commands with a filter */
     struct rb_natsstore_gaps
-        refused;  /* logged messages, by the sequences that the reader gives them */
-    bool at_most; /* as in the reader's totals */
+        refused; /* logged messages, by the sequences that the reader gives them */
+    struct rb_natsstore_gaps doubtful; /* a consumer's pending messages that may have an ack */
+    bool at_most;                      /* as in the reader's totals */
     uint64_t refused_count, found_count;
     const char *run_what; /* how the messages from run_first to run_last differ; NULL: not at all */
     uint64_t run_first, run_last, run_count;

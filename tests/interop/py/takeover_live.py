@@ -257,6 +257,33 @@ def logged_position(ringbus, nats):
             expect_copies(js, "JOBS", ())
 
 
+def below_the_floor(ringbus, nats):
+    """A purge by subject takes the ack floors past messages 1 and 2. Their acks then leave no trace in a consumer's state."""
+    with folder() as store:
+        with node(nats, store) as old, client(old) as js:
+            js.stream("S")
+            js.stream("JOBS", retention="workqueue")
+            for last in "aabaa":
+                publish(js, "s." + last)
+                publish(js, "jobs." + last)
+            held = {}
+            for key in (("S", "acked"), ("S", "waits"), ("S", "repeated"), ("JOBS", "worker")):
+                js.consumer(*key)
+                held[key[1]] = pull(js, *key, 5)
+            ack(js, held["repeated"][:1], "-NAK")
+            pull(js, "S", "repeated", 1)
+            for name in ("S", "JOBS"):
+                nats_stores.done(js, "STREAM.PURGE." + name, {"filter": name.lower() + ".b"})
+            ack(js, held["acked"][:2] + [messages[3] for messages in held.values()])
+        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+            line = ("consumer 'APP > S > %s': the files do not show whether these pending messages below its ack floor were acknowledged, "
+                    "so it delivers them again: %s")
+            expect_same([line % one for one in (("acked", "1 to 2"), ("repeated", "2"), ("waits", "1 to 2"))], differences_of(new))
+            for key in (("S", "waits"), ("JOBS", "worker")):
+                ack(js, held[key[1]][:2], "-NAK")
+                expect([seq_of(one) for one in pull(js, *key, 2)] == [1, 2], "a message that was not acknowledged is lost")
+
+
 def places(ringbus, nats):
     """Consumers and sources go on where they were, though the files of a killed server hardly say where."""
     with folder() as store:
@@ -508,7 +535,7 @@ def cases(ringbus, nats, unused):
     for cipher in KEYS:
         for sig in (signal.SIGTERM, signal.SIGKILL):
             yield "%s, %s" % (cipher, sig.name), given(there_and_back, ringbus, nats, cipher, sig)
-    for check in (clocks, copied_queue, lagging_sources, old_positions, logged_position, places, messages_differ,
+    for check in (clocks, copied_queue, lagging_sources, old_positions, logged_position, below_the_floor, places, messages_differ,
                   killed_under_load, cluster_under_load, early_removals, cluster_and_back, supervised, guide_swap, guide_backup):
         yield check.__name__.replace("_", " "), given(check, ringbus, nats)
 
