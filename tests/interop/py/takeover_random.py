@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Lets $NATS_SERVER write stores of random histories, stops or kills it, and compares their take-over with its own restart on a copy:
 streams, messages, consumers, and what each consumer then delivers. Every fifth seed is a cluster of three.
+That restart drops two things which the take-over must keep: pending messages below an ack floor, and consumers of a work queue that overlap.
 
   takeover_random.py --server PATH [--seed N] [--seconds N]
 
@@ -8,7 +9,9 @@ It runs seeds from N on until the time is over, at least one, and keeps the stor
 """
 
 import argparse
+import dataclasses
 import random
+import re
 import shutil
 import signal
 import sys
@@ -20,7 +23,7 @@ import server as servers
 from checks import Failed, expect
 from js_servers import until
 from nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
-from takeover import expect_same
+from takeover import differences_of, expect_same
 from takeover_live import swap
 
 TOKENS = "abcd"
@@ -28,12 +31,22 @@ STEPS = 300
 COPIES = ("MIRROR", "SOURCED")
 
 
+@dataclasses.dataclass
+class Deliveries:
+    """What a consumer has delivered, as sets of the stream's sequences."""
+    given: set[int] = dataclasses.field(default_factory=set)
+    repeated: set[int] = dataclasses.field(default_factory=set)
+    acked: set[int] = dataclasses.field(default_factory=set)
+    passed: set[int] = dataclasses.field(default_factory=set)  # pending during a purge by subject, which may raise the ack floor
+    refiltered: bool = False
+
+
 class History:
     """Requests may be refused: that is history, too."""
 
     def __init__(self, js, draw, replicas):
         self.js, self.draw, self.replicas = js, draw, replicas
-        self.streams, self.consumers, self.held = {}, {}, []
+        self.streams, self.consumers, self.deliveries, self.held, self.states = {}, {}, {}, [], {}
         for number in range(4):
             self.add_stream("S%d" % number)
         js.stream("ORIGIN", num_replicas=replicas)
@@ -70,11 +83,12 @@ class History:
         self.js.raw("STREAM.MSG.DELETE." + name, {"seq": self.some_seq(name), "no_erase": self.draw.random() < 0.7})
 
     def purge(self, name):
-        """A purge by subject can take nats-server's ack floor past pending messages, which its restart then drops."""
         bound = self.draw.choice(({}, {"seq": self.some_seq(name)}, {"keep": self.draw.randint(1, 5)}))
         subject = self.draw.choice(({}, {"filter": self.subject(name)}))
-        if not subject or not any(self.js.about(*key).get("num_ack_pending") for key in self.consumers if key[0] == name):
-            self.js.raw("STREAM.PURGE." + name, bound | subject)
+        self.js.raw("STREAM.PURGE." + name, bound | subject)
+        for key, deliveries in self.deliveries.items():
+            if subject and key[0] == name:
+                deliveries.passed |= deliveries.given - deliveries.acked
 
     def update(self, name):
         if name != "SOURCED":
@@ -93,36 +107,43 @@ class History:
         config = config | {"filter_subject": draw.choice(("", self.subject(name)))}
         if self.replicas > 1 and self.streams[name]["retention"] == "workqueue":  # a cluster stays unhealthy after it has refused an overlap
             config["filter_subject"] = self.subject(name)[:-1] + TOKENS[int(key[1][1])]
-        if self.streams[name]["retention"] == "workqueue" and not config["filter_subject"] and any(
-                other[0] == name and other != key for other in self.consumers):
-            return  # nats-server lets an update overlap, and drops one of the consumers at its restart
         if "config" in self.js.raw("CONSUMER.CREATE.%s.%s" % key, {"stream_name": name, "config": config}):
+            self.deliveries.setdefault(key, Deliveries()).refiltered |= self.consumers.get(key, config) != config
             self.consumers[key] = config
 
     def drop(self, name):
         key = (name, "c%d" % self.draw.randrange(3))
         if self.consumers.pop(key, None):
             self.js.raw("CONSUMER.DELETE.%s.%s" % key)
+            del self.deliveries[key]
             self.held = [one for one in self.held if one[0] != key]
 
     def fetch(self, name):
         for key in [key for key in self.consumers if key[0] == name and self.draw.random() < 0.6]:
             count = self.draw.randint(1, 8)
             found = self.js.fetch(*key, {"batch": count, "no_wait": True}, count)
-            self.held += [(key, one.reply) for one in found if not one.status and self.consumers[key]["ack_policy"] != "none"]
+            for one in found:
+                if not one.status and self.consumers[key]["ack_policy"] != "none":
+                    self.held.append((key, one))
+                    self.deliveries[key].repeated |= self.deliveries[key].given & {seq_of(one)}
+                    self.deliveries[key].given.add(seq_of(one))
 
     def answer(self, unused):
         for _ in range(min(len(self.held), self.draw.randint(1, 10))):
-            reply = self.held.pop(self.draw.choice((0, self.draw.randrange(len(self.held)))))[1]
-            self.js.request(reply, self.draw.choice(["+ACK"] * 8 + ["+TERM", "+WPI", "-NAK", "-NAK 2h"]))
+            key, one = self.held.pop(self.draw.choice((0, self.draw.randrange(len(self.held)))))
+            word, deliveries = self.draw.choice(["+ACK"] * 8 + ["+TERM", "+WPI", "-NAK", "-NAK 2h"]), self.deliveries[key]
+            self.js.request(one.reply, word)
+            if word in ("+ACK", "+TERM"):
+                first = 0 if self.consumers[key]["ack_policy"] == "all" else seq_of(one)
+                deliveries.acked |= {seq for seq in deliveries.given if first <= seq <= seq_of(one)}
 
     def run(self):
-        """Returns the states of the streams with limits."""
         steps = [self.publish] * 12 + [self.fetch] * 7 + [self.answer] * 7 + [self.configure] * 3 + [self.delete] * 2 + [self.purge, self.update, self.drop]
         for _ in range(self.draw.randint(STEPS // 10, STEPS)):
             self.draw.choice(steps)(self.draw.choice(sorted(self.streams)))
         await_copies(self.js)
-        return {"app " + name: self.js.state(name) for name in self.streams if name != "SOURCED"}
+        self.states = {"app " + name: self.js.state(name) for name in self.streams if name != "SOURCED"}
+        return self
 
 
 def await_copies(js):
@@ -186,23 +207,79 @@ def expect_alike(expected, found, before):
     expect_same(expected, found)
 
 
-def expect_no_difference(running):
-    expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(),
-           "\n".join(line for line in running.log().splitlines() if "take-over" in line))
+def named_pending(*nodes):
+    """The messages that the report names as pending below an ack floor, by stream and consumer. Nothing else may differ."""
+    named = {}
+    for running in nodes:
+        expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line), running.log())
+    lines = [line for running in nodes for line in differences_of(running)]
+    for line in lines:
+        match = re.fullmatch(r"consumer 'APP > (\w+) > (\w+)': .* below its ack floor .*: ([\d, to]+)", line)
+        expect(match, line)
+        for first, last in re.findall(r"(\d+)(?: to (\d+))?", match.group(3)):
+            named.setdefault(match.group(1, 2), set()).update(range(int(first), int(last or first) + 1))
+    for running in nodes:
+        own = len(differences_of(running))
+        expect(("%d on this server, %d on others" % (own, len(lines) - own) if lines else "remove them") in running.log(),
+               "\n".join(line for line in running.log().splitlines() if "take-over" in line))
+    return named
+
+
+def expect_pending_kept(expected, found, history, named, current):
+    """Checks the messages that a purge by subject may have left below an ack floor, and adds to `expected` those that nats-server drops.
+    `current`: the files have the last acks and deliveries, which a single server writes a moment later."""
+    expect(named.keys() <= history.consumers.keys(), "the report names %s" % named)
+    for key, known in history.deliveries.items():
+        ours, theirs = found["app " + key[0]], expected["app " + key[0]]
+        expect(key[1] in ours["consumers"], "%s is gone" % (key,))
+        delivers, doubtful = set(ours["consumers"][key[1]]["delivers"]), named.get(key, set())
+        below, waiting = known.passed & delivers, (known.passed - known.acked) & {one[0] for one in ours["messages"]}
+        certain = below - known.acked if ours["config"]["retention"] == "workqueue" else (below & known.repeated) - known.acked
+        dropped = delivers - set(theirs["consumers"][key[1]]["delivers"])
+        expect(known.refiltered or waiting <= delivers, "%s has lost %s" % (key, waiting - delivers))  # else the purge may end them
+        least, most = (below & dropped) - certain, below
+        if current:
+            least, most = least | (below & known.acked), below - certain
+        expect(least <= doubtful <= most, "%s delivers %s after %s, and the report names %s" % (key, delivers, known, doubtful))
+        theirs["consumers"][key[1]]["delivers"] = sorted({*theirs["consumers"][key[1]]["delivers"], *(below & dropped)})
+        removed = [one for one in ours["messages"] if one[0] in below and one[0] not in {other[0] for other in theirs["messages"]}]
+        if removed and ours["config"]["retention"] != "limits":  # as if they were acknowledged
+            theirs["messages"] = sorted(theirs["messages"] + removed)
+            for stream in (ours, theirs):
+                forget(stream, ())
+
+
+def add_overlapping(expected, history, restart):
+    """nats-server shows a consumer that its restart has dropped from a work queue when that is the only one."""
+    for (stream, name), config in history.consumers.items():
+        if name not in expected["app " + stream]["consumers"]:
+            others = {key[1]: other["filter_subject"] for key, other in history.consumers.items() if key[0] == stream and key[1] != name}
+            expect(history.streams[stream]["retention"] == "workqueue" and any(
+                "" in (config["filter_subject"], other) or config["filter_subject"] == other for other in others.values()),
+                "nats-server has dropped %s of %s" % (name, stream))
+            alone = restart(*("%s/obs/%s" % (stream, other) for other in others))
+            expected["app " + stream]["consumers"][name] = alone["app " + stream]["consumers"][name]
 
 
 def single(ringbus, nats, draw, sig, folder):
+    def restart(*without):
+        copy = tempfile.mkdtemp(prefix="copy-", dir=folder)
+        shutil.copytree(folder + "/store", copy, dirs_exist_ok=True)
+        for path in without:
+            shutil.rmtree("%s/jetstream/APP/streams/%s" % (copy, path))
+        with node(nats, copy, options) as again:
+            return outcome(again)
     options = draw.choice(list(KEYS.values()))
     with node(nats, folder + "/store", options) as old:
         with client(old) as js:
-            before = History(js, draw, 1).run()
+            history = History(js, draw, 1).run()
         old.stop(sig)
-    shutil.copytree(folder + "/store", folder + "/copy")
-    with node(nats, folder + "/copy", options) as again:
-        expected = outcome(again)
+    expected = restart()
+    add_overlapping(expected, history, restart)
     with node(ringbus, folder + "/store", options, "shards: %d\n" % draw.randint(1, 4)) as new:
-        expect_no_difference(new)
-        expect_alike(expected, outcome(new), before if sig == signal.SIGKILL else {})
+        named, found = named_pending(new), outcome(new)
+    expect_pending_kept(expected, found, history, named, sig == signal.SIGTERM)
+    expect_alike(expected, found, history.states if sig == signal.SIGKILL else {})
 
 
 def settled_outcome(cluster):
@@ -219,7 +296,7 @@ def three(ringbus, nats, draw, sig, folder):
     with js_servers.Servers(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
         with cluster.client() as js:
-            before = History(js, draw, 3).run()
+            history = History(js, draw, 3).run()
         for name in draw.sample(cluster.names, 3):
             cluster.nodes.pop(name).stop(sig)
         shutil.copytree(cluster.directory, folder + "/store")
@@ -229,9 +306,9 @@ def three(ringbus, nats, draw, sig, folder):
         cluster.wipe(*cluster.names)
         shutil.copytree(folder + "/store", cluster.directory, dirs_exist_ok=True)
         swap(cluster, ringbus)
-        for running in cluster.nodes.values():
-            expect_no_difference(running)
-        expect_alike(expected, settled_outcome(cluster), before if sig == signal.SIGKILL else {})
+        named, found = named_pending(*cluster.nodes.values()), settled_outcome(cluster)
+    expect_pending_kept(expected, found, history, named, True)
+    expect_alike(expected, found, history.states if sig == signal.SIGKILL else {})
 
 
 def passes(ringbus, nats, seed):
