@@ -381,3 +381,47 @@ json_t *rb_natsstore_folders(const struct rb_natsstore *store, char error[RB_NAT
     }
     return folders;
 }
+
+/* nats-server joins the name to its directory as a path, in which "", "." and ".." are no names. */
+static void put_account_path(struct rb_out *out, const char *directory, struct rb_slice name)
+{
+    struct rb_slice part;
+    uint32_t depth = 0;
+    rb_out_put(out, rb_slice_text(directory));
+    while (!out->failed && rb_slice_next_part(&name, '/', &part)) {
+        const bool up = rb_slice_equal(part, RB_S(".."));
+        if (up && depth > 0) {
+            out->len = (size_t)((uint8_t *)memrchr(out->bytes, '/', out->len) - out->bytes);
+            depth--;
+        } else if (part.len > 0 && !rb_slice_equal(part, RB_S("."))) {
+            rb_out_printf(out, "/%.*s", RB_S_ARG(part));
+            depth += !up;
+        }
+    }
+}
+
+void rb_natsstore_check_account(struct rb_natsstore *store, const json_t *folders,
+                                struct rb_slice name)
+{
+    char account[PATH_MAX], parent[PATH_MAX], path[PATH_MAX];
+    struct rb_out directory = { .budget = NULL };
+    put_account_path(&directory, store->directory, name);
+    RB_NATSSTORE_PRINT(account, "%.*s", RB_S_ARG(name));
+    RB_NATSSTORE_PRINT(parent, "%.*s/streams", RB_S_ARG(rb_out_slice(&directory)));
+    rb_out_deinit(&directory);
+    json_t *names = rb_natsstore_list(parent, ".");
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *stream = json_string_value(json_array_get(names, i));
+        RB_NATSSTORE_PRINT(path, "%s/streams/%s", account, stream);
+        const bool listed = json_object_get(folders, path) != NULL;
+        RB_NATSSTORE_PRINT(path, "%s/%s", parent, stream);
+        if (!listed && rb_natsstore_exists(path, "meta.inf")) {
+            rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT,
+                             (struct rb_natsstore_about){ account, stream, NULL },
+                             "the take-over does not read \"%s\" for an account of this name: "
+                             "move the stream by backup and restore",
+                             path);
+        }
+    }
+    json_decref(names);
+}

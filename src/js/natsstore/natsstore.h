@@ -105,6 +105,9 @@ struct rb_slice rb_natsstore_account_of(const char *path);
 uint32_t rb_natsstore_parts(struct rb_slice account);
 /** True if the directory, or one in it, has a stream or a raft group. */
 bool rb_natsstore_has_account(const char *directory);
+/** Reports each stream of a configured account that `folders` lacks under that account's name. */
+void rb_natsstore_check_account(struct rb_natsstore *store, const json_t *folders,
+                                struct rb_slice name);
 
 /* gaps.c */
 

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
+#include "auth/policy.h"
 #include "base/cond.h"
 #include "js/takeover/takeover_inside.h"
 
@@ -279,8 +280,12 @@ static struct rb_js_takeover *make(const struct rb_js_takeover_options *options)
 
 static void list_folders(struct rb_js_takeover *takeover)
 {
+    const struct rb_policy *policy = takeover->options.policy;
     const json_t *folder;
     takeover->folders = rb_natsstore_folders(&takeover->store, takeover->refusal);
+    for (uint32_t i = 0; takeover->folders != NULL && i < policy->account_count; i++) {
+        rb_natsstore_check_account(&takeover->store, takeover->folders, policy->accounts[i].name);
+    }
     RB_NATSSTORE_EACH (path, folder, takeover->folders) {
         takeover->bytes += rb_natsstore_number(folder, "bytes");
     }
@@ -370,6 +375,9 @@ static bool prepare(struct rb_js_takeover *takeover, bool *ret_needed, char *err
         return true;
     }
     if (takeover->folders != NULL && json_object_size(takeover->folders) == 0) {
+        if (rb_natsstore_differences(&takeover->store) > 0) {
+            (void)rb_natsstore_log_report(&takeover->store, options->log, RB_JS_TAKEOVER_PREFIX);
+        }
         return check_empty(takeover, error);
     }
     *ret_needed = true;
@@ -420,7 +428,7 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
     struct rb_log *log = takeover->options.log;
     find_store(takeover->options.from, store->directory);
     list_folders(takeover);
-    if (json_object_size(takeover->folders) == 0) {
+    if (json_object_size(takeover->folders) == 0 && rb_natsstore_differences(store) == 0) {
         (void)(takeover->folders == NULL
                    ? RB_NATSSTORE_FAIL(error, "%s", takeover->refusal)
                    : RB_NATSSTORE_FAIL(error, "there is no stream of nats-server in \"%s\"",

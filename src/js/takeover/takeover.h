@@ -16,6 +16,7 @@
 #define RB_JS_TAKEOVER_ERROR_MAX 900
 
 struct rb_js_takeover;
+struct rb_policy;
 
 /** Texts must outlive the take-over. */
 struct rb_js_takeover_options {
@@ -23,6 +24,7 @@ struct rb_js_takeover_options {
     const char *homes;     /* the directory with the homes */
     const char *from;      /* the store that a person has asked for; empty: none */
     const char *key, *prev_key;
+    const struct rb_policy *policy; /* names the accounts; read only by create() and check() */
     struct rb_slice server_name;
     bool clustered;
     uint32_t home_count; /* that an earlier start has made */

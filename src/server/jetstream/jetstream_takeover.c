@@ -30,6 +30,7 @@ enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream, uint32_t h
                                                     .from = own->config->jetstream.take_over,
                                                     .key = own->config->jetstream.key,
                                                     .prev_key = own->config->jetstream.prev_key,
+                                                    .policy = own->config->policy,
                                                     .server_name = own->server_name,
                                                     .clustered = own->members != NULL,
                                                     .home_count = home_count,
@@ -69,6 +70,7 @@ int rb_jetstream_check_foreign(const struct rb_config *config, const char *direc
     const struct rb_js_takeover_options options = { .from = directory,
                                                     .key = config->jetstream.key,
                                                     .prev_key = config->jetstream.prev_key,
+                                                    .policy = config->policy,
                                                     .shard_count =
                                                         config->shards > 0 ? config->shards : 1,
                                                     .log = &log };

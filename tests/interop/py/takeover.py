@@ -300,6 +300,22 @@ def odd_account(binary, name):
             expect(not list(pathlib.Path(store.folder).rglob("meta.inf")), "the command leaves files")
 
 
+def unread_account(binary, name, alone):
+    """nats-server takes the name for a path. `alone`: no other account has streams."""
+    with Store(binary) as store:
+        os.renames(store.folder + "/jetstream/OTHER/streams", os.path.normpath("%s/jetstream/%s/streams" % (store.folder, name)))
+        if alone:
+            shutil.rmtree(store.streams)
+        os.makedirs(store.folder + "/jetstream", exist_ok=True)
+        node, line = store.node(), "left out: stream '%s > ORDERS': the take-over does not read" % name
+        node.config = node.config.replace("OTHER {", '"%s" {' % name)
+        pathlib.Path(store.folder, "nats.conf").write_text(re.sub(r"authorization .*", "", node.config), encoding="utf-8")
+        code, checked = store.check("-c", store.folder + "/nats.conf")
+        expect(code == 2 and line in "".join(checked), checked)
+        with node:
+            expect(line in node.log() and "rm -r" not in node.log(), node.log())
+
+
 def port_in_use(binary):
     """nats-server still runs. A later start must not take what it writes meanwhile for a way back."""
     with Store(binary) as store, socket.create_server(("127.0.0.1", 0)) as listener:
@@ -441,6 +457,8 @@ def cases(ringbus, unused_oracle, unused):
         yield name, given(three_servers if sig is None else whole, ringbus, name)
     for name in ("APP/a", ".internal/a/b", "lock", "0/a"):
         yield "account " + name, given(odd_account, ringbus, name)
+    for name, alone in (("a//b", False), ("..", False), ("x/../..", True)):
+        yield "account " + name, given(unread_account, ringbus, name, alone)
     for check in (damage, consumer_differs, torn_end, refusals, written_since, own_streams, empty_ringbus, another_disk, numbered_account, port_in_use, killed,
                   damaged_and_lost, without_raft, all_killed, wrong_server):
         yield check.__name__.replace("_", " "), given(check, ringbus)
