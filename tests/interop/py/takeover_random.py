@@ -198,6 +198,10 @@ def expect_alike(expected, found, before):
         doubtful = set()
         if name in before:
             doubtful = {seq for seq in own ^ other if seq < before[name]["first_seq"]} | (own - other - set(before[name].get("deleted", [])))
+        if name in before and expected[name]["config"]["num_replicas"] > 1:  # only the old leader of a consumer has passed those that are back
+            back = {*range(before[name]["first_seq"]), *before[name].get("deleted", [])}
+            for consumer in (*expected[name]["consumers"].values(), *found[name]["consumers"].values()):
+                consumer["delivers"] = [seq for seq in consumer["delivers"] if seq not in back]
         if expected[name]["config"]["retention"] == "interest" and expected[name]["config"]["num_replicas"] > 1:
             doubtful |= (other - own).difference(*(consumer["delivers"] for consumer in expected[name]["consumers"].values()))
         if doubtful:
