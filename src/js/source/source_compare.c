@@ -49,7 +49,7 @@ void rb_js_held_compare(struct rb_js_source *source)
     struct rb_js_source_history *history = &source->history;
     const uint64_t first_ns = history->held.first_ns;
     /* Those of an origin's next window follow the ones that were found. */
-    if (history->proven_seq == 0 || history->proven_seq >= history->held.first_seq) {
+    if (history->compared_seq == 0 || history->proven_seq >= history->held.first_seq) {
         history->compared_seq = rb_msgstore_at_time(source->stream->store,
                                                     first_ns > AHEAD_NS ? first_ns - AHEAD_NS : 0);
     }
@@ -97,6 +97,7 @@ static enum rb_js_comparison read_slice(struct rb_js_source *source)
             history->compared_seq == 0 ? 0 : rb_msgstore_next(store, history->compared_seq);
         struct rb_message message;
         if (seq == 0) {
+            history->compared_seq = 0;
             return history->differs ? RB_JS_COMPARED_OTHERS : RB_JS_COMPARED_MISSING;
         }
         const enum rb_err err =
