@@ -78,6 +78,8 @@ class History:
         for _ in range(draw.randint(1, 5)):
             headers = draw.choice([None] * 20 + [{"Nats-Msg-Id": draw.randrange(50)}] * 8 + [{"Nats-Rollup": "sub"}, {"Nats-Rollup": "all"}])
             publish(self.js, self.subject(name), "%d " % draw.randrange(10 ** 6) * draw.choice((1, 1, 200)), headers)
+            if headers == {"Nats-Rollup": "sub"}:
+                self.purged_by_subject(name)
 
     def delete(self, name):
         self.js.raw("STREAM.MSG.DELETE." + name, {"seq": self.some_seq(name), "no_erase": self.draw.random() < 0.7})
@@ -86,8 +88,12 @@ class History:
         bound = self.draw.choice(({}, {"seq": self.some_seq(name)}, {"keep": self.draw.randint(1, 5)}))
         subject = self.draw.choice(({}, {"filter": self.subject(name)}))
         self.js.raw("STREAM.PURGE." + name, bound | subject)
+        if subject:
+            self.purged_by_subject(name)
+
+    def purged_by_subject(self, name):
         for key, deliveries in self.deliveries.items():
-            if subject and key[0] == name:
+            if key[0] == name:
                 deliveries.passed |= deliveries.given - deliveries.acked
 
     def update(self, name):
@@ -240,7 +246,9 @@ def expect_pending_kept(expected, found, history, named, current):
         below, waiting = known.passed & delivers, (known.passed - known.acked) & {one[0] for one in ours["messages"]}
         certain = below - known.acked if ours["config"]["retention"] == "workqueue" else (below & known.repeated) - known.acked
         dropped = delivers - set(theirs["consumers"][key[1]]["delivers"])
-        expect(known.refiltered or waiting <= delivers, "%s has lost %s" % (key, waiting - delivers))  # else the purge may end them
+        # Else the purge may end them in nats-server's store: it records a purged message as acknowledged, and with it all before.
+        if not known.refiltered and history.consumers[key]["ack_policy"] != "all":
+            expect(waiting <= delivers, "%s has lost %s" % (key, waiting - delivers))
         least, most = (below & dropped) - certain, below
         if current:
             least, most = least | (below & known.acked), below - certain
