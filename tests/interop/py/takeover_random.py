@@ -196,6 +196,10 @@ def forget(stream, seqs):
         consumer["delivers"] = [seq for seq in consumer["delivers"] if seq not in seqs]
 
 
+def removed_in(state):
+    return {*range(state["first_seq"]), *state.get("deleted", [])}
+
+
 def expect_alike(expected, found, before):
     """`before`: the states before a kill. The files do not show what limits have removed: either server may bring such messages back,
     and nats-server's restart may remove one too many. And a cluster of nats-servers takes minutes to remove what no consumer of an interest stream needs."""
@@ -205,7 +209,9 @@ def expect_alike(expected, found, before):
         if name in before:
             doubtful = {seq for seq in own ^ other if seq < before[name]["first_seq"]} | (own - other - set(before[name].get("deleted", [])))
         if name in before and expected[name]["config"]["num_replicas"] > 1:  # only the old leader of a consumer has passed those that are back
-            back = {*range(before[name]["first_seq"]), *before[name].get("deleted", [])}
+            back = removed_in(before[name])
+            if expected[name]["config"]["max_msgs_per_subject"] > 0:  # nats-server may apply this limit again with its log
+                doubtful |= (own - other) & back
             for consumer in (*expected[name]["consumers"].values(), *found[name]["consumers"].values()):
                 consumer["delivers"] = [seq for seq in consumer["delivers"] if seq not in back]
         if expected[name]["config"]["retention"] == "interest" and expected[name]["config"]["num_replicas"] > 1:
@@ -244,6 +250,8 @@ def expect_pending_kept(expected, found, history, named, current):
         expect(key[1] in ours["consumers"], "%s is gone" % (key,))
         delivers, doubtful = set(ours["consumers"][key[1]]["delivers"]), named.get(key, set())
         below, waiting = known.passed & delivers, (known.passed - known.acked) & {one[0] for one in ours["messages"]}
+        if "app " + key[0] in history.states:  # a kill may bring them back
+            waiting -= removed_in(history.states["app " + key[0]])
         certain = below - known.acked if ours["config"]["retention"] == "workqueue" else (below & known.repeated) - known.acked
         dropped = delivers - set(theirs["consumers"][key[1]]["delivers"])
         # Else the purge may end them in nats-server's store: it records a purged message as acknowledged, and with it all before.
