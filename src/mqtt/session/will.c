@@ -38,9 +38,14 @@ struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
     rb_mqtt_write_header(&payload, &facts, packet->properties.bytes);
     message.header_len = (uint32_t)payload.len;
     rb_out_put(&payload, packet->payload);
-    if (payload.len > WILL_BYTES_MAX) {
+    const char *why = payload.len > WILL_BYTES_MAX               ? "will exceeds 128 KiB"
+                      : payload.len > session->conn->max_payload ? "will exceeds max_payload"
+                      : message.header_len > UINT16_MAX && (packet->qos > 0 || packet->retain)
+                          ? "properties of the will exceed 64 KiB"
+                          : NULL;
+    if (why != NULL) {
         rb_out_deinit(&payload);
-        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "will exceeds 128 KiB" };
+        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, why };
     }
     message.payload = rb_out_slice(&payload);
     message.reply = facts.reply;

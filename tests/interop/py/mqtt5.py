@@ -632,6 +632,8 @@ WRONG_CONNECTS = {
     "user not UTF-8": (V5.connect(login=(b"\xff", None)), MALFORMED), "will topic not UTF-8": (V5.connect(will={"topic": b"\xff"}), MALFORMED),
     "will with a wildcard": (V5.connect(will={"topic": "a/#"}), *EITHER, 0x90), "alias in a will": (V5.connect(will=WILL | {"alias": 1}), *EITHER),
     "will above 128 KiB": (V5.connect(will=WILL | {"correlation": bytes(50000)}), 0x97),
+    "will above max_payload": (V5.connect(will=WILL | {"correlation": bytes(40000)}), 0x97),
+    "properties of a stored will": (V5.connect(will=WILL | {"qos": 1, "correlation": bytes(25000)}), 0x97),
     "receive maximum 0": (V5.connect(receive_max=0), PROTOCOL_ERROR), "packet size 0": (V5.connect(packet_max=0), PROTOCOL_ERROR),
     "problem information 2": (V5.connect(want_problems=2), PROTOCOL_ERROR), "expiry twice": (V5.connect(session_expiry=[1, 1]), PROTOCOL_ERROR),
     "property of another packet": (V5.connect(alias=1), *EITHER), "authentication method": (V5.connect(auth_method="SCRAM-SHA-1"), 0x8C),
