@@ -367,8 +367,9 @@ const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *
     const struct rb_js_source_config *config = nth(stream->config, n, &role);
     const struct rb_js_source *source = find(stream, config, role);
     *ret_lag = source == NULL ? 0 : source->lag + source->proposed - source->applied;
+    /* Never 0, as in nats-server, though the clock stands still within a turn. */
     *ret_active_ns = source != NULL && source->heard
-                         ? (int64_t)(stream->account->js->now_ns - source->heard_ns)
+                         ? (int64_t)(stream->account->js->now_ns - source->heard_ns) + 1
                          : -1;
     return config;
 }

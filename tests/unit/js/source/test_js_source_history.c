@@ -468,7 +468,11 @@ static void requests_do_not_count_as_activity(void **state)
     struct origin *o = *state;
     js_rig_make(o->rig, MIRROR);
     grant(o);
-    deliver(o, 1, 1, 1);
+    js_rig_publish(o->rig, o->deliver, "$JS.ACK.O.c.1.1.1.1000000000.0", NULL, "m");
+    uint64_t lag;
+    int64_t active_ns;
+    (void)rb_js_source_watch(js_rig_stream(o->rig, "C"), 0, &lag, &active_ns);
+    assert_true(active_ns > 0);
     js_rig_advance(o->rig, 30 * SECOND_NS);
     expect_info(o, "\"active\":300");
     expect_info(o, "the origin does not answer");
