@@ -292,6 +292,7 @@ struct rb_js {
     uint64_t now_ns, wall_ns;
     uint32_t opening;        /* stores and logs not ready yet */
     uint32_t asks;           /* of mirrors and sources in this turn (source.c) */
+    uint64_t compared_bytes; /* by sources in this turn (source_compare.c) */
     uint32_t deferred_count; /* barrier.c: messages kept */
     struct rb_list dropped;  /* deleted streams that are not freed yet */
     enum rb_js_close_stage close_stage;

@@ -191,6 +191,7 @@ unit_tests = {
   'js/source': {
     'js_source': [lib_js_rig, []],
     'js_source_history': [lib_js_rig, []],
+    'js_epochs': [lib_js_rig, []],
   },
   'js/snapshot': {
     'js_snapshots': [servers_rig, files('../support/servers_ask.c')],

@@ -7,11 +7,13 @@
 #include "js/api/api_inside.h"
 #include "js/doc/short_hash.h"
 #include "js/meta/meta.h"
+#include "js/stream/epochs.h"
 #include "js/stream/metadata.h"
 #include "js/stream/mqtt_fence.h"
 #include "proto/header.h"
 
 #define GROUP_NAME_MAX 16
+#define HEADERS_BYTES (80 + RB_JS_EPOCHS_TEXT_BYTES)
 
 static const char *const actions[] = { "", "create", "update", NULL };
 
@@ -129,12 +131,16 @@ static void find_identity(const struct rb_js_request *request, const struct rb_j
     rb_out_deinit(&time);
 }
 
-static void write_identity(const struct rb_js_request *request, const struct rb_js_stream *stream,
-                           char headers[64])
+static void write_history(const struct rb_js_request *request, const struct rb_js_stream *stream,
+                          char headers[HEADERS_BYTES])
 {
-    char identity[9];
+    char identity[9], text[RB_JS_EPOCHS_TEXT_BYTES];
+    const struct rb_js_epochs epochs = rb_js_stream_epochs(stream);
     find_identity(request, stream, identity);
-    (void)snprintf(headers, 64, "NATS/1.0\r\nNats-Stream-Identity: %s\r\n\r\n", identity);
+    (void)rb_js_epochs_print(&epochs, text);
+    (void)snprintf(headers, HEADERS_BYTES,
+                   "NATS/1.0\r\nNats-Stream-Identity: %s\r\n" RB_JS_EPOCHS_HEADER ": %s\r\n\r\n",
+                   identity, text);
 }
 
 /* Checks the incarnation of the stream that a mirror or source asks for. */
@@ -158,9 +164,9 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
         rb_js_answer_code(request, stream == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_NO_CONSUMER, NULL);
         return;
     }
-    char headers[64] = "";
+    char headers[HEADERS_BYTES] = "";
     if (consumer->config->direct || consumer->config->sourcing) {
-        write_identity(request, stream, headers);
+        write_history(request, stream, headers);
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -269,6 +275,7 @@ static void create(struct rb_js_request *request, enum form form)
         if (!adapt_sourcing(request, stream, &doc->config)) {
             return;
         }
+        rb_js_epoch_begin(stream);
         struct rb_js_consumer *existing = rb_js_consumer_find(stream, doc->config.name);
         if (existing != NULL && !existing->config->direct) {
             request->state = doc;
@@ -491,10 +498,10 @@ static void was_reset(struct rb_js_request *request, struct rb_js_stream *stream
         rb_js_answer_code(request, RB_JS_E_NO_CONSUMER, NULL);
         return;
     }
-    char headers[64] = "";
+    char headers[HEADERS_BYTES] = "";
     /* any value: from the answer a source sees whether the identity changed */
     if (identity_of(request).ptr != NULL) {
-        write_identity(request, stream, headers);
+        write_history(request, stream, headers);
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -523,5 +530,6 @@ void rb_js_api_consumer_reset(struct rb_js_request *request)
     if (request->body.len > 0 && !rb_js_request_read(request, &reset_type, true, &doc)) {
         return;
     }
+    rb_js_epoch_begin(consumer->stream);
     rb_js_consumer_reset(consumer, doc.seq, rb_js_request_change(request, was_reset));
 }

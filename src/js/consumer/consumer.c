@@ -477,8 +477,7 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     rb_js_consumer_take_config(consumer);
     if (in->flow != NULL) {
         in->flow->compares =
-            in->restored &&
-            (consumer->config->direct || consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL);
+            consumer->config->direct || consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL;
     }
     rb_js_consumer_want(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);

@@ -301,6 +301,9 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
     rb_js_kept_changed(consumer);
     if (rb_js_stream_leads(stream)) {
         rb_js_consumer_opened(consumer);
+        if (consumer->inside->flow != NULL) {
+            consumer->inside->flow->compares = false; /* the answer has the epochs */
+        }
         if (!consumer->config->direct) {
             if (stream->replicated) {
                 stream->account->js->api.lead_changed(stream, consumer, true);

@@ -5,13 +5,14 @@
  * A window begins small and doubles with each confirmation. Only the latest request is honoured.
  *
  * The consumer of a mirror or source may come from an old backup, and then numbers other messages as those that the
- * copy has. So after a start it `compares`: it delivers once a heartbeat with its position is answered.
+ * copy has. So under a new leader it `compares`: it delivers once a heartbeat with its position and epoch is answered.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/stream/epochs.h"
 #include "proto/header.h"
 #include "ringbus/check.h"
 
@@ -245,7 +246,7 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
 static void beat(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    char subject[SUBJECT_BYTES], fields[160 + SUBJECT_BYTES];
+    char subject[SUBJECT_BYTES], fields[200 + SUBJECT_BYTES];
     int len =
         snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                  (unsigned long long)consumer->delivered.consumer_seq,
@@ -254,6 +255,10 @@ static void beat(struct rb_js_consumer *consumer)
         struct rb_slice stalled = flow_subject(consumer, subject);
         len += snprintf(fields + len, sizeof(fields) - (size_t)len,
                         "Nats-Consumer-Stalled: %.*s\r\n", RB_S_ARG(stalled));
+    }
+    if (in->flow != NULL && in->flow->compares) {
+        len += snprintf(fields + len, sizeof(fields) - (size_t)len, RB_JS_EPOCH_HEADER ": %u\r\n",
+                        consumer->stream->epoch);
     }
     rb_js_outbox_status(consumer, consumer->config->deliver_subject, RB_S(""),
                         RB_S("100 Idle Heartbeat"), rb_slice_of(fields, (size_t)len), false);

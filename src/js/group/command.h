@@ -36,7 +36,8 @@ enum rb_command_type {
     RB_COMMAND_RESET = 11,          /* name; seq */
     /* text: PUBLISH commands, each with its length before it; all take effect or none */
     RB_COMMAND_BATCH = 12,
-    RB_COMMAND_SKIP = 13, /* seq: used up without a message (mirrors, restore) */
+    /* seq: used up without a message (mirrors, restore); or value: the id of an epoch that begins */
+    RB_COMMAND_SKIP = 13,
     /* text: the next bytes of a BATCH that no record of the log holds; seq: parts before it; value:
      * 1 in the last one, which applies the batch, if nothing else stands between them */
     RB_COMMAND_BATCH_PART = 14,

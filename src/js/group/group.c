@@ -178,10 +178,13 @@ static struct rb_js_entry *make_entry(struct rb_js_group *group, const struct rb
 
 static bool is_full(const struct rb_js_group *group, uint8_t type, size_t bytes)
 {
-    return group->pending_count >= group->options.pending_max ||
-           (group->pending_count > 0 &&
-            group->pending_bytes + bytes > group->options.pending_bytes_max) ||
-           (group->pending_count > 0 && group->options.pace != NULL && group_grows(type) &&
+    /* The command that begins an epoch must not keep out the message for which it was proposed. */
+    const uint32_t count =
+        group->pending_count -
+        (group->pending_count > 0 && group_entry_of(group->pending.next)->type == RB_COMMAND_SKIP);
+    return count >= group->options.pending_max ||
+           (count > 0 && group->pending_bytes + bytes > group->options.pending_bytes_max) ||
+           (count > 0 && group->options.pace != NULL && group_grows(type) &&
             rb_js_pace_refuses(group->options.pace, group->pending_bytes + bytes));
 }
 

@@ -302,6 +302,7 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
 {
     js->now_ns = now_ns;
     js->asks = 0;
+    js->compared_bytes = 0;
     uint64_t wall_ns = js->env->wall_ns(js->env->ctx);
     if (js->peers != NULL) {
         wall_ns = rb_js_others_time(js, wall_ns);

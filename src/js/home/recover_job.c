@@ -279,6 +279,7 @@ static void replayed(struct rb_js_recovery *job)
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name),
                    (unsigned long long)job->lost_count);
         stream->inside->damaged = true;
+        rb_js_epochs_forget(stream);
     }
     if (job->offline) {
         rb_js_recover_remove_offline(job->js, job->info.id);

@@ -18,6 +18,7 @@
 #pragma once
 
 #include "base/map.h"
+#include "js/stream/epochs.h"
 #include "js/stream/stream.h"
 
 struct rb_js_source;
@@ -30,8 +31,9 @@ struct rb_js_source_header {
     struct rb_slice origin, filter, destination; /* lists are joined by '\f' */
     struct rb_slice subject, identity;           /* identity: empty when the origin has none */
     uint64_t seq;
-    uint64_t time_ns; /* of that message at the origin; 0: unknown. The header does not have it */
-    bool approximate; /* the time is that of the message's copy */
+    uint64_t time_ns;  /* of that message at the origin; 0: unknown. The header does not have it */
+    bool approximate;  /* the time is that of the message's copy */
+    uint64_t bound_ns; /* without a time: the copy had that message by then; 0: unknown */
 };
 /** The key under which a mirror keeps the identity of its origin. No stream has that name. */
 #define RB_JS_MIRROR_KEY                                                                           \
@@ -40,11 +42,16 @@ struct rb_js_source_header {
 
 /**
  * `name` of a source's PUBLISH command: the time that the position must have, and the message's time at the origin.
- * That of a mirror's command is the origin's identity. Release 0.3.0 writes neither.
+ * That of a mirror's command is the origin's identity. In the first command after an answer, a zero byte and the
+ * origin's epochs follow. Release 0.3.0 writes none of these.
  */
 #define RB_JS_SOURCE_TIMES_BYTES 16u
 /** False: `value` is not valid. */
 bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header *ret_header);
+
+/** True if both have the same origin, filters and destinations. */
+bool rb_js_source_keys_equal(const struct rb_js_source_header *a,
+                             const struct rb_js_source_header *b);
 
 /* source_rules.c */
 enum rb_js_source_role { RB_JS_MIRROR, RB_JS_SOURCE };
@@ -82,8 +89,16 @@ void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_head
 struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config);
 /** False: memory refused. */
 bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header);
-void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out);
+/** The epochs that are kept with a position. Setting them for a key without one does nothing. */
+struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
+                                       const struct rb_js_source_header *key);
+void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
+                            const struct rb_js_epochs *epochs);
+/** `clock_ns` is that of the stream. */
+void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, struct rb_out *out);
 RB_MUST_CHECK enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *reader);
+/** Call after loading, with the clock that the stream's checkpoint has. */
+void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns);
 
 /* source.c */
 /** Initialises a stream without sources. */

@@ -1,7 +1,7 @@
 /* source_compare.c - looks in a source's own stream for the messages that it holds (source_history.c).
  *
- * The stream has no index by the origin's sequences. So the source reads on from the time of the first held message, a
- * slice in each turn, and sums up each run of its own messages that begins with that one's sequence.
+ * The stream has no index by the origin's sequences. So the source reads on from the time of the first held message, and
+ * sums up each run of its own messages that begins with that one's sequence. A home's sources share a slice in each turn.
  */
 #include <string.h>
 
@@ -39,6 +39,8 @@ void rb_js_run_add(struct rb_js_source_run *run, const struct rb_js_arrival *mes
         run->first_seq = message->seq;
         run->first_ns = message->time_ns;
     }
+    run->lacks_id |=
+        message->header.len == 0 || rb_header_get(message->header, RB_S("Nats-Msg-Id")).len == 0;
     run->last_seq = message->seq;
     run->last_ns = message->time_ns;
     run->hash = rb_slice_hash(rb_slice_of(parts, sizeof(parts)));
@@ -48,7 +50,7 @@ void rb_js_held_compare(struct rb_js_source *source)
 {
     struct rb_js_source_history *history = &source->history;
     const uint64_t first_ns = history->held.first_ns;
-    /* Those of an origin's next window follow the ones that were found. */
+    /* If the last comparison found the messages before these, this one goes on behind them. */
     if (history->compared_seq == 0 || history->proven_seq >= history->held.first_seq) {
         history->compared_seq = rb_msgstore_at_time(source->stream->store,
                                                     first_ns > AHEAD_NS ? first_ns - AHEAD_NS : 0);
@@ -67,9 +69,7 @@ static bool completes(struct rb_js_source *source, const struct rb_message *mess
     struct rb_js_source_header from;
     if (block.len == 0 ||
         !rb_js_source_header_parse(rb_header_get(block, RB_S("Nats-Stream-Source")), &from) ||
-        !rb_slice_equal(from.origin, source->key.origin) ||
-        !rb_slice_equal(from.filter, source->key.filter) ||
-        !rb_slice_equal(from.destination, source->key.destination) || from.seq < held->first_seq ||
+        !rb_js_source_keys_equal(&from, &source->key) || from.seq < held->first_seq ||
         from.seq > held->last_seq) {
         return false;
     }
@@ -92,7 +92,8 @@ static enum rb_js_comparison read_slice(struct rb_js_source *source)
 {
     struct rb_js_source_history *history = &source->history;
     struct rb_msgstore *store = source->stream->store;
-    for (uint64_t bytes = 0; bytes < SLICE_BYTES; bytes += MESSAGE_BYTES) {
+    struct rb_js *js = rb_js_source_js(source);
+    for (; js->compared_bytes < SLICE_BYTES; js->compared_bytes += MESSAGE_BYTES) {
         const uint64_t seq =
             history->compared_seq == 0 ? 0 : rb_msgstore_next(store, history->compared_seq);
         struct rb_message message;
@@ -109,9 +110,9 @@ static enum rb_js_comparison read_slice(struct rb_js_source *source)
         if (err == RB_OK && completes(source, &message)) {
             return RB_JS_COMPARED_SAME;
         }
-        bytes += err == RB_OK ? message.payload.len : 0;
+        js->compared_bytes += err == RB_OK ? message.payload.len : 0;
     }
-    rb_js_source_arm(source, rb_js_source_js(source)->now_ns + PAUSE_NS);
+    rb_js_source_arm(source, js->now_ns + PAUSE_NS);
     return RB_JS_COMPARING;
 }
 

@@ -1,19 +1,21 @@
 /* source_history.c - tells whether a message of the origin is one that the copy has.
  *
  * An origin that was made anew, or whose server got an old backup, gives its sequences to other messages. So a position
- * is the sequence and time of the last copied message, and the identity of its origin.
+ * is the sequence and time of the last copied message, and the identity and epochs (stream/epochs.h) of its origin.
  *
- * 1. A message with a higher sequence or a later time than the position is new. If only the time is later, a source
- *    goes back with its origin. A mirror keeps sequences, so it stops.
- * 2. Any other message is held: it is neither stored nor confirmed until a later one proves that the copy has it. The
- *    position's message does so, and for a mirror each message that it still has.
+ * 1. A message with a higher sequence or a later time than the position is new, and so is one of a foreign epoch. If its
+ *    sequence is not higher, a source goes back with its origin. A mirror keeps sequences, so it stops.
+ * 2. Any other message is a repeat if the epochs say so. Otherwise it is held: it is neither stored nor confirmed until a
+ *    later one proves that the copy has it. The position's message does so, and for a mirror each that it still has.
  * 3. Without such a proof, held messages count as repeats if the origin keeps them and its times can be trusted.
- *    Otherwise a source takes all that the origin has as new, and a mirror stops.
+ *    Otherwise a source takes them as new, and a mirror stops.
  * 4. An origin that removes what is confirmed may have had a wrong clock without a trace. Before a source takes its
- *    messages as new for that reason alone, it looks for them in its own stream. If they are there, the last is a proof.
- * 5. A position of release 0.3.0 or of nats-server has no time. Held messages that the stream lacks then count as
- *    repeats if they are not later than its last message. Workers may have removed them, and would get them twice.
- * 6. A consumer without confirmations starts behind the position's time, or at the beginning where a proof is needed.
+ *    messages as new for that reason alone, it looks for them in its own stream. New messages may have the content of old
+ *    ones, so only those with Nats-Msg-Id count as found.
+ * 5. A position of release 0.3.0 or of nats-server has no time. Held messages then also count as repeats if they are older
+ *    than the position, unless the stream has others in their place. Workers may have removed them.
+ * 6. A consumer without confirmations starts behind the position's time, at a foreign epoch, or at the beginning where a
+ *    proof is needed.
  */
 #include "js/source/source_inside.h"
 
@@ -28,13 +30,18 @@ struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source
     return place;
 }
 
+/* Invariant 5. */
+static bool holds_older(const struct rb_js_source_history *history)
+{
+    return (history->time_ns == 0 || history->approximate) &&
+           history->held.last_ns <= history->bound_ns + SKEW_NS;
+}
+
 /* Invariants 4 and 5. */
 static void take_comparison(struct rb_js_source_history *history)
 {
-    const bool timed = history->time_ns != 0 && !history->approximate;
     if (history->comparison == RB_JS_COMPARED_SAME ||
-        (history->comparison == RB_JS_COMPARED_MISSING && !timed &&
-         history->held.last_ns <= history->stored_ns + SKEW_NS)) {
+        (history->comparison == RB_JS_COMPARED_MISSING && holds_older(history))) {
         history->proven_seq = history->held.last_seq;
         history->proven_ns = history->held.last_ns;
     } else {
@@ -57,7 +64,10 @@ void rb_js_history_begin(struct rb_js_source *source)
     source->expected = place.seq;
     history->time_ns = place.time_ns;
     history->approximate = place.approximate;
-    history->stored_ns = history->stored_ns == 0 ? state.last_ns : history->stored_ns;
+    if (history->bound_ns == 0) {
+        const uint64_t bound_ns = place.approximate ? place.time_ns : place.bound_ns;
+        history->bound_ns = bound_ns != 0 ? bound_ns : state.last_ns;
+    }
     history->held = (struct rb_js_source_run){ 0 };
     history->fresh |= history->replaced && place.time_ns == 0;
 }
@@ -75,6 +85,11 @@ static uint64_t latest_ns(const struct rb_js_source *source)
     return !history->replaced ? 0 : history->time_ns + (one_clock ? 0 : SKEW_NS);
 }
 
+static bool is_foreign(const struct rb_js_source_history *history, uint64_t seq)
+{
+    return history->fork.foreign_seq != 0 && seq >= history->fork.foreign_seq;
+}
+
 /* Invariant 3. A server that was installed anew may have stored messages before it knew the time. */
 static bool needs_proof(const struct rb_js_source *source)
 {
@@ -86,6 +101,10 @@ static bool needs_proof(const struct rb_js_source *source)
 static enum rb_js_source_start choose_start(const struct rb_js_source *source)
 {
     const struct rb_js_source_history *history = &source->history;
+    if (history->at_fork && is_foreign(history, source->expected)) {
+        return history->fork.foreign_seq > source->config->opt_start_seq ? RB_JS_START_AT_FORK
+                                                                         : RB_JS_START_FIRST;
+    }
     if (source->expected == 0 || history->fresh || (history->replaced && needs_proof(source))) {
         return RB_JS_START_FIRST;
     }
@@ -95,6 +114,9 @@ static enum rb_js_source_start choose_start(const struct rb_js_source *source)
 uint64_t rb_js_history_start(struct rb_js_source *source)
 {
     source->history.start = choose_start(source);
+    if (source->history.start == RB_JS_START_AT_FORK) {
+        return source->history.fork.foreign_seq;
+    }
     return source->history.start == RB_JS_START_BY_TIME ? latest_ns(source) + 1
                                                         : source->expected + 1;
 }
@@ -108,12 +130,19 @@ bool rb_js_history_accepts(struct rb_js_source *source, uint64_t passed_seq, int
     history->fresh |= history->replaced && history->time_ns == 0;
     history->behind = origin_now_ns != RB_DOC_NO_TIME && !history->approximate &&
                       (uint64_t)origin_now_ns < history->time_ns;
+    const struct rb_js_epochs epochs = rb_js_place_epochs(&source->stream->inside->places, &place);
+    const uint64_t asked_seq = history->fork.foreign_seq;
+    history->fork = history->replaced ? (struct rb_js_fork){ 0 }
+                                      : rb_js_epochs_compare(&epochs, &source->epochs);
     if (source->confirms) { /* it starts behind the last confirmation, whatever was asked */
         return true;
     }
     /* Messages may share the position's time, and a clock can step back. */
     history->by_seq |= history->start == RB_JS_START_BY_TIME && passed_seq > source->expected;
-    return history->start == RB_JS_START_FIRST || history->start == choose_start(source);
+    history->at_fork |= is_foreign(history, passed_seq);
+    return history->start == RB_JS_START_FIRST ||
+           (history->start == choose_start(source) &&
+            (history->start != RB_JS_START_AT_FORK || asked_seq == history->fork.foreign_seq));
 }
 
 static enum rb_js_verdict stop_mirror(struct rb_js_source *source)
@@ -142,7 +171,8 @@ bool rb_js_history_settle(struct rb_js_source *source)
         source->history.held = (struct rb_js_source_run){ 0 };
         return true;
     }
-    if (needs_proof(source) || source->role == RB_JS_MIRROR) {
+    if (needs_proof(source) || source->role == RB_JS_MIRROR ||
+        (source->history.held.lacks_id && !holds_older(&source->history))) {
         (void)start_over(source);
     } else { /* invariant 4 */
         rb_js_held_compare(source);
@@ -170,23 +200,38 @@ static enum rb_js_verdict judge_new(struct rb_js_source *source, uint64_t time_n
     return rb_js_history_settle(source) ? RB_JS_VERDICT_NEW : RB_JS_VERDICT_STOP;
 }
 
+/* Invariant 1: the origin has given a used sequence to a new message. */
+static enum rb_js_verdict judge_other(struct rb_js_source *source, uint64_t time_ns)
+{
+    return source->role == RB_JS_MIRROR ? stop_mirror(source) : judge_new(source, time_ns);
+}
+
 enum rb_js_verdict rb_js_history_judge(struct rb_js_source *source,
                                        const struct rb_js_arrival *message)
 {
     struct rb_js_source_history *history = &source->history;
     const uint64_t seq = message->seq, time_ns = message->time_ns;
     const bool mirror = source->role == RB_JS_MIRROR;
-    if (seq > source->expected || (history->fresh && !mirror)) {
+    if (seq > source->expected) {
         return judge_new(source, time_ns);
     }
+    if (is_foreign(history, seq)) {
+        return judge_other(source, time_ns);
+    }
     const uint64_t known = known_ns(source, seq), latest = latest_ns(source);
+    if (seq <= history->fork.shared_seq && time_ns <= latest && known == 0) {
+        return RB_JS_VERDICT_REPEAT;
+    }
+    if (history->fresh && !mirror) {
+        return judge_new(source, time_ns);
+    }
     if ((seq == history->proven_seq && time_ns == history->proven_ns) ||
         (time_ns <= known && (history->approximate || known - time_ns < INDEX_ROUNDING_NS))) {
         history->held = (struct rb_js_source_run){ 0 };
         return RB_JS_VERDICT_REPEAT;
     }
-    if (time_ns > latest && (latest != 0 || mirror)) { /* invariant 1 */
-        return mirror ? stop_mirror(source) : judge_new(source, time_ns);
+    if (time_ns > latest && (latest != 0 || mirror)) {
+        return judge_other(source, time_ns);
     }
     if (known != 0) {
         return start_over(source);

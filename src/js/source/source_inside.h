@@ -18,7 +18,12 @@ enum rb_js_source_form {
     RB_JS_FORM_COUNT = 4,
 };
 
-enum rb_js_source_start { RB_JS_START_FIRST, RB_JS_START_BY_TIME, RB_JS_START_BY_SEQ };
+enum rb_js_source_start {
+    RB_JS_START_FIRST,
+    RB_JS_START_BY_TIME,
+    RB_JS_START_BY_SEQ,
+    RB_JS_START_AT_FORK
+};
 enum rb_js_verdict { RB_JS_VERDICT_NEW, RB_JS_VERDICT_REPEAT, RB_JS_VERDICT_STOP };
 
 enum rb_js_comparison {
@@ -39,19 +44,22 @@ struct rb_js_arrival {
 struct rb_js_source_run {
     uint64_t count, hash;
     uint64_t first_seq, first_ns, last_seq, last_ns;
+    bool lacks_id; /* one has no Nats-Msg-Id */
 };
 
 /** What a source knows of its origin's history. The next new message resets it. */
 struct rb_js_source_history {
-    uint64_t time_ns;              /* of the message at `expected`; 0: unknown */
-    bool approximate;              /* rb_js_source_header.approximate */
-    enum rb_js_source_start start; /* of the consumer that was asked for */
-    bool by_seq;                   /* a start by time would pass messages that the copy lacks */
-    bool replaced;                 /* the origin has another identity than the position */
-    bool behind;                   /* the origin's clock is behind the position's time */
-    bool fresh;                    /* all that the origin has counts as new */
-    struct rb_js_source_run held;  /* messages that may be repeats, and have no proof yet */
-    uint64_t stored_ns; /* of the stream's last message, when the source began to wait for one */
+    uint64_t time_ns;               /* of the message at `expected`; 0: unknown */
+    bool approximate;               /* rb_js_source_header.approximate */
+    enum rb_js_source_start start;  /* of the consumer that was asked for */
+    bool by_seq;                    /* a start by time would pass messages that the copy lacks */
+    bool at_fork;                   /* it would pass some of a foreign epoch */
+    bool replaced;                  /* the origin has another identity than the position */
+    bool behind;                    /* the origin's clock is behind the position's time */
+    bool fresh;                     /* all that the origin has counts as new */
+    struct rb_js_source_run held;   /* messages that may be repeats, and have no proof yet */
+    struct rb_js_fork fork;         /* by the epochs of the last answer */
+    uint64_t bound_ns;              /* the copy had the position's message by then */
     uint64_t proven_seq, proven_ns; /* the last message that a comparison has found */
     enum rb_js_comparison comparison;
     uint64_t compared_seq;         /* of the stream, where the comparison goes on; 0: nowhere */
@@ -93,6 +101,8 @@ struct rb_js_source {
     char token[RB_JS_SOURCE_TOKEN_BYTES]; /* in the subjects of `answers`; empty: there are none */
     char consumer[RB_JS_NAME_MAX + 1];
     char identity[65];          /* of the origin; empty: not known */
+    struct rb_js_epochs epochs; /* of the origin, by its last answer */
+    bool owes_epochs;           /* no command has had them yet */
     uint64_t consumer_seq;      /* of the last message received; 0: none */
     uint64_t confirmed_seq;     /* the same at the last flow control request */
     uint64_t last_seq, last_ns; /* the origin's sequence and time of the last message received */

@@ -197,7 +197,26 @@ static bool is_refused(struct rb_js_stream *stream, const struct rb_command *com
     return outcome.error.code != 0;
 }
 
-/* `timed`: see RB_JS_SOURCE_TIMES_BYTES. False: the source has stopped. */
+/* See RB_JS_SOURCE_TIMES_BYTES. */
+static struct rb_slice write_name(const struct rb_js_source *source,
+                                  const struct rb_js_arrival *arrival, uint8_t out[UINT8_MAX])
+{
+    _Static_assert(sizeof(source->identity) + sizeof(source->epochs.bytes) <= UINT8_MAX, "a name");
+    struct rb_writer name = rb_writer_over(out, UINT8_MAX);
+    if (source->role == RB_JS_MIRROR) {
+        rb_write_slice(&name, rb_slice_text(source->identity));
+    } else {
+        rb_write_u64(&name, source->history.time_ns);
+        rb_write_u64(&name, arrival->time_ns);
+    }
+    if (source->owes_epochs) {
+        rb_write_u8(&name, 0);
+        rb_write_slice(&name, rb_slice_of(source->epochs.bytes, source->epochs.len));
+    }
+    return rb_slice_of(out, rb_writer_len(&name));
+}
+
+/* `timed`: the command gets a name. False: the source has stopped. */
 static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arrival, bool timed)
 {
     struct rb_js_stream *stream = source->stream;
@@ -228,30 +247,29 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
     rb_write_slice(&out, arrival->body);
     command.text = rb_slice_of(bytes, rb_writer_len(&out));
     rb_js_stream_stamp(stream, &command);
-    uint8_t times[RB_JS_SOURCE_TIMES_BYTES];
-    struct rb_writer name = rb_writer_over(times, sizeof(times));
-    rb_write_u64(&name, source->history.time_ns);
-    rb_write_u64(&name, arrival->time_ns);
+    uint8_t name[UINT8_MAX];
     if (timed) {
-        command.name = source->role == RB_JS_MIRROR ? rb_slice_text(source->identity)
-                                                    : rb_slice_of(times, sizeof(times));
+        command.name = write_name(source, arrival, name);
     }
+    source->owes_epochs = !timed;
     if (source->role == RB_JS_MIRROR) {
         command.flags |= RB_COMMAND_KEEP_SEQ;
         command.seq = arrival->seq;
         command.time_ns = arrival->time_ns;
     }
     struct rb_js_error why;
-    if (!timed && source->role == RB_JS_SOURCE && is_refused(stream, &command, &why)) {
+    const bool tries = !timed && source->role == RB_JS_SOURCE;
+    if (tries && is_refused(stream, &command, &why)) {
         rb_js_pools_give(pools, bytes, cap);
         not_stored(source, &why);
         return false;
     }
-    enum rb_err err = stream->config->storage == RB_JS_FILE &&
-                              rb_msgstore_home_pressure(rb_js_source_js(source)->store_home)
-                          ? RB_ERR_FULL
-                          : rb_js_group_propose_reply(&stream->group, &command, applied, source,
-                                                      rb_slice_of(NULL, 0));
+    const bool waits = (tries && stream->next_config != stream->config) || /* the trial is void */
+                       (stream->config->storage == RB_JS_FILE &&
+                        rb_msgstore_home_pressure(rb_js_source_js(source)->store_home));
+    enum rb_err err = waits ? RB_ERR_FULL
+                            : rb_js_group_propose_reply(&stream->group, &command, applied, source,
+                                                        rb_slice_of(NULL, 0));
     rb_js_pools_give(pools, bytes, cap);
     if (err != RB_OK) {
         not_proposed(source, err);
@@ -307,7 +325,12 @@ static void take_heartbeat(struct rb_js_source *source, struct rb_slice block)
 {
     struct rb_slice last = rb_header_get(block, RB_S("Nats-Last-Consumer"));
     struct rb_slice stalled = rb_header_get(block, RB_S("Nats-Consumer-Stalled"));
-    uint64_t consumer_seq;
+    uint64_t consumer_seq, epoch;
+    if (rb_slice_decimal(rb_header_get(block, RB_S(RB_JS_EPOCH_HEADER)), 10, &epoch) &&
+        epoch != rb_js_epochs_newest(&source->epochs)) {
+        rb_js_source_again(source, 0); /* the origin has another leader, or has started */
+        return;
+    }
     if (rb_slice_decimal(last, 19, &consumer_seq) && consumer_seq != source->consumer_seq) {
         rb_js_source_failed(source); /* a message was missed */
         return;

@@ -1,8 +1,10 @@
 /* source_place.c - positions of sources, by the request to the origin.
  *
- * A checkpoint has the time of a position as a further position, which release 0.3.0 keeps without using it: its key
- * ends with " at", or " by" if the time is approximate, its sequence is the time, and its identity is the sequence
- * that the time is of.
+ * A checkpoint has the details of a position as further positions, which release 0.3.0 keeps without using them. The
+ * key of a detail has another word, its sequence is a time, and its identity is the sequence that the detail is of.
+ *
+ *   at, by, until   the time of the position, the time of its copy, a time by which the copy was made
+ *   epochs DIGITS   the stream's clock. If that has moved, release 0.3.0 has stored messages, and the epochs are void
  */
 #include <string.h>
 
@@ -12,7 +14,9 @@
 #define IDENTITY_MAX 64u
 
 struct rb_js_place {
-    uint64_t seq, time_ns;
+    uint64_t seq, time_ns, bound_ns;
+    uint64_t epochs_ns; /* the clock with which a checkpoint has the epochs */
+    struct rb_js_epochs epochs;
     bool approximate;
     uint32_t key_len, identity_len;
     uint8_t text[]; /* key, then IDENTITY_MAX bytes for the identity */
@@ -62,13 +66,18 @@ static uint64_t place_hash(const void *item)
     return key_hash(&key);
 }
 
+bool rb_js_source_keys_equal(const struct rb_js_source_header *a,
+                             const struct rb_js_source_header *b)
+{
+    return rb_slice_equal(a->origin, b->origin) && rb_slice_equal(a->filter, b->filter) &&
+           rb_slice_equal(a->destination, b->destination);
+}
+
 static bool place_equal(const void *item, struct rb_slice given)
 {
-    const struct rb_js_source_header *key = (const void *)given.ptr;
     struct rb_js_source_header own;
     read_key(item, &own);
-    return rb_slice_equal(own.origin, key->origin) && rb_slice_equal(own.filter, key->filter) &&
-           rb_slice_equal(own.destination, key->destination);
+    return rb_js_source_keys_equal(&own, (const void *)given.ptr);
 }
 
 void rb_js_places_init(struct rb_js_places *places, struct rb_budget *budget)
@@ -107,6 +116,7 @@ void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_head
     key->seq = place->seq;
     key->time_ns = place->time_ns;
     key->approximate = place->approximate;
+    key->bound_ns = place->bound_ns;
     key->identity = rb_slice_of(place->text + place->key_len, place->identity_len);
 }
 
@@ -139,6 +149,7 @@ static struct rb_js_place *add(struct rb_js_places *places, const struct rb_js_s
     rb_write_u8(&out, ' ');
     rb_write_slice(&out, key->destination);
     place->key_len = (uint32_t)key_len;
+    place->epochs.len = 0;
     if (rb_map_insert(&places->map, key_hash(key), place) != RB_OK) {
         rb_free(places->budget, place, place_bytes(key_len));
         return NULL;
@@ -159,6 +170,7 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
     place->seq = header->seq;
     place->time_ns = header->time_ns;
     place->approximate = header->approximate;
+    place->bound_ns = header->bound_ns;
     place->identity_len = (uint32_t)header->identity.len;
     if (header->identity.len > 0) {
         memcpy(place->text + place->key_len, header->identity.ptr, header->identity.len);
@@ -166,33 +178,61 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
     return true;
 }
 
-static void save_time(const struct rb_js_place *place, struct rb_out *out)
+struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
+                                       const struct rb_js_source_header *key)
 {
-    const struct rb_slice ending = place->approximate ? RB_S(" by") : RB_S(" at");
-    uint8_t digits[20];
-    rb_js_put_number(out, place->time_ns);
-    rb_js_put_number(out, place->key_len + ending.len);
-    rb_out_put(out, rb_slice_of(place->text, place->key_len));
-    rb_out_put(out, ending);
-    rb_js_put_text(out, rb_slice_of(digits, rb_format_decimal(digits, place->seq)));
+    const struct rb_js_place *place = find(places, key);
+    return place == NULL ? (struct rb_js_epochs){ 0 } : place->epochs;
 }
 
-static void load_time(struct rb_js_places *places, const struct rb_js_source_header *saved,
-                      struct rb_slice ending)
+void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
+                            const struct rb_js_epochs *epochs)
 {
-    struct rb_js_place *place = find(places, saved);
-    uint64_t seq;
-    if (place != NULL && rb_slice_decimal(saved->identity, 19, &seq) && seq == place->seq) {
-        place->time_ns = saved->seq;
-        place->approximate = rb_slice_equal(ending, RB_S("by"));
+    struct rb_js_place *place = find(places, key);
+    if (place != NULL) {
+        place->epochs = *epochs;
     }
 }
 
-void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out)
+static void save_detail(const struct rb_js_place *place, uint64_t time_ns, struct rb_slice word,
+                        struct rb_slice more, struct rb_out *out)
 {
+    uint8_t digits[20];
+    rb_js_put_number(out, time_ns);
+    rb_js_put_number(out, place->key_len + word.len + more.len);
+    rb_out_put(out, rb_slice_of(place->text, place->key_len));
+    rb_out_put(out, word);
+    rb_out_put(out, more);
+    rb_js_put_text(out, rb_slice_of(digits, rb_format_decimal(digits, place->seq)));
+}
+
+static void load_detail(struct rb_js_places *places, const struct rb_js_source_header *saved,
+                        struct rb_slice rest)
+{
+    struct rb_js_place *place = find(places, saved);
+    const struct rb_slice word = next_word(&rest);
+    uint64_t seq;
+    if (place == NULL || !rb_slice_decimal(saved->identity, 19, &seq) || seq != place->seq) {
+        return;
+    }
+    if (rb_slice_equal(word, RB_S("epochs"))) {
+        place->epochs = rb_js_epochs_parse(rest);
+        place->epochs_ns = saved->seq;
+    } else if (rb_slice_equal(word, RB_S("until"))) {
+        place->bound_ns = saved->seq;
+    } else {
+        place->time_ns = saved->seq;
+        place->approximate = rb_slice_equal(word, RB_S("by"));
+    }
+}
+
+void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, struct rb_out *out)
+{
+    char text[RB_JS_EPOCHS_TEXT_BYTES];
     uint32_t count = places->count;
     for (uint32_t i = 0; i < places->count; i++) {
-        count += places->items[i]->time_ns != 0;
+        const struct rb_js_place *place = places->items[i];
+        count += (uint32_t)(place->time_ns != 0 || place->bound_ns != 0) + (place->epochs.len > 0);
     }
     rb_js_put_number(out, count);
     for (uint32_t i = 0; i < places->count; i++) {
@@ -201,7 +241,14 @@ void rb_js_places_save(const struct rb_js_places *places, struct rb_out *out)
         rb_js_put_text(out, rb_slice_of(place->text, place->key_len));
         rb_js_put_text(out, rb_slice_of(place->text + place->key_len, place->identity_len));
         if (place->time_ns != 0) {
-            save_time(place, out);
+            save_detail(place, place->time_ns, place->approximate ? RB_S(" by") : RB_S(" at"),
+                        RB_S(""), out);
+        } else if (place->bound_ns != 0) {
+            save_detail(place, place->bound_ns, RB_S(" until"), RB_S(""), out);
+        }
+        if (place->epochs.len > 0) {
+            save_detail(place, clock_ns, RB_S(" epochs "), rb_js_epochs_print(&place->epochs, text),
+                        out);
         }
     }
 }
@@ -220,10 +267,23 @@ enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *rea
         header.filter = next_word(&rest);
         header.destination = next_word(&rest);
         if (rest.len > 0) {
-            load_time(places, &header, rest);
+            load_detail(places, &header, rest);
         } else if (!rb_js_place_set(places, &header)) {
             return RB_ERR_MEMORY;
         }
     }
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns)
+{
+    for (uint32_t i = 0; i < places->count; i++) {
+        struct rb_js_place *place = places->items[i];
+        if (place->epochs.len > 0 && place->epochs_ns != clock_ns) {
+            place->epochs.len = 0;
+        }
+        if (place->time_ns == 0 && place->bound_ns == 0 && place->text[0] != '.') {
+            place->bound_ns = clock_ns;
+        }
+    }
 }

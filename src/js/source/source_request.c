@@ -85,8 +85,8 @@ static void put_start(struct rb_out *out, struct rb_js_source *source)
     const int64_t since_ns = (int64_t)rb_js_place_of(&source->stream->inside->places, &since, NULL);
     const bool resumes = source->expected == 0 && since_ns > 0 && since_ns > config->opt_start_time;
     const uint64_t seq = start == RB_JS_START_FIRST && !resumes ? config->opt_start_seq
-                         : start == RB_JS_START_BY_SEQ          ? from
-                                                                : 0;
+                         : start == RB_JS_START_BY_SEQ || start == RB_JS_START_AT_FORK ? from
+                                                                                       : 0;
     const int64_t time_ns = resumes                        ? since_ns
                             : start == RB_JS_START_BY_TIME ? (int64_t)from
                                                            : config->opt_start_time;
@@ -377,11 +377,14 @@ static void drop_predecessor(struct rb_js_source *source)
 static void granted(struct rb_js_source *source, const struct answer *answer,
                     const struct rb_msg *msg)
 {
-    struct rb_slice identity = rb_slice_of(NULL, 0);
-    if (msg->header_len > 0) {
-        identity = rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len),
-                                 RB_S("Nats-Stream-Identity"));
+    const struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
+    struct rb_slice identity = rb_slice_of(NULL, 0), epochs = identity;
+    if (block.len > 0) {
+        identity = rb_header_get(block, RB_S("Nats-Stream-Identity"));
+        epochs = rb_header_get(block, RB_S(RB_JS_EPOCHS_HEADER));
     }
+    source->epochs = rb_js_epochs_parse(epochs);
+    source->owes_epochs = true;
     (void)snprintf(source->identity, sizeof(source->identity), "%.*s", RB_S_ARG(identity));
     if (answer->name.len > 0 && answer->name.len < sizeof(source->consumer)) {
         (void)snprintf(source->consumer, sizeof(source->consumer), "%.*s", RB_S_ARG(answer->name));

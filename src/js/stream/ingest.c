@@ -70,6 +70,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
     if (!stream->in_memory) {
         rb_js_room_take(js, bytes);
     }
+    rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
 }
 
 enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)

@@ -18,7 +18,7 @@
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change);
 /**
- * Gives a stamped letter's flags. Its message frees its room only afterwards, so letters may exceed the limits of
+ * Gives a letter's flags. Its message frees its room only afterwards, so letters may exceed the limits of
  * account and server by a sixteenth.
  */
 uint8_t rb_js_letter_flags(const struct rb_js_stream *stream, uint8_t flags);

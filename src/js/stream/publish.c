@@ -518,17 +518,24 @@ static void publish(struct rb_js_stream *stream, const struct rb_command *comman
     }
 }
 
+static bool add_to_total(struct rb_js_stream *stream, const struct rb_command *command,
+                         const struct rb_js_headers *headers, struct rb_js_counted *ret_counted,
+                         struct rb_js_outcome *outcome)
+{
+    struct rb_js_counter_value before;
+    if (!rb_js_counter_find(stream, command->subject, &before)) {
+        rb_js_refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
+        return false;
+    }
+    return rb_js_counter_add(stream, command, headers, &before, ret_counted, outcome);
+}
+
 /* Applies a message of a counter, for which the total is stored. */
 static void count(struct rb_js_stream *stream, const struct rb_command *command,
                   struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
-    struct rb_js_counter_value before;
     struct rb_js_counted counted;
-    if (!rb_js_counter_find(stream, command->subject, &before)) {
-        rb_js_refuse(outcome, RB_JS_E_COUNTER_BROKEN, NULL);
-        return;
-    }
-    if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {
+    if (!add_to_total(stream, command, headers, &counted, outcome)) {
         return;
     }
     rb_js_headers_scan(rb_slice_of(counted.command.text.ptr, counted.command.header_len), headers);
@@ -601,6 +608,18 @@ static bool is_want_of_room(const struct rb_js_error *error)
            error->code == RB_JS_E_ACCOUNT_RESOURCES;
 }
 
+/* Takes the epochs that follow the first `at` bytes of the command's name. A command without a name voids them. */
+static void note_epochs(struct rb_js_stream *stream, const struct rb_command *command,
+                        const struct rb_js_source_header *key, size_t at)
+{
+    const struct rb_slice name = command->name;
+    if (name.len > at || name.len == 0) {
+        const struct rb_js_epochs epochs = rb_js_epochs_of(
+            name.len > at ? rb_slice_of(name.ptr + at + 1, name.len - at - 1) : name);
+        rb_js_place_set_epochs(&stream->inside->places, key, &epochs);
+    }
+}
+
 /* Applies a message of a mirror or a restore: command->value is the last sequence that must be
  * there, 0: any. */
 static void apply_kept(struct rb_js_stream *stream, const struct rb_command *command,
@@ -619,7 +638,8 @@ static void apply_kept(struct rb_js_stream *stream, const struct rb_command *com
     apply(stream, command, headers,
           outcome); /* from here on `headers` may point into a freed copy */
     struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
-    mirror.identity = command->name;
+    struct rb_slice name = command->name;
+    (void)rb_slice_next_part(&name, '\0', &mirror.identity);
     source.time_ns = command->time_ns;
     source.approximate = true;
     if (outcome->error.code != 0) {
@@ -627,6 +647,8 @@ static void apply_kept(struct rb_js_stream *stream, const struct rb_command *com
     } else if ((sourced && !rb_js_place_set(&stream->inside->places, &source)) ||
                (mirror.identity.len > 0 && !rb_js_place_set(&stream->inside->places, &mirror))) {
         give_up(stream, outcome);
+    } else {
+        note_epochs(stream, command, &mirror, mirror.identity.len);
     }
 }
 
@@ -647,6 +669,7 @@ static void apply_sourced(struct rb_js_stream *stream, const struct rb_command *
     const bool timed = command->name.len > 0;
     const uint64_t before_ns = rb_read_u64(&times);
     source.time_ns = rb_read_u64(&times);
+    source.bound_ns = timed ? 0 : stream->inside->clock_ns;
     rb_js_place_get(places, &place);
     if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
         ask_again(outcome);
@@ -657,7 +680,22 @@ static void apply_sourced(struct rb_js_stream *stream, const struct rb_command *
         ask_again(outcome);
     } else if (!rb_js_place_set(places, &source)) {
         give_up(stream, outcome);
+    } else {
+        note_epochs(stream, command, &source, RB_JS_SOURCE_TIMES_BYTES);
     }
+}
+
+/* Checks 14 to 16 for the total that a counter would store. */
+static bool try_count(struct rb_js_stream *stream, const struct rb_command *command,
+                      const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
+{
+    struct rb_js_counted counted;
+    if (!add_to_total(stream, command, headers, &counted, outcome)) {
+        return false;
+    }
+    const bool fits = check_as_stored(stream, &counted.command, outcome);
+    rb_js_counted_free(stream, &counted);
+    return fits;
 }
 
 void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *command,
@@ -667,7 +705,8 @@ void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *com
     rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
     *ret_trial = (struct rb_js_trial){ 0 };
     if (check_as_published(stream, command, &headers, outcome) &&
-        check_as_stored(stream, command, outcome)) {
+        (stream->config->allow_msg_counter ? try_count(stream, command, &headers, outcome)
+                                           : check_as_stored(stream, command, outcome))) {
         ret_trial->stored = true;
         ret_trial->nobody = is_unwanted(stream, command->subject);
         (void)(ret_trial->nobody || check_as_kept(stream, command, &headers, outcome));

@@ -124,6 +124,7 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
     }
+    rb_js_epoch_lead(stream);
     if (!rb_js_stream_subscribe(stream)) {
         return;
     }

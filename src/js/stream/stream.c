@@ -541,7 +541,9 @@ void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t 
         rb_js_expire_apply(stream, command);
         break;
     case RB_COMMAND_SKIP:
-        if (command->time_ns == 0) {
+        if (command->value != 0) {
+            rb_js_epoch_apply(stream, (uint32_t)command->value);
+        } else if (command->time_ns == 0) {
             rb_msgstore_skip(stream->store, command->seq);
         } else {
             rb_msgstore_skip_at(stream->store, command->seq, command->time_ns);

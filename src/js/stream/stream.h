@@ -151,6 +151,8 @@ struct rb_js_stream {
     struct rb_js_follower follower;
     enum rb_js_refill refill;
     uint64_t led_since_ns; /* wall clock; for documents */
+    uint32_t epoch;        /* epochs.h: the id that it drew when it took the lead */
+    bool owes_epoch;       /* it has not proposed that id */
     /* the group has other replicas: the stream follows until rb_js_stream_lead(), and consumers in
      * memory are logged, too */
     bool replicated;

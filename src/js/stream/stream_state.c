@@ -93,7 +93,7 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *s
         if (!rb_js_expiry_save(&inside->expiry, &saving->list, place, out, steps)) {
             return false;
         }
-        rb_js_places_save(&inside->places, out);
+        rb_js_places_save(&inside->places, inside->clock_ns, out);
         saving->part = RB_JS_SAVE_SCHEDULES;
     }
     if (saving->part == RB_JS_SAVE_SCHEDULES) {
@@ -229,6 +229,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     enum rb_err err = read_head(blob, &head);
     struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
     stream->inside->clock_ns = head.clock_ns;
+    rb_js_places_loaded(&stream->inside->places, head.clock_ns);
     if (err == RB_OK) {
         err = load_config(stream, head.config);
     }

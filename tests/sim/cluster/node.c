@@ -162,6 +162,23 @@ static bool start_home(struct node *node, uint32_t index)
     return err == RB_OK;
 }
 
+static uint64_t node_now(void *ctx)
+{
+    return rb_env_now(&((struct node *)ctx)->net_env);
+}
+
+static uint64_t node_wall(void *ctx)
+{
+    const struct node *node = ctx;
+    return node->net_env.wall_ns(node->net_env.ctx) - node->behind_ns;
+}
+
+static void node_entropy(void *ctx, void *out, size_t len)
+{
+    const struct node *node = ctx;
+    node->net_env.entropy(node->net_env.ctx, out, len);
+}
+
 static bool start_shard(struct node *node, uint32_t index)
 {
     struct rb_shard_options options = { .index = index,
@@ -171,6 +188,11 @@ static bool start_shard(struct node *node, uint32_t index)
                                         .interest_blocks =
                                             node->seed_number % 2 == 0 ? RB_MAIL_BLOCKS_MAX : 0 };
     rb_sim_env_init(&node->envs[index], node->net, rb_env_random(&node->seed->draw));
+    node->net_env = node->envs[index];
+    node->envs[index].now_ns = node_now;
+    node->envs[index].wall_ns = node_wall;
+    node->envs[index].entropy = node_entropy;
+    node->envs[index].ctx = node;
     if (rb_sim_transport_create(node->net, node->index, index, &node->budgets[index],
                                 &node->transports[index]) != RB_OK) {
         return false;

@@ -40,6 +40,7 @@ struct node {
     struct rb_disk *disks[SHARDS_MAX];     /* simulated, one for each home, if JetStream is on */
     uint64_t paused_until_ns, start_ns;    /* while it is up, down */
     uint64_t stalled_until_ns[SHARDS_MAX]; /* a single shard gets no turn */
+    uint64_t behind_ns;                    /* of its wall clock */
 
     uint32_t start_count;
     enum node_state state;
@@ -56,7 +57,7 @@ struct node {
     struct rb_account_table accounts;
     struct rb_work *work;
     struct rb_log log;
-    struct rb_env envs[SHARDS_MAX];
+    struct rb_env net_env, envs[SHARDS_MAX];
     struct rb_budget budgets[SHARDS_MAX];
     struct rb_transport *transports[SHARDS_MAX];
     struct rb_shard *shards[SHARDS_MAX];

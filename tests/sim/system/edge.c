@@ -117,6 +117,11 @@ void edge_set_back(struct world *w, bool wiped)
     } else {
         disks_copy(w, w->backup, edge->node.disks);
     }
+    if (seed_chance(&w->seed, 500)) { /* often as far back as the backup, or further */
+        edge->node.behind_ns = seed_below(&w->seed, 30000) * MS;
+        seed_trace(&w->seed, "its clock is %llu ms behind",
+                   (unsigned long long)(edge->node.behind_ns / MS));
+    }
     copies_lost(w, wiped);
     edge->node.start_ns = w->now_ns + seed_below(&w->seed, 2000) * MS;
     w->totals->faults[wiped ? FAULT_LOST_DISK : FAULT_OLD_BACKUP]++;

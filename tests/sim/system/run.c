@@ -328,6 +328,7 @@ static void edge_goes_back(struct world *w)
     }
     edge_set_back(w, seed_chance(&w->seed, 400));
     live(w, seed_below(&w->seed, 8000) * MS, messages_only, seed_chance(&w->seed, 300));
+    w->servers[w->server_count].node.behind_ns = 0;
     (void)heal(w);
 }
 

@@ -99,8 +99,8 @@ static void log_is_cut(void **state)
         js_rig_settle(rig);
     }
     assert_true(rb_wal_group(rig->js->log, stream->group.options.id, &info));
-    assert_int_equal(info.base, 20);
-    assert_int_equal(info.last, 30);
+    assert_int_equal(info.base, 21); /* the first entry begins an epoch */
+    assert_int_equal(info.last, 31);
     js_rig_cut(rig, true);
     js_rig_open(rig);
     assert_int_equal(messages(rig, "G"), 30);
@@ -697,7 +697,7 @@ static void terms(void **state)
     rb_js_checkpoint(stream, true);
     js_rig_settle(rig);
     assert_true(rb_wal_group(rig->js->log, group, &info));
-    assert_int_equal(info.base, 1);
+    assert_int_equal(info.base, 2);
     assert_int_equal(info.base_term, 7);
     assert_non_null(js_rig_request(rig, "s", NULL, "x"));
     js_rig_cut(rig, true);

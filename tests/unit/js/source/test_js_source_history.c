@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "js/source/source_inside.h"
+#include "js/stream/publish.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -21,6 +22,8 @@
 struct origin {
     struct js_rig *rig;
     const char *identity, *ack_policy, *body;
+    bool has_ids;
+    struct rb_js_epochs epochs;
     uint32_t clock_s, passed_seq, consumer_seq;
     char reply[64], deliver[64], subject[128], request[1024]; /* of the last request */
 };
@@ -69,8 +72,11 @@ static void await_request(struct origin *o)
 
 static void answer(struct origin *o)
 {
-    char headers[64], body[320];
-    (void)snprintf(headers, sizeof(headers), "Nats-Stream-Identity: %s\r\n", o->identity);
+    char headers[512], body[320], epochs[RB_JS_EPOCHS_TEXT_BYTES];
+    (void)rb_js_epochs_print(&o->epochs, epochs);
+    (void)snprintf(headers, sizeof(headers),
+                   "Nats-Stream-Identity: %s\r\nRingbus-Stream-Epochs: %s\r\n", o->identity,
+                   epochs);
     (void)snprintf(body, sizeof(body),
                    "{\"name\":\"c\",\"config\":{\"ack_policy\":\"%s\",\"deliver_subject\":\"%s\"},"
                    "\"delivered\":{\"stream_seq\":%u},\"ts\":\"1970-01-01T00:00:%02uZ\"}",
@@ -90,12 +96,18 @@ static void grant(struct origin *o)
 static void deliver(struct origin *o, uint32_t from, uint32_t to, uint32_t time_s)
 {
     for (uint32_t seq = from; seq <= to; seq++) {
-        char reply[96];
+        char reply[96], payload[96] = "";
+        const int header_len =
+            !o->has_ids ? 0
+                        : snprintf(payload, sizeof(payload),
+                                   "NATS/1.0\r\nNats-Msg-Id: %s%u\r\n\r\n", o->body, seq);
+        (void)snprintf(payload + header_len, 16, "%s", o->body);
         (void)snprintf(reply, sizeof(reply), "$JS.ACK.O.c.1.%u.%u.%u000000000.0", seq,
                        ++o->consumer_seq, time_s + seq - from);
         js_rig_begin(o->rig);
         (void)rb_account_deliver(o->rig->account, rb_slice_text(o->deliver), RB_S("o"),
-                                 rb_slice_text(reply), 0, rb_slice_text(o->body));
+                                 rb_slice_text(reply), (uint32_t)header_len,
+                                 rb_slice_text(payload));
     }
     js_rig_advance(o->rig, SECOND_NS / 100);
 }
@@ -141,6 +153,17 @@ static struct origin *copy_ten(void **state, const char *config)
     return o;
 }
 
+/* The origin then starts from a copy that ends with `last_seq`, and the copy has removed its messages. */
+static struct origin *copy_ten_and_go_back(void **state, const char *config, uint64_t last_seq)
+{
+    struct origin *o = *state;
+    rb_js_epochs_add(&o->epochs, 71, 0);
+    copy_ten(state, config);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
+    rb_js_epochs_add(&o->epochs, 72, last_seq);
+    return o;
+}
+
 static void repeats_are_confirmed_when_the_position_proves_them(void **state)
 {
     struct origin *o = copy_ten(state, SOURCE);
@@ -155,16 +178,89 @@ static void repeats_are_confirmed_when_the_position_proves_them(void **state)
 
 static void source_goes_back_with_its_origin(void **state)
 {
-    struct origin *o = copy_ten(state, SOURCE);
-    for (uint32_t i = 0; i < 2; i++) {
-        grant(o);
-        deliver(o, 3, 4, 23); /* still in the backup */
-        deliver(o, 5, 12, 41);
-        assert_int_equal(count(o), i == 0 ? 10 : 18); /* first it looks for 3 and 4 */
-    }
+    struct origin *o = copy_ten_and_go_back(state, SOURCE, 4);
+    grant(o);
+    deliver(o, 3, 4, 23); /* still in the backup */
+    deliver(o, 5, 12, 41);
     assert_int_equal(confirmed(o), 12);
-    assert_int_equal(count(o), 18);
+    assert_int_equal(count(o), 8);
     assert_true(js_rig_logged(o->rig, "had reached its sequence 10, and goes on at 5"));
+    js_rig_cut(o->rig, true); /* the log has the epochs, too */
+    js_rig_forget(o->rig);
+    js_rig_open(o->rig);
+    rb_js_epochs_add(&o->epochs, 73, 9);
+    grant(o);
+    deliver(o, 5, 9, 41);
+    assert_int_equal(confirmed(o), 9);
+    assert_int_equal(count(o), 8);
+}
+
+/* Even the times are those of the messages before, as with a clock that is always behind. */
+static void a_foreign_epoch_is_new_whatever_its_messages_look_like(void **state)
+{
+    struct origin *o = copy_ten_and_go_back(state, SOURCE, 6);
+    grant(o);
+    deliver(o, 5, 10, 25);
+    assert_int_equal(confirmed(o), 10);
+    assert_int_equal(count(o), 4);
+}
+
+static void an_origin_with_limits_is_read_from_the_foreign_epoch(void **state)
+{
+    ((struct origin *)*state)->ack_policy = "none";
+    struct origin *o = copy_ten_and_go_back(state, SOURCE, 6);
+    o->passed_seq = 8; /* by their times */
+    grant(o);
+    o->passed_seq = 6;
+    grant(o);
+    assert_non_null(strstr(o->request, "\"opt_start_seq\":7"));
+    deliver(o, 7, 8, 27);
+    assert_int_equal(count(o), 2);
+}
+
+static void emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch(void **state)
+{
+    struct origin *o = copy_ten_and_go_back(state, MIRROR, 6);
+    grant(o);
+    deliver(o, 3, 6, 23);
+    assert_int_equal(confirmed(o), 6);
+    deliver(o, 7, 10, 27);
+    assert_int_equal(confirmed(o), 0);
+    expect_info(o, "another history");
+}
+
+static void another_epoch_in_a_heartbeat_makes_the_source_ask(void **state)
+{
+    const struct rb_slice beat = RB_S("NATS/1.0 100 Idle Heartbeat\r\nNats-Consumer-Stalled: "
+                                      "$JS.FC.test\r\nRingbus-Stream-Epoch: 72\r\n\r\n");
+    struct origin *o = *state;
+    js_rig_make(o->rig, SOURCE);
+    for (uint32_t id = 71; id <= 72; id++) {
+        rb_js_epochs_add(&o->epochs, id, 0);
+        grant(o);
+        js_rig_publish_bytes(o->rig, o->deliver, NULL, (uint32_t)beat.len, beat);
+        js_rig_advance(o->rig, SECOND_NS / 100);
+        assert_int_equal(js_rig_heard(o->rig, "$JS.FC.test"), id == 72);
+        assert_int_equal(last_request(o->rig) == NULL, id == 72);
+    }
+}
+
+static void a_counter_is_tried_with_its_total(void **state)
+{
+    struct js_rig *rig = ((struct origin *)*state)->rig;
+    const struct rb_slice header = RB_S("NATS/1.0\r\nNats-Incr: +1\r\n\r\n");
+    const uint16_t codes[] = { RB_JS_E_INCREMENT_MISSING, RB_JS_E_MSG_SIZE };
+    js_rig_make(rig, "{\"name\":\"C\",\"allow_msg_counter\":true,\"max_msg_size\":30}");
+    for (uint32_t i = 0; i < 2; i++) {
+        const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
+                                            .subject = RB_S("C"),
+                                            .text = i == 0 ? RB_S("1") : header,
+                                            .header_len = i * (uint32_t)header.len };
+        struct rb_js_outcome outcome = { 0 };
+        struct rb_js_trial trial;
+        rb_js_publish_try(js_rig_stream(rig, "C"), &command, &outcome, &trial);
+        assert_int_equal(outcome.error.code, codes[i]);
+    }
 }
 
 /* The origin goes back by one message, so soon that the source keeps its consumer. */
@@ -204,6 +300,7 @@ static void a_restarted_origin_shows_its_position_before_it_delivers(void **stat
     assert_int_equal(js_rig_heard(rig, "copy"), 1);
     const char *beat = (const char *)js_rig_nth(rig, "copy", 0)->payload;
     assert_non_null(strstr(beat, "Nats-Last-Consumer: 1\r"));
+    assert_non_null(strstr(beat, "Ringbus-Stream-Epoch: "));
     assert_int_equal(sscanf(strstr(beat, "$JS.FC."), "%127s", request), 1);
     js_rig_publish(rig, request, NULL, NULL, "");
     js_rig_advance(rig, SECOND_NS / 100);
@@ -253,11 +350,20 @@ static void deliver_in_doubt(struct origin *o)
     deliver(o, 5, 7, 25);
 }
 
-/* The origin has started from an old copy with that copy's time, and its clock is right by now. */
+/* An origin without epochs has started from an old copy with that copy's time, and its clock is right by now. */
 static void messages_from_a_clock_that_was_behind_count_as_new(void **state)
 {
+    ((struct origin *)*state)->has_ids = true;
     struct origin *o = copy_ten(state, SOURCE);
     o->body = "new";
+    deliver_in_doubt(o);
+    assert_int_equal(confirmed(o), 7);
+    assert_int_equal(count(o), 13);
+}
+
+static void equal_content_without_ids_is_no_proof(void **state)
+{
+    struct origin *o = copy_ten(state, SOURCE);
     deliver_in_doubt(o);
     assert_int_equal(confirmed(o), 7);
     assert_int_equal(count(o), 13);
@@ -276,11 +382,16 @@ static void messages_that_the_stream_has_removed_have_no_proof(void **state)
 static void the_backlog_of_an_old_copy_is_found_in_the_stream(void **state)
 {
     struct origin *o = *state;
-    js_rig_make(o->rig, "{\"name\":\"C\",\"subjects\":[\"c\"],\"sources\":[" ORIGIN "]}");
+    o->has_ids = true;
+    js_rig_make(
+        o->rig,
+        "{\"name\":\"C\",\"duplicate_window\":100000000,\"subjects\":[\"c\"],\"sources\":[" ORIGIN
+        "]}");
     for (uint32_t i = 0; i < 2500; i++) {
         js_rig_expect(o->rig, "c", NULL, "own", "\"seq\"");
     }
     copy_ten(state, NULL);
+    js_rig_advance(o->rig, SECOND_NS);
     deliver_in_doubt(o);
     assert_int_equal(confirmed(o), 7);
     assert_int_equal(count(o), 2510);
@@ -309,9 +420,9 @@ static void emptied_mirror_confirms_nothing_without_proof(void **state)
 }
 
 /* As release 0.3.0 leaves it. */
-static struct origin *copy_ten_without_times(void **state)
+static struct origin *copy_ten_without_times(void **state, const char *config)
 {
-    struct origin *o = copy_ten(state, SOURCE);
+    struct origin *o = copy_ten(state, config);
     struct rb_js_source_header place = rb_js_history_place(RB_CONTAINER(
         js_rig_stream(o->rig, "C")->inside->sources.next, struct rb_js_source, of_stream));
     place.time_ns = 0;
@@ -324,7 +435,7 @@ static struct origin *copy_ten_without_times(void **state)
 
 static void a_position_without_time_hides_no_other_messages(void **state)
 {
-    struct origin *o = copy_ten_without_times(state);
+    struct origin *o = copy_ten_without_times(state, SOURCE);
     o->body = "new";
     deliver_in_doubt(o);
     assert_int_equal(confirmed(o), 7);
@@ -333,7 +444,7 @@ static void a_position_without_time_hides_no_other_messages(void **state)
 
 static void a_position_without_time_repeats_no_finished_job(void **state)
 {
-    struct origin *o = copy_ten_without_times(state);
+    struct origin *o = copy_ten_without_times(state, SOURCE);
     js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
     deliver_in_doubt(o);
     assert_int_equal(confirmed(o), 7);
@@ -347,6 +458,30 @@ static void a_position_without_time_repeats_no_finished_job(void **state)
         }
     }
     assert_int_equal(count(o), 2);
+}
+
+/* The stream stores other messages, and its server restarts, long before the origin is heard again. */
+static void a_position_without_time_does_not_grow_younger(void **state)
+{
+    struct origin *o = *state;
+    js_rig_make(o->rig, "{\"name\":\"C\",\"subjects\":[\"c\"],\"sources\":[" ORIGIN "]}");
+    copy_ten_without_times(state, NULL);
+    const uint32_t upgrade_s = (uint32_t)(o->rig->js->wall_ns / SECOND_NS);
+    for (uint32_t i = 0; i < 3; i++) {
+        js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":");
+        js_rig_close(o->rig);
+        o->rig->wall_offset_ns += 100 * SECOND_NS;
+        js_rig_forget(o->rig);
+        js_rig_open(o->rig);
+        js_rig_expect(o->rig, "c", NULL, "own", "\"seq\"");
+    }
+    for (uint32_t i = 0; i < 2; i++) {
+        grant(o);
+        deliver(o, 5, 7, upgrade_s + 50);
+        assert_int_equal(confirmed(o), i == 0 ? 0 : 7);
+        assert_true(i == 1 || confirmed(o) == 0);
+    }
+    assert_int_equal(count(o), 4);
 }
 
 /* Its clock is right by now, but not its message with the position's sequence. */
@@ -485,6 +620,13 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WITH(repeats_are_confirmed_when_the_position_proves_them),
         WITH(source_goes_back_with_its_origin),
+        WITH(a_foreign_epoch_is_new_whatever_its_messages_look_like),
+        WITH(an_origin_with_limits_is_read_from_the_foreign_epoch),
+        WITH(emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch),
+        WITH(another_epoch_in_a_heartbeat_makes_the_source_ask),
+        WITH(a_counter_is_tried_with_its_total),
+        WITH(equal_content_without_ids_is_no_proof),
+        WITH(a_position_without_time_does_not_grow_younger),
         WITH(another_message_with_the_last_numbers_is_no_copy),
         WITH(a_restarted_origin_shows_its_position_before_it_delivers),
         WITH(a_refusal_is_not_passed_by_way_of_the_former_position),

@@ -224,6 +224,8 @@ static void many_small_ones(void **state)
     struct fixture *f = *state;
     struct rb_js_group *group = &js_rig_stream(f->rig, "S")->group;
     group->options.pending_max = 100;
+    publish(f, 0); /* it begins an epoch */
+    js_rig_settle(f->rig);
     rb_sim_disk_hold(f->rig->disk, true);
     for (uint32_t i = 0; i < 50; i++) {
         publish(f, 0);

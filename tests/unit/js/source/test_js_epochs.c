@@ -1,0 +1,120 @@
+/* Epochs: what two lists say about a history, and when a stream begins one. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "js/source/source.h"
+#include "js_rig.h"
+
+/* Each letter is an id, and the digit behind it the sequence before that epoch. */
+static struct rb_js_epochs list(const char *text)
+{
+    struct rb_js_epochs epochs = { 0 };
+    for (; *text != '\0'; text += 2) {
+        rb_js_epochs_add(&epochs, (uint32_t)text[0], (uint64_t)(text[1] - '0'));
+    }
+    return epochs;
+}
+
+static void expect_fork(const char *of_copy, const char *of_origin, uint64_t shared_seq,
+                        uint64_t foreign_seq)
+{
+    const struct rb_js_epochs copy = list(of_copy), origin = list(of_origin);
+    const struct rb_js_fork fork = rb_js_epochs_compare(&copy, &origin);
+    assert_int_equal(fork.shared_seq, shared_seq);
+    assert_int_equal(fork.foreign_seq, foreign_seq);
+}
+
+static void the_newest_common_epoch_decides(void **state)
+{
+    expect_fork("a0b3", "a0b3c8", 8, 9);   /* a restart, or a copy of a running server */
+    expect_fork("a0b3c5", "a0b3d5", 5, 6); /* a copy of a stopped server */
+    expect_fork("a0c2", "a0b3d7", 2, 3);   /* an old copy, and then a later one */
+    expect_fork("a0b3", "a0b3c8d6", 6, 7); /* the origin has lost the end of b */
+    expect_fork("a0b3", "a0b3", 3, 0);     /* the current epoch proves nothing */
+    expect_fork("a0b3c5", "a0b3", 3, 6);   /* an image of the origin's memory */
+}
+
+static void lists_without_a_common_epoch_prove_no_repeat(void **state)
+{
+    expect_fork("", "a0", 0, 0);
+    expect_fork("a0", "", 0, 0);
+    expect_fork("a0", "b2c4", 0, 3);
+    expect_fork("a0b1c2d3e4f5g5h5i5j5k5l5m5n5o5p5q5", "a0b1x2", 0,
+                3); /* it has forgotten a and b */
+}
+
+static void malformed_text_has_no_epochs(void **state)
+{
+    const struct rb_js_epochs good = list("a0b3");
+    char text[RB_JS_EPOCHS_TEXT_BYTES], zeroes[2 * RB_JS_EPOCHS_BYTES + 24];
+    const struct rb_slice printed = rb_js_epochs_print(&good, text);
+    const struct rb_js_epochs parsed = rb_js_epochs_parse(printed);
+    assert_memory_equal(&parsed, &good, sizeof(good));
+    memset(zeroes, '0', sizeof(zeroes));
+    assert_int_equal(rb_js_epochs_parse(rb_slice_of(zeroes, sizeof(zeroes))).len, 0);
+    assert_int_equal(rb_js_epochs_parse(rb_slice_of(text, printed.len - 1)).len, 0);
+    assert_int_equal(rb_js_epochs_parse(rb_slice_of(text, printed.len - 2)).len, 0);
+    text[5] = 'x';
+    assert_int_equal(rb_js_epochs_parse(printed).len, 0);
+}
+
+/* Release 0.3.0 saves the epochs as it found them, whatever it has stored since. */
+static void a_checkpoint_with_another_clock_has_no_epochs(void **state)
+{
+    const struct rb_js_epochs epochs = list("a0b3");
+    for (uint64_t clock_ns = 7; clock_ns <= 8; clock_ns++) {
+        struct rb_js_places saved, loaded;
+        struct rb_out out = { 0 };
+        rb_js_places_init(&saved, NULL);
+        rb_js_places_init(&loaded, NULL);
+        assert_true(rb_js_place_set(&saved, &RB_JS_MIRROR_KEY));
+        rb_js_place_set_epochs(&saved, &RB_JS_MIRROR_KEY, &epochs);
+        rb_js_places_save(&saved, 7, &out);
+        struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
+        assert_int_equal(rb_js_places_load(&loaded, &reader), RB_OK);
+        rb_js_places_loaded(&loaded, clock_ns);
+        assert_int_equal(rb_js_place_epochs(&loaded, &RB_JS_MIRROR_KEY).len,
+                         clock_ns == 7 ? epochs.len : 0);
+        rb_js_places_deinit(&saved);
+        rb_js_places_deinit(&loaded);
+        rb_out_deinit(&out);
+    }
+}
+
+static void each_start_with_a_message_begins_an_epoch(void **state)
+{
+    struct js_rig *rig = *state = js_rig_new(31);
+    js_rig_make(rig, "{\"name\":\"O\"}");
+    const struct rb_js_epochs first = rb_js_stream_epochs(js_rig_stream(rig, "O"));
+    for (uint32_t start = 0; start < 4; start++) {
+        for (uint32_t i = 0; start != 2 && i < 2; i++) {
+            js_rig_expect(rig, "O", NULL, "m", "\"seq\"");
+        }
+        if (start % 2 == 0) {
+            js_rig_close(rig);
+        } else {
+            js_rig_cut(rig, true);
+        }
+        js_rig_open(rig);
+    }
+    const struct rb_js_epochs last = rb_js_stream_epochs(js_rig_stream(rig, "O"));
+    assert_int_equal(last.len, 4 * RB_JS_EPOCH_BYTES);
+    assert_int_equal(rb_js_epochs_compare(&first, &last).shared_seq, 2);
+    assert_int_equal(rb_js_epochs_compare(&last, &last).shared_seq, 6);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_newest_common_epoch_decides),
+        cmocka_unit_test(lists_without_a_common_epoch_prove_no_repeat),
+        cmocka_unit_test(malformed_text_has_no_epochs),
+        cmocka_unit_test(a_checkpoint_with_another_clock_has_no_epochs),
+        cmocka_unit_test_teardown(each_start_with_a_message_begins_an_epoch, js_rig_free),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
