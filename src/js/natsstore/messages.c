@@ -346,7 +346,7 @@ bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
                       rb_slice_text(rb_natsstore_text(stream, "config")), false, &config, why);
     rb_natsstore_stream_folder(store, reading.about, reading.folder);
     rb_archive_index_init(&scan.index, NULL);
-    const bool goes_on = rb_natsstore_sources_init(&reading) && read_folder(&scan);
+    const bool goes_on = rb_natsstore_sources_init(&reading, arena) && read_folder(&scan);
     rb_natsstore_sources_deinit(&reading.sources);
     rb_natsstore_blocks_close(&scan.blocks);
     rb_archive_index_deinit(&scan.index);

@@ -202,7 +202,7 @@ bool rb_natsstore_replay(struct rb_natsstore_reading *reading);
 
 /* sources.c; false: the reading ends */
 
-bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading);
+bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading, struct rb_arena *arena);
 void rb_natsstore_sources_deinit(struct rb_natsstore_sources *sources);
 /** Takes the headers of a message that the stream has or had. `emitted`: the sink gets the message. */
 bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns,

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 
 #include "js/natsstore/natsstore_inside.h"
+#include "js/source/source.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 
@@ -27,44 +28,24 @@ struct rb_natsstore_position {
     uint8_t identity[IDENTITY_MAX];
 };
 
-/* ---- keys, as in the header Nats-Stream-Source: origin, filters and destinations ---- */
-
-static void put_hash(struct rb_out *out, const char *before, struct rb_slice text)
-{
-    char hash[RB_JS_SHORT_HASH_LEN + 1];
-    (void)rb_js_short_hash(text, hash);
-    rb_out_printf(out, "%s%s", before, hash);
-}
-
 static uint32_t filter_count(const struct rb_js_source_config *source)
 {
     return source->subject_transforms.count > 0 ? source->subject_transforms.count : 1;
 }
 
-static struct rb_js_transform nth_transform(const struct rb_js_source_config *source, uint32_t n)
+static struct rb_slice nth_filter(const struct rb_js_source_config *source, uint32_t n)
 {
     const struct rb_js_transform *items = source->subject_transforms.items;
-    const struct rb_js_transform given = source->subject_transforms.count > 0
-                                             ? items[n]
-                                             : (struct rb_js_transform){ source->filter_subject };
-    return (struct rb_js_transform){ given.src.len > 0 ? given.src : RB_S(">"),
-                                     given.dest.len > 0 ? given.dest : RB_S(">") };
+    const struct rb_slice given =
+        source->subject_transforms.count > 0 ? items[n].src : source->filter_subject;
+    return given.len > 0 ? given : RB_S(">");
 }
 
-static void put_key(struct rb_out *out, const struct rb_js_source_config *source)
+/* As in sources.db. */
+static void put_key(struct rb_out *out, const struct rb_js_source_header *key)
 {
-    rb_out_put(out, source->name);
-    if (source->external != NULL) {
-        put_hash(out, ":", source->external->api);
-    }
-    if (source->consumer != NULL) {
-        put_hash(out, ":C=", source->consumer->name);
-    }
-    for (uint32_t i = 0, count = filter_count(source); i < 2 * count; i++) {
-        const struct rb_js_transform transform = nth_transform(source, i % count);
-        rb_out_put(out, i % count == 0 ? RB_S(" ") : RB_S("\f"));
-        rb_out_put(out, i < count ? transform.src : transform.dest);
-    }
+    rb_out_printf(out, "%.*s %.*s %.*s", RB_S_ARG(key->origin), RB_S_ARG(key->filter),
+                  RB_S_ARG(key->destination));
 }
 
 /* Ends the key in `own->key`, and empties that for the next. NULL: memory refused. */
@@ -75,7 +56,7 @@ static const char *take_key(struct rb_natsstore_sources *own)
     return own->key.failed ? NULL : (const char *)own->key.bytes;
 }
 
-bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading)
+bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading, struct rb_arena *arena)
 {
     struct rb_natsstore_sources *own = &reading->sources;
     const struct rb_js_source_config *sources = reading->config->sources.items;
@@ -86,7 +67,11 @@ bool rb_natsstore_sources_init(struct rb_natsstore_reading *reading)
     own->indexes = json_object();
     own->positions = calloc(count, sizeof(*own->positions));
     for (uint32_t i = 0; own->positions != NULL && i < count; i++) {
-        put_key(&own->key, &sources[i]);
+        struct rb_js_source_header parts;
+        if (!rb_js_source_key(&sources[i], arena, &parts)) {
+            return false;
+        }
+        put_key(&own->key, &parts);
         const char *key = take_key(own);
         if (json_object_get(own->indexes, key) != NULL) {
             continue;
@@ -142,7 +127,7 @@ static bool set_position(struct rb_natsstore_reading *reading, uint64_t as_of, u
     return implied || emit_position(reading, position);
 }
 
-/* The header has origin, sequence, filters, destinations, subject and identity. Before 2.10 it ends after the second. */
+/* A header from before 2.10 does not say which source has copied the message. */
 bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns,
                               struct rb_slice headers, bool emitted)
 {
@@ -150,15 +135,10 @@ bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq
     if (own->positions == NULL) {
         return true;
     }
-    struct rb_slice rest =
+    const struct rb_slice value =
         headers.len == 0 ? headers : rb_header_get(headers, RB_S("Nats-Stream-Source"));
-    struct rb_slice words[6] = { { NULL, 0 } };
-    uint64_t origin_seq = 0;
-    uint32_t count = 0;
-    while (count < 6 && rest.len > 0 && rb_slice_next_part(&rest, ' ', &words[count])) {
-        count++;
-    }
-    if (count > 0 && (count < 4 || !rb_slice_decimal(words[1], 19, &origin_seq))) {
+    struct rb_js_source_header header;
+    if (value.len > 0 && !rb_js_source_header_parse(value, &header)) {
         return true;
     }
     rb_natsstore_gaps_add(&own->seen, seq, seq);
@@ -166,12 +146,11 @@ bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq
         own->gap_ns = seq - 1 > own->seen_seq ? time_ns : own->gap_ns;
         own->seen_seq = seq;
     }
-    if (count == 0) {
+    if (value.len == 0) {
         return true;
     }
-    rb_out_printf(&own->key, "%.*s %.*s %.*s", RB_S_ARG(words[0]), RB_S_ARG(words[2]),
-                  RB_S_ARG(words[3]));
-    return set_position(reading, seq, origin_seq, words[5], emitted);
+    put_key(&own->key, &header);
+    return set_position(reading, seq, header.seq, header.identity, emitted);
 }
 
 /* Each entry has key, position and identity. A source that the list lacks had copied nothing. */
@@ -216,7 +195,7 @@ static bool is_wanted(const struct rb_js_source_config *source, const struct rb_
 {
     bool matches = false;
     for (uint32_t i = 0; !matches && i < filter_count(source); i++) {
-        matches = rb_subject_overlap(nth_transform(source, i).src, message->subject);
+        matches = rb_subject_overlap(nth_filter(source, i), message->subject);
     }
     return matches && (int64_t)message->time_ns >= source->opt_start_time;
 }
@@ -267,7 +246,7 @@ static bool is_consumer_of(const struct rb_natsstore_reading *reading,
         strcmp(rb_natsstore_text(config, "ack_policy"), "flow_control") == 0 &&
         strcmp(rb_natsstore_text(metadata, "_nats.src.stream"), reading->about.stream) == 0 &&
         strcmp(rb_natsstore_text(metadata, "_nats.src.acc"), reading->about.account) == 0 &&
-        rb_slice_equal(nth_transform(source, 0).src, rb_slice_text(*filter == '\0' ? ">" : filter));
+        rb_slice_equal(nth_filter(source, 0), rb_slice_text(*filter == '\0' ? ">" : filter));
     json_decref(config);
     return same;
 }
@@ -300,7 +279,7 @@ static void say_doubt(const struct rb_natsstore_reading *reading, const struct d
                       uint64_t skipped_seq)
 {
     const struct rb_js_source_config *source = doubt->source;
-    const struct rb_slice filter = nth_transform(source, 0).src;
+    const struct rb_slice filter = nth_filter(source, 0);
     struct rb_out text = { .budget = NULL };
     rb_out_printf(&text, "source '%.*s'", RB_S_ARG(source->name));
     if (source->external != NULL) {

@@ -48,6 +48,9 @@ struct rb_js_source_header {
 #define RB_JS_SOURCE_TIMES_BYTES 16u
 /** False: `value` is not valid. */
 bool rb_js_source_header_parse(struct rb_slice value, struct rb_js_source_header *ret_header);
+/** Sets origin, filter and destination, which borrow from `config` and `arena`. False: memory refused. */
+bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena *arena,
+                      struct rb_js_source_header *key);
 
 /** True if both have the same origin, filters and destinations. */
 bool rb_js_source_keys_equal(const struct rb_js_source_header *a,

@@ -120,12 +120,11 @@ static void put_hash(struct rb_writer *out, struct rb_slice before, struct rb_sl
     rb_write_slice(out, rb_slice_of(hash, RB_JS_SHORT_HASH_LEN));
 }
 
-static bool make_key(struct rb_js_source *source)
+bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena *arena,
+                      struct rb_js_source_header *key)
 {
-    const struct rb_js_source_config *config = source->config;
-    struct rb_js_source_header *key = &source->key;
     size_t cap = config->name.len + sizeof(":hash5678:C=hash5678");
-    uint8_t *text = rb_arena_take(source->arena, cap);
+    uint8_t *text = rb_arena_take(arena, cap);
     if (text == NULL) {
         return false;
     }
@@ -141,8 +140,8 @@ static bool make_key(struct rb_js_source *source)
     key->filter = config->filter_subject.len > 0 ? config->filter_subject : RB_S(">");
     key->destination = RB_S(">");
     if (config->subject_transforms.count > 0) {
-        key->filter = joined(source->arena, config, false);
-        key->destination = joined(source->arena, config, true);
+        key->filter = joined(arena, config, false);
+        key->destination = joined(arena, config, true);
     }
     return key->filter.len > 0 && key->destination.len > 0;
 }
@@ -191,7 +190,7 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
     stream->account->ledger->source_homes |= UINT64_C(1) << js->options.home;
     rb_list_append(&stream->account->sources, &source->of_account);
     rb_list_append(&stream->inside->sources, &source->of_stream);
-    if (!compile(source) || !make_key(source) ||
+    if (!compile(source) || !rb_js_source_key(source->config, source->arena, &source->key) ||
         rb_map_insert(&stream->inside->source_map, hash_source(source), source) != RB_OK) {
         if (source->transforms == NULL) {
             copy->subject_transforms.count = 0; /* prevents that they are freed */
