@@ -179,6 +179,8 @@ def outcome(running):
         await_copies(js)
         found = shown(running, ["app"])
         for name, stream in found.items():
+            if stream["state"]["last_seq"] == 0:  # a purge makes this 1 on a single nats-server, and a kill 0 again
+                del stream["state"]["first_seq"]
             if name[4:] in (*COPIES, "ORIGIN"):
                 stream["messages"] = [[one[0], one[2], one[4]] for one in stream["messages"]]
                 del stream["state"]["bytes"]
