@@ -350,6 +350,36 @@ def wiped_edge(binaries):
         edge.expect_stream("B", range(5, 8))
 
 
+def restored_edge(binaries):
+    """The edge's image has a backlog, which the hub has had and removed. Only what the edge stores after the restore is new."""
+    with linked(binaries) as (hub, edge, _):
+        store = os.path.join(edge.folder, "edge0")
+
+        def new_messages():
+            with hub.client() as js:
+                got = [js.raw("STREAM.MSG.GET.SOURCED", {"seq": seq}) for seq in (10, 11, 12)]
+            return [base64.b64decode(one["message"]["data"]) for one in got if "message" in one]
+
+        edge.add("A", subjects=["A"], retention="workqueue")
+        edge.fill("A", range(5))
+        edge.stop()
+        shutil.copytree(store, store + ".image")
+        edge.start()
+        edge.fill("A", range(5, 9))
+        hub.add("SOURCED", duplicate_window=10 ** 8, sources=[{"name": "A", "external": {"api": edge.prefix[:-1]}}])
+        hub.expect_stream("SOURCED", range(9))
+        hub.done("STREAM.PURGE.SOURCED")
+        for site in (hub, edge):
+            site.stop()
+        shutil.rmtree(store)
+        os.rename(store + ".image", store)
+        edge.start()
+        edge.fill("A", (20, 21))
+        hub.start()
+        until("an empty origin", lambda: edge.done("STREAM.INFO.A")["state"]["messages"] == 0)
+        expect(new_messages() == [b"20", b"21"], "the hub has got %s" % new_messages())
+
+
 def migrate(binaries):
     def leader():
         return edge.done("STREAM.INFO.S")["cluster"].get("leader")
@@ -376,6 +406,7 @@ def cases(ringbus, oracle, unused):
         checks = [own_domain, default_domain, flow_control, buckets, namesakes]
         checks += [fast_publisher, burst_for_another_server, wiped_edge, restored_together] if label[0] == "r" else []
         checks += [migrate, first_deliveries_lost] if label[1] == "r" else []
+        checks += [restored_edge] if label == "rr" else []
         for check in checks:
             yield "%s %s" % (check.__name__.replace("_", " "), label), given(check, binaries)
 
