@@ -8,6 +8,8 @@
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
+#define RB_HEADER_STORED_MAX 65535u /* bytes of the block of a message in a stream */
+
 /**
  * Value of the first line after the status line that begins with exactly `key` and ':', leading
  * blanks trimmed; .ptr is NULL when there is none, and not NULL for an empty value.

@@ -30,7 +30,6 @@
 #include "ringbus/check.h"
 
 #define RECORD_MAX (32u << 20)
-#define HEADER_MAX 65535u
 #define SECOND_NS INT64_C(1000000000)
 
 static bool wrong_sequence(struct rb_js_outcome *outcome, uint64_t actual)
@@ -152,7 +151,8 @@ bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
 
 bool rb_js_check_header(const struct rb_command *command, struct rb_js_outcome *outcome)
 {
-    return command->header_len <= HEADER_MAX || rb_js_refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
+    return command->header_len <= RB_HEADER_STORED_MAX ||
+           rb_js_refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
 }
 
 bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *outcome)

@@ -79,6 +79,11 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
     if (!conn->connected || !rb_conn_open(conn)) {
         return;
     }
+    const struct rb_mqtt_fault fault = rb_mqtt_will_check(session);
+    if (fault.why != NULL) {
+        refuse(session, RB_MQTT_CONNECT, fault);
+        return;
+    }
     struct rb_mqtt_account *account = rb_mqtt_account_of(session->mqtt, conn->account);
     if (account == NULL) {
         rb_mqtt_fail_memory(session);

@@ -559,6 +559,8 @@ void rb_mqtt_retained_load(struct rb_mqtt_session *session);
 /** Keeps the will of a CONNECT. */
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
                                        const struct rb_mqtt_packet *packet);
+/** Call after the login: refuses one that the server would drop when it is due. */
+struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session);
 /** Drops that one. */
 void rb_mqtt_will_cancel(struct rb_mqtt_session *session);
 /** Drops the one that is armed. */

@@ -17,10 +17,13 @@
 #include "core/client/shared.h"
 #include "jwt/account.h"
 #include "jwt/user.h"
+#include "mqtt/wire/sparkplug.h"
 #include "mqtt/wire/topic.h"
+#include "proto/header.h"
 #include "proto/reserved.h"
 
 #define WILL_BYTES_MAX (128u << 10) /* with its headers; each write of the record repeats it */
+#define STORE_LINES_MAX 1024 /* bytes of the headers that a stored will gains, without its user */
 
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
                                        const struct rb_mqtt_packet *packet)
@@ -38,14 +41,9 @@ struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
     rb_mqtt_write_header(&payload, &facts, packet->properties.bytes);
     message.header_len = (uint32_t)payload.len;
     rb_out_put(&payload, packet->payload);
-    const char *why = payload.len > WILL_BYTES_MAX               ? "will exceeds 128 KiB"
-                      : payload.len > session->conn->max_payload ? "will exceeds max_payload"
-                      : message.header_len > UINT16_MAX && (packet->qos > 0 || packet->retain)
-                          ? "properties of the will exceed 64 KiB"
-                          : NULL;
-    if (why != NULL) {
+    if (payload.len > WILL_BYTES_MAX) {
         rb_out_deinit(&payload);
-        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, why };
+        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "will exceeds 128 KiB" };
     }
     message.payload = rb_out_slice(&payload);
     message.reply = facts.reply;
@@ -172,26 +170,70 @@ static struct rb_mqtt_will will_of(const struct rb_mqtt_session *session,
     return will;
 }
 
-/* As rb_mqtt_admit(), which would count the message, and log it if it is denied. */
-bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[RB_MAPPED_MAX],
-                          struct rb_mqtt_message *message, struct rb_mqtt_will *ret_will)
+/* False: the mappings drop it. */
+static bool map_will(const struct rb_mqtt_session *session, uint8_t mapped[RB_MAPPED_MAX],
+                     struct rb_mqtt_message *message)
 {
     const struct rb_conn *conn = session->conn;
     size_t len = 0;
-    if (conn == NULL || session->conn_will == NULL) {
-        return false;
-    }
     *message = *session->conn_will;
     const enum rb_mapped mapping =
         rb_mappings_apply(conn->account->mappings, message->subject, rb_env_random(conn->core->env),
                           mapped, RB_MAPPED_MAX, &len);
     message->subject = mapping == RB_MAPPED ? rb_slice_of(mapped, len) : message->subject;
-    *ret_will = will_of(session, message);
-    return mapping != RB_MAPPED_DROPPED && message->payload.len <= conn->max_payload &&
-           !rb_mqtt_is_internal(message->subject) && !rb_mqtt_is_internal(message->reply) &&
+    return mapping != RB_MAPPED_DROPPED;
+}
+
+/* As rb_mqtt_admit(), which would count the message, and log it if it is denied. */
+static bool is_allowed(const struct rb_conn *conn, const struct rb_mqtt_message *message)
+{
+    return !rb_mqtt_is_internal(message->subject) && !rb_mqtt_is_internal(message->reply) &&
            !rb_reserved_gateway(message->subject) &&
            !rb_slice_starts(message->subject, RB_S("$NRG.")) &&
            !rb_reserved_reply(message->reply) && rb_perms_publish(conn->perms, message->subject);
+}
+
+bool rb_mqtt_will_preview(const struct rb_mqtt_session *session, uint8_t mapped[RB_MAPPED_MAX],
+                          struct rb_mqtt_message *message, struct rb_mqtt_will *ret_will)
+{
+    const struct rb_conn *conn = session->conn;
+    if (conn == NULL || session->conn_will == NULL || !map_will(session, mapped, message)) {
+        return false;
+    }
+    *ret_will = will_of(session, message);
+    return message->payload.len <= conn->max_payload && is_allowed(conn, message);
+}
+
+struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
+{
+    struct rb_conn *conn = session->conn;
+    uint8_t mapped[RB_MAPPED_MAX];
+    struct rb_mqtt_message message;
+    if (session->conn_will == NULL || !map_will(session, mapped, &message)) {
+        return (struct rb_mqtt_fault){ 0 };
+    }
+    const struct rb_mqtt_will will = will_of(session, &message);
+    const struct rb_mqtt_facts facts = rb_mqtt_read_facts(rb_mqtt_header(&message));
+    const bool stores =
+        facts.qos > 0 || facts.retain || rb_sparkplug_kind(message.subject) == RB_SPARKPLUG_BIRTH;
+    if (message.payload.len > conn->max_payload) {
+        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED, "will exceeds max_payload" };
+    }
+    if (stores && message.header_len + STORE_LINES_MAX + will.user.len > RB_HEADER_STORED_MAX) {
+        return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED,
+                                       "properties of the will exceed 63 KiB" };
+    }
+    if (is_allowed(conn, &message) && !is_withdrawn(&will, conn->account)) {
+        return (struct rb_mqtt_fault){ 0 };
+    }
+    if (session->version == RB_MQTT_V5) {
+        return (struct rb_mqtt_fault){ RB_MQTT_NOT_AUTHORIZED, "the will is forbidden" };
+    }
+    if (rb_core_may_log(conn->core, &conn->core->err_limit)) { /* nats-server accepts the client */
+        rb_conn_log(conn, RB_LOG_ERR,
+                    "MQTT CONNECT: the will is forbidden, and is dropped when due");
+    }
+    return (struct rb_mqtt_fault){ 0 };
 }
 
 static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)

@@ -14,7 +14,7 @@ import sys
 import mqtt_servers
 import timing
 from checks import expect
-from mqtt_servers import contents, fields, hear
+from mqtt_servers import contents, fields, hear, login
 from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, V5, ack, same
 
 MESSAGES = "$MQTT_msgs"
@@ -238,6 +238,23 @@ def republished(t):
     same(fields(sub.messages(1), "payload", "qos"), [("x", 0)])
 
 
+def wills_that_cannot_be_sent(t):
+    """What the login shows about a will is said at once."""
+    node = t.serve("""accounts { SMALL { jetstream: on, limits { max_payload: 1000 }, users: [{ user: small, password: small }] }
+        A { jetstream: on, mappings { mapped: denied }, users: [{ user: a, password: a, permissions: { publish: { deny: denied } } }] } }""")
+    for user, will, code in (("small", {"payload": "x" * 1001}, 0x97), ("small", {"payload": "x" * 900}, 0),
+                             ("a", {"qos": 1, "content_type": "x" * 65480}, 0x97), ("a", {"content_type": "x" * 65480}, 0),
+                             ("a", {"topic": "denied"}, 0x87), ("a", {"topic": "mapped"}, 0x87), ("a", {"topic": "$MQTT/x"}, 0x87),
+                             ("a", {"topic": "$NRG/x"}, 0x87), ("a", {"response_topic": "$MQTT/x"}, 0x87)):
+        same(t.raw().connect(will={"topic": "a"} | will, **login(user)), code, "%.60r" % will)
+    same(t.raw(version=4).connect(will={"topic": "a", "payload": "x" * 1001}, **login("small")), 3)
+    t.client(version=4, will={"topic": "denied"}, **login("a"))
+    expect(node.wait_line(lambda line: "the will is forbidden, and" in line), "the log is silent")
+    sub = t.client(**login("a")).subscribe("largest", 1)
+    t.client(will={"topic": "largest", "qos": 1, "retain": True, "expiry": 60, "content_type": "x" * 64400}, **login("a")).close()
+    same(sub.payloads(1), ["gone"])
+
+
 @timing.timed
 def backlog_of_a_group(t):
     """Workers that take longer for it than ack_wait do each job once. What waits for a stopped one goes to the other."""
@@ -259,11 +276,11 @@ def backlog_of_a_group(t):
 
 @timing.timed
 def wills_after_a_kill(t):
-    """Without any MQTT client. A will is mapped, and needs the permission."""
+    """Without any MQTT client. A will is mapped, and needs the permission. Only 3.1.1 accepts one without."""
     node = t.serve('mappings { "gone.*": "will.$1" }\nauthorization { users: [{ user: u, password: u, permissions: { publish: { deny: will.denied } } }] }\n'
                    "no_auth_user: u", mqtt='js_api_timeout: "2s"')
     for name in ("denied", "back", "dead"):
-        t.session(name, will={"topic": "gone/" + name, "qos": 1})
+        t.session(name, version=4 if name == "denied" else 5, will={"topic": "gone/" + name, "qos": 1})
     node.restart()
     t.resume("back").disconnect()
     node.restart()
@@ -277,5 +294,5 @@ def wills_after_a_kill(t):
 if __name__ == "__main__":
     CHECKS = [expired_messages, numbered_writes, earlier_owner_with_a_fast_clock, replaced_owner, session_taken_unnoticed, release_again,
               releases_out_of_order, moves_of_a_consumer, late_delete_of_a_group, leaving_at_once, order_across_filters, backlog_at_qos_0,
-              many_filters, id_of_a_removed_message, republished, backlog_of_a_group, wills_after_a_kill]
+              many_filters, id_of_a_removed_message, republished, wills_that_cannot_be_sent, backlog_of_a_group, wills_after_a_kill]
     sys.exit(mqtt_servers.run("mqtt_faults", CHECKS, 5, with_certs=False))
