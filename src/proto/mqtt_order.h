@@ -10,12 +10,17 @@
 #define RB_MQTT_INBOX "$MQTT.JSA." /* the reply subjects of sessions begin with it */
 #define RB_MQTT_DIGITS 16          /* of a number: hexadecimal, in lower case */
 #define RB_MQTT_MARK '~'
-/** Ends the reply subject of a write: the mark, then the three numbers. */
-#define RB_MQTT_ORDER_LEN (1 + 3 * RB_MQTT_DIGITS)
+/** Ends the reply subject of a write: the mark, then the four numbers. */
+#define RB_MQTT_ORDER_LEN (1 + 4 * RB_MQTT_DIGITS)
 
 struct rb_mqtt_order {
     uint64_t sender, number;
     uint64_t previous; /* the number of the write before it, if that has no answer yet; else 0 */
+    /**
+     * Not 0 if each owner gives the write the same number: the owner's own last one. The stream then keeps the sender
+     * until a write with the number 0 ends it.
+     */
+    uint64_t stamp;
 };
 
 static inline void rb_mqtt_put_digits(uint8_t out[RB_MQTT_DIGITS], uint64_t number)
@@ -45,6 +50,7 @@ static inline void rb_mqtt_put_order(uint8_t out[RB_MQTT_ORDER_LEN], struct rb_m
     rb_mqtt_put_digits(out + 1, order.sender);
     rb_mqtt_put_digits(out + 1 + RB_MQTT_DIGITS, order.number);
     rb_mqtt_put_digits(out + 1 + 2 * RB_MQTT_DIGITS, order.previous);
+    rb_mqtt_put_digits(out + 1 + 3 * RB_MQTT_DIGITS, order.stamp);
 }
 
 /** Its number is 0 if the subject has none. */
@@ -53,11 +59,12 @@ static inline struct rb_mqtt_order rb_mqtt_read_order(struct rb_slice reply)
     if (reply.len < RB_MQTT_ORDER_LEN || reply.ptr[reply.len - RB_MQTT_ORDER_LEN] != RB_MQTT_MARK) {
         return (struct rb_mqtt_order){ 0 };
     }
-    const uint8_t *at = reply.ptr + reply.len - 3 * RB_MQTT_DIGITS;
+    const uint8_t *at = reply.ptr + reply.len - 4 * RB_MQTT_DIGITS;
     return (struct rb_mqtt_order){
         .sender = rb_mqtt_read_digits(rb_slice_of(at, RB_MQTT_DIGITS)),
         .number = rb_mqtt_read_digits(rb_slice_of(at + RB_MQTT_DIGITS, RB_MQTT_DIGITS)),
         .previous = rb_mqtt_read_digits(rb_slice_of(at + 2 * RB_MQTT_DIGITS, RB_MQTT_DIGITS)),
+        .stamp = rb_mqtt_read_digits(rb_slice_of(at + 3 * RB_MQTT_DIGITS, RB_MQTT_DIGITS)),
     };
 }
 

@@ -374,6 +374,7 @@ static bool free_some(struct rb_chore *chore, uint32_t steps)
     if (rb_js_dedup_forget(&inside->dedup, UINT64_MAX, steps) ||
         rb_js_counters_free(&inside->counters, steps) ||
         rb_js_schedule_set_free(&inside->schedules.set, steps) ||
+        rb_js_senders_free(&inside->senders, inside->stream->account->js->budget, steps) ||
         rb_js_tables_free(inside->stream, steps)) {
         return true;
     }

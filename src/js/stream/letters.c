@@ -100,12 +100,23 @@ static const char *refusal(struct rb_js_stream *stream, const struct rb_command 
     return letter->value > last ? "an earlier dead letter is missing" : NULL; /* rule 2 */
 }
 
+static void give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
+{
+    rb_js_stream_go_offline(stream, "memory was refused while a dead letter was stored");
+    rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
+}
+
 void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome)
 {
     struct rb_js_senders *senders = &stream->inside->senders;
     struct rb_reader name = rb_reader_over(command->name);
-    const uint64_t sender = rb_read_u64(&name), last = rb_js_senders_last(senders, sender);
+    const uint64_t sender = rb_read_u64(&name), last = rb_js_senders_recent(senders, sender);
+    const uint64_t stamp = rb_read_u64(&name);
+    struct rb_budget *budget = stream->account->js->budget;
+    if (command->seq == 0 && !rb_js_senders_end(senders, budget, sender, stamp)) { /* rule 3 */
+        give_up(stream, outcome);
+    }
     if (command->seq <= last) {
         return; /* rule 1 */
     }
@@ -117,8 +128,7 @@ void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *co
     }
     rb_js_publish_apply(stream, command, outcome);
     if (outcome->error.code == 0 &&
-        !rb_js_senders_note(senders, stream->account->js->budget, sender, command->seq)) {
-        rb_js_stream_go_offline(stream, "memory was refused while a dead letter was stored");
-        rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
+        !rb_js_senders_note(senders, budget, sender, command->seq, stamp)) {
+        give_up(stream, outcome);
     }
 }

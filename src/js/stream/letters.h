@@ -5,7 +5,9 @@
  *
  * 1. A letter up to that number is answered as stored.
  * 2. A letter names the one before it, if its sender has no answer to that. It is refused unless that one is here, so
- *    the number never passes a letter that was refused or lost. */
+ *    the number never passes a letter that was refused or lost.
+ * 3. A stamp may follow the sender in the name of an MQTT session's letter. The stream then keeps that sender until a
+ *    letter with the number 0 and a higher stamp ends it (senders.h). */
 #pragma once
 
 #include "js/stream/senders.h"

@@ -5,6 +5,11 @@
  * 2. An interest stream refuses a letter that no consumer wants, so such a message is proposed as a plain one. The
  *    leader remembers it, and lets the next write follow the letter before it. If it has forgotten, the session
  *    repeats that write.
+ * 3. A write of an unknown sender may be a late one of a sender that the stream has forgotten, unless its number or stamp
+ *    is above all of theirs. The answer names that bound, and only the session's owner can rise above it.
+ * 4. The leader decides about kept and forgotten senders, which release 0.3.0 does not know: in place of a write that
+ *    is not to be stored it proposes an empty letter. So few commands wait that none of their senders is forgotten
+ *    before the write is applied.
  */
 #include "js/stream/mqtt_fence.h"
 
@@ -12,16 +17,19 @@
 #include "js/stream/metadata.h"
 #include "js/stream/publish.h"
 
-/* Invariant 1. The sequence is at least that of the sender's last message. */
-static void answer_not_above(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq,
-                             uint64_t last)
+/* Invariants 1 and 3. The sequence is at least that of the sender's last message. */
+static void answer_not_above(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq)
 {
+    const struct rb_js_senders *senders = &stream->inside->senders;
+    const struct rb_mqtt_order order = rb_mqtt_read_order(reply);
+    const uint64_t last = rb_js_senders_last(senders, order.sender);
+    const bool known = last >= order.number;
     uint8_t digits[RB_MQTT_DIGITS];
     struct rb_out out = { .budget = stream->account->js->budget };
-    rb_mqtt_put_digits(digits, last);
+    rb_mqtt_put_digits(digits, known ? last : senders->forgotten);
     rb_out_put(&out, stream->inside->ack_head);
-    rb_out_printf(&out, "%llu,\"last\":\"%.*s\"}", (unsigned long long)seq, RB_MQTT_DIGITS,
-                  (const char *)digits);
+    rb_out_printf(&out, "%llu,\"%s\":\"%.*s\"}", (unsigned long long)seq,
+                  known ? "last" : "forgotten", RB_MQTT_DIGITS, (const char *)digits);
     if (!out.failed) {
         rb_js_send_body(stream->account, reply, rb_out_slice(&out));
     }
@@ -40,9 +48,7 @@ static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *gi
     if (outcome->error.code == 0 && outcome->seq == 0) {
         struct rb_msgstore_state state;
         rb_msgstore_state(stream->store, &state);
-        answer_not_above(stream, replier->reply, state.last_seq,
-                         rb_js_senders_last(&stream->inside->senders,
-                                            rb_mqtt_read_order(replier->reply).sender));
+        answer_not_above(stream, replier->reply, state.last_seq);
     } else if (outcome->error.code != 0 && outcome->resend) {
         /* An earlier write is missing, or invariant 2 holds since this one was proposed. */
         rb_js_stream_reject(stream, replier->reply, RB_JS_E_UNAVAILABLE, NULL);
@@ -83,17 +89,31 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
                         struct rb_slice reply, enum rb_err *ret_err)
 {
     struct rb_mqtt_order order = rb_mqtt_read_order(reply);
-    if (order.number == 0 || !rb_js_metadata_usable(stream->account->js) ||
+    if ((order.number == 0 && order.stamp == 0) || !rb_js_metadata_usable(stream->account->js) ||
         stream->config->allow_msg_counter || passes(stream, command->subject, &order)) {
         return false;
     }
-    uint8_t sender[RB_JS_SENDER_BYTES];
+    if (stream->group.pending_count >= RB_JS_SENDERS_MAX) { /* invariant 4 */
+        *ret_err = RB_ERR_FULL;
+        return true;
+    }
+    const struct rb_js_senders *senders = &stream->inside->senders;
+    const uint64_t last = rb_js_senders_last(senders, order.sender);
+    const bool stores = order.number > last && (last != 0 || order.number > senders->forgotten ||
+                                                order.stamp > senders->forgotten);
+    uint8_t sender[RB_JS_SENDER_BYTES + sizeof(order.stamp)];
     struct rb_writer writer = rb_writer_over(sender, sizeof(sender));
     struct rb_command letter = *command;
     rb_write_u64(&writer, order.sender);
+    if (order.stamp != 0 && (stores || order.number == 0)) {
+        rb_write_u64(&writer, order.stamp);
+    }
+    if (!stores) {
+        letter.text.len = letter.header_len = 0;
+    }
     letter.type = RB_COMMAND_LETTER;
-    letter.name = rb_slice_of(sender, sizeof(sender));
-    letter.seq = order.number;
+    letter.name = rb_slice_of(sender, rb_writer_len(&writer));
+    letter.seq = stores ? order.number : 0;
     letter.value = order.previous;
     rb_js_stream_stamp(stream, &letter);
     *ret_err = rb_js_group_propose_reply(&stream->group, &letter, applied, stream, reply);

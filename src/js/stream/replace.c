@@ -35,7 +35,6 @@ static void forget_state(struct rb_js_stream *stream)
     struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js *js = stream->account->js;
     (void)rb_js_remember_id(stream, RB_S(""));
-    rb_js_senders_deinit(&inside->senders, js->budget);
     rb_free(js->budget, inside->fast_refused.indexes,
             inside->fast_refused.cap * sizeof(*inside->fast_refused.indexes));
     inside->fast_refused = (struct rb_js_fast_refused){ 0 };

@@ -1,16 +1,15 @@
-/* senders.c - see senders.h. */
+/* senders.c - see senders.h. An item of the saved rest is kind, id, number and stamp; that of the kind RB_JS_RECENT has
+ * `forgotten` as its stamp. The number of items stands before them and behind them, then MAGIC. */
 #include "js/stream/senders.h"
 
 #include <string.h>
 
-#include "js/group/saved.h"
-
-/* Beyond these, the stream forgets the sender that has been silent longest. */
-#define SENDERS_MAX 65536u
+#define MAGIC UINT64_C(0x3130444E534A4252) /* "RBJSND01" */
+#define ITEM_BYTES 32u
 
 struct rb_js_sender {
     struct rb_js_sender *older, *newer;
-    uint64_t id, number;
+    uint64_t id, number, stamp;
 };
 
 static uint64_t sender_hash(const void *item)
@@ -23,86 +22,142 @@ static bool sender_equal(const void *item, struct rb_slice key)
     return memcmp(&((const struct rb_js_sender *)item)->id, key.ptr, sizeof(uint64_t)) == 0;
 }
 
-static struct rb_js_sender *find(const struct rb_js_senders *senders, uint64_t id)
+static uint64_t higher(uint64_t a, uint64_t b)
 {
-    if (senders->newest == NULL || senders->newest->id == id) {
-        return senders->newest;
-    }
-    return rb_map_find(&senders->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
+    return a > b ? a : b;
 }
 
-static void unlink_sender(struct rb_js_senders *senders, const struct rb_js_sender *sender)
+static struct rb_js_sender *find(const struct rb_js_sender_list *list, uint64_t id)
 {
-    *(sender->older == NULL ? &senders->oldest : &sender->older->newer) = sender->newer;
-    *(sender->newer == NULL ? &senders->newest : &sender->newer->older) = sender->older;
+    if (list->newest == NULL || list->newest->id == id) {
+        return list->newest;
+    }
+    return rb_map_find(&list->by_id, rb_map_hash_number(id), rb_slice_of(&id, sizeof(id)));
 }
 
-void rb_js_senders_deinit(struct rb_js_senders *senders, struct rb_budget *budget)
+static void unlink_sender(struct rb_js_sender_list *list, const struct rb_js_sender *sender)
 {
-    for (struct rb_js_sender *sender = senders->oldest, *next; sender != NULL; sender = next) {
-        next = sender->newer;
-        rb_free(budget, sender, sizeof(*sender));
-    }
-    if (senders->by_id.budget != NULL) {
-        rb_map_deinit(&senders->by_id);
+    *(sender->older == NULL ? &list->oldest : &sender->older->newer) = sender->newer;
+    *(sender->newer == NULL ? &list->newest : &sender->newer->older) = sender->older;
+}
+
+static void drop(struct rb_js_sender_list *list, struct rb_js_sender *sender)
+{
+    unlink_sender(list, sender);
+    (void)rb_map_remove(&list->by_id, sender_hash(sender), sender);
+    rb_free(list->by_id.budget, sender, sizeof(*sender));
+}
+
+bool rb_js_senders_free(struct rb_js_senders *senders, struct rb_budget *budget, uint32_t most)
+{
+    for (size_t kind = 0; kind < RB_JS_SENDER_KINDS; kind++) {
+        struct rb_js_sender_list *list = &senders->lists[kind];
+        while (list->oldest != NULL) {
+            if (most-- == 0) {
+                return true;
+            }
+            drop(list, list->oldest);
+        }
+        if (list->by_id.budget != NULL) {
+            rb_map_deinit(&list->by_id);
+        }
+        *list = (struct rb_js_sender_list){ 0 };
     }
     rb_free(budget, senders->passed, RB_JS_PASSED_COUNT * sizeof(*senders->passed));
     *senders = (struct rb_js_senders){ 0 };
+    return false;
+}
+
+static uint64_t number_in(const struct rb_js_sender_list *list, uint64_t id)
+{
+    const struct rb_js_sender *sender = find(list, id);
+    return sender == NULL ? 0 : sender->number;
+}
+
+uint64_t rb_js_senders_recent(const struct rb_js_senders *senders, uint64_t id)
+{
+    return number_in(&senders->lists[RB_JS_RECENT], id);
 }
 
 uint64_t rb_js_senders_last(const struct rb_js_senders *senders, uint64_t id)
 {
-    const struct rb_js_sender *sender = find(senders, id);
-    return sender == NULL ? 0 : sender->number;
+    uint64_t last = 0;
+    for (size_t kind = 0; kind < RB_JS_SENDER_KINDS; kind++) {
+        last = higher(last, number_in(&senders->lists[kind], id));
+    }
+    return last;
 }
 
 /* Returns one that is not linked yet. NULL: memory refused. */
-static struct rb_js_sender *add(struct rb_js_senders *senders, struct rb_budget *budget,
+static struct rb_js_sender *add(struct rb_js_sender_list *list, struct rb_budget *budget,
                                 uint64_t id)
 {
     struct rb_js_sender *sender = rb_alloc(budget, sizeof(*sender));
     if (sender == NULL) {
         return NULL;
     }
-    if (senders->by_id.budget == NULL) {
-        rb_map_init(&senders->by_id, budget, 0, sender_equal, sender_hash);
+    if (list->by_id.budget == NULL) {
+        rb_map_init(&list->by_id, budget, 0, sender_equal, sender_hash);
     }
     sender->id = id;
-    if (rb_map_insert(&senders->by_id, sender_hash(sender), sender) != RB_OK) {
+    if (rb_map_insert(&list->by_id, sender_hash(sender), sender) != RB_OK) {
         rb_free(budget, sender, sizeof(*sender));
         return NULL;
-    }
-    if (senders->count == SENDERS_MAX) {
-        struct rb_js_sender *oldest = senders->oldest;
-        unlink_sender(senders, oldest);
-        (void)rb_map_remove(&senders->by_id, sender_hash(oldest), oldest);
-        rb_free(budget, oldest, sizeof(*oldest));
-    } else {
-        senders->count++;
     }
     return sender;
 }
 
-bool rb_js_senders_note(struct rb_js_senders *senders, struct rb_budget *budget, uint64_t id,
-                        uint64_t number)
+/* Makes it the newest of its kind. False: memory refused. */
+static bool put(struct rb_js_senders *senders, struct rb_budget *budget,
+                enum rb_js_sender_kind kind, uint64_t id, uint64_t number, uint64_t stamp)
 {
-    struct rb_js_sender *sender = find(senders, id);
+    struct rb_js_sender_list *list = &senders->lists[kind];
+    struct rb_js_sender *sender = find(list, id);
     if (sender != NULL) {
-        unlink_sender(senders, sender);
-    } else if ((sender = add(senders, budget, id)) == NULL) {
+        unlink_sender(list, sender);
+    } else if ((sender = add(list, budget, id)) == NULL) {
         return false;
     }
-    *sender = (struct rb_js_sender){ .older = senders->newest, .id = id, .number = number };
-    *(sender->older == NULL ? &senders->oldest : &sender->older->newer) = sender;
-    senders->newest = sender;
+    *sender = (struct rb_js_sender){
+        .older = list->newest, .id = id, .number = number, .stamp = higher(sender->stamp, stamp)
+    };
+    *(sender->older == NULL ? &list->oldest : &sender->older->newer) = sender;
+    list->newest = sender;
+    if (kind != RB_JS_KEPT && list->by_id.count > RB_JS_SENDERS_MAX) {
+        senders->forgotten =
+            higher(senders->forgotten, higher(list->oldest->number, list->oldest->stamp));
+        drop(list, list->oldest);
+    }
     return true;
+}
+
+bool rb_js_senders_note(struct rb_js_senders *senders, struct rb_budget *budget, uint64_t id,
+                        uint64_t number, uint64_t stamp)
+{
+    const struct rb_js_sender *ended = stamp == 0 ? NULL : find(&senders->lists[RB_JS_ENDED], id);
+    const enum rb_js_sender_kind kind =
+        ended != NULL && ended->stamp > stamp ? RB_JS_ENDED : RB_JS_KEPT;
+    return put(senders, budget, RB_JS_RECENT, id, number, 0) &&
+           (stamp == 0 || put(senders, budget, kind, id, number, stamp));
+}
+
+bool rb_js_senders_end(struct rb_js_senders *senders, struct rb_budget *budget, uint64_t id,
+                       uint64_t stamp)
+{
+    struct rb_js_sender *kept = find(&senders->lists[RB_JS_KEPT], id);
+    if (kept == NULL || kept->stamp >= stamp) {
+        return true;
+    }
+    const uint64_t number = kept->number;
+    drop(&senders->lists[RB_JS_KEPT], kept);
+    return put(senders, budget, RB_JS_ENDED, id, number, stamp);
 }
 
 void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out)
 {
-    rb_js_put_number(out, senders->count);
-    for (const struct rb_js_sender *sender = senders->oldest; sender != NULL;
-         sender = sender->newer) {
+    const struct rb_js_sender_list *list = &senders->lists[RB_JS_RECENT];
+    rb_js_put_number(out, list->by_id.count);
+    for (const struct rb_js_sender *sender = list->oldest; sender != NULL; sender = sender->newer) {
         rb_js_put_number(out, sender->id);
         rb_js_put_number(out, sender->number);
     }
@@ -112,14 +167,82 @@ enum rb_err rb_js_senders_load(struct rb_js_senders *senders, struct rb_budget *
                                struct rb_reader *reader)
 {
     uint64_t count = rb_read_u64(reader);
-    if (count > SENDERS_MAX) {
+    if (count > RB_JS_SENDERS_MAX) {
         return RB_ERR_CORRUPT;
     }
     for (; count > 0; count--) {
         const uint64_t id = rb_read_u64(reader);
-        if (!rb_js_senders_note(senders, budget, id, rb_read_u64(reader))) {
+        if (!put(senders, budget, RB_JS_RECENT, id, rb_read_u64(reader), 0)) {
             return RB_ERR_MEMORY;
         }
     }
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
+}
+
+static void save_item(struct rb_js_saved_place *place, struct rb_out *out,
+                      const struct rb_js_sender *sender)
+{
+    rb_js_put_number(out, place->index);
+    rb_js_put_number(out, sender->id);
+    rb_js_put_number(out, sender->number);
+    rb_js_put_number(out, sender->stamp);
+    place->count++;
+}
+
+bool rb_js_senders_save_rest(const struct rb_js_senders *senders, struct rb_js_saved_place *place,
+                             struct rb_out *out, uint32_t *steps)
+{
+    if (senders->forgotten == 0 && senders->lists[RB_JS_KEPT].oldest == NULL &&
+        senders->lists[RB_JS_ENDED].oldest == NULL) {
+        return true;
+    }
+    if (rb_js_saved_begin(place, out)) {
+        save_item(place, out, &(struct rb_js_sender){ .stamp = senders->forgotten });
+    }
+    while (place->item != NULL || place->index < RB_JS_ENDED) {
+        const struct rb_js_sender *sender = place->item;
+        if (sender == NULL) {
+            place->item = senders->lists[++place->index].oldest;
+        } else if (*steps == 0) {
+            return false;
+        } else {
+            (*steps)--;
+            save_item(place, out, sender);
+            place->item = sender->newer;
+        }
+    }
+    rb_js_put_number(out, place->count);
+    rb_js_put_number(out, MAGIC);
+    rb_js_saved_end(place, out);
+    return true;
+}
+
+struct rb_slice rb_js_senders_find_rest(struct rb_slice bytes)
+{
+    static const uint8_t none[8] = { 0 };
+    if (bytes.len >= 24) {
+        struct rb_reader end = rb_reader_over(rb_slice_of(bytes.ptr + bytes.len - 16, 16));
+        const uint64_t count = rb_read_u64(&end);
+        if (rb_read_u64(&end) == MAGIC && count <= (bytes.len - 24) / ITEM_BYTES) {
+            const size_t len = 8 + (size_t)count * ITEM_BYTES;
+            return rb_slice_of(bytes.ptr + bytes.len - 16 - len, len);
+        }
+    }
+    return rb_slice_of(none, sizeof(none));
+}
+
+enum rb_err rb_js_senders_load_item(struct rb_js_senders *senders, struct rb_budget *budget,
+                                    struct rb_reader *reader)
+{
+    const uint64_t kind = rb_read_u64(reader), id = rb_read_u64(reader);
+    const uint64_t number = rb_read_u64(reader), stamp = rb_read_u64(reader);
+    if (!rb_reader_ok(reader) || kind >= RB_JS_SENDER_KINDS) {
+        return RB_ERR_CORRUPT;
+    }
+    if (kind == RB_JS_RECENT) {
+        senders->forgotten = stamp;
+        return RB_OK;
+    }
+    return put(senders, budget, (enum rb_js_sender_kind)kind, id, number, stamp) ? RB_OK
+                                                                                 : RB_ERR_MEMORY;
 }

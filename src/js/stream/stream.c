@@ -248,7 +248,7 @@ static void free_inside(struct rb_js_stream *stream)
     rb_js_dedup_deinit(&inside->dedup);
     rb_js_counters_deinit(&inside->counters);
     rb_js_places_deinit(&inside->places);
-    rb_js_senders_deinit(&inside->senders, js->budget);
+    (void)rb_js_senders_free(&inside->senders, js->budget, UINT32_MAX);
     rb_js_schedules_stop(stream);
     rb_js_schedule_set_deinit(&inside->schedules.set);
     (void)rb_js_tables_free(stream, UINT32_MAX);

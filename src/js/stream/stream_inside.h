@@ -163,6 +163,7 @@ struct rb_js_saving {
         RB_JS_SAVE_LIFETIMES,
         RB_JS_SAVE_SCHEDULES,
         RB_JS_SAVE_COUNTERS,
+        RB_JS_SAVE_SENDERS,
     } part;
     uint32_t list; /* number of the list within `part` */
 };

@@ -3,7 +3,8 @@
  *
  *   version 3 or 4, clock, id of the last message, configuration as JSON, ids seen, due messages,
  *   positions of sources, schedules, totals of counters, refused commands of fast batches (not in
- *   version 2), senders of dead letters (only in version 4), next consumer's id, consumers, time of creation, account, bytes of that name,
+ *   version 2), senders of dead letters (only in version 4), next consumer's id, consumers,
+ *   kept senders (senders.c; only if there are any), time of creation, account, bytes of that name,
  *   FOOTER
  *
  * The last four are read from the end if the log has lost the stream's record. Stores of earlier
@@ -28,7 +29,8 @@ static uint64_t version_of(const struct rb_js_stream *stream)
             return VERSION_WITH_SETTINGS;
         }
     }
-    return stream->inside->senders.count > 0 ? VERSION_WITH_SETTINGS : VERSION;
+    return stream->inside->senders.lists[RB_JS_RECENT].oldest != NULL ? VERSION_WITH_SETTINGS
+                                                                      : VERSION;
 }
 
 static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
@@ -60,6 +62,10 @@ static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
         rb_js_senders_save(&stream->inside->senders, out);
     }
     rb_js_stream_save_consumers(stream, out);
+}
+
+static void save_footer(const struct rb_js_stream *stream, struct rb_out *out)
+{
     struct rb_slice account = stream->account->ledger->name, replica = stream->inside->replica;
     if (replica.len > 0) {
         rb_out_put(out, replica);
@@ -102,10 +108,17 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *s
         }
         saving->part = RB_JS_SAVE_COUNTERS;
     }
-    if (!rb_js_counters_save(&inside->counters, stream, place, out, steps)) {
+    if (saving->part == RB_JS_SAVE_COUNTERS) {
+        if (!rb_js_counters_save(&inside->counters, stream, place, out, steps)) {
+            return false;
+        }
+        save_rest(stream, out);
+        saving->part = RB_JS_SAVE_SENDERS;
+    }
+    if (!rb_js_senders_save_rest(&inside->senders, place, out, steps)) {
         return false;
     }
-    save_rest(stream, out);
+    save_footer(stream, out);
     return true;
 }
 
@@ -130,15 +143,15 @@ static struct rb_slice find_replica(struct rb_slice blob, size_t at)
     return len > at - 8 ? rb_slice_of(NULL, 0) : rb_slice_of(blob.ptr + at - 8 - len, (size_t)len);
 }
 
-bool rb_js_stream_find_record(struct rb_slice blob, struct rb_out *out)
+struct footer {
+    struct rb_slice before, replica, account;
+    uint64_t created_ns;
+};
+
+/* False: the blob has none. */
+static bool read_footer(struct rb_slice blob, struct footer *ret_footer)
 {
-    struct rb_reader reader = rb_reader_over(blob);
-    struct rb_arena *arena;
-    struct rb_js_stream_config *config;
-    (void)rb_read_slice(&reader, 16);
-    (void)rb_js_get_text(&reader);
-    struct rb_slice json = rb_js_get_text(&reader);
-    if (!rb_reader_ok(&reader) || blob.len < 24) {
+    if (blob.len < 24) {
         return false;
     }
     struct rb_reader end = rb_reader_over(rb_slice_of(blob.ptr + blob.len - 16, 16));
@@ -154,13 +167,30 @@ bool rb_js_stream_find_record(struct rb_slice blob, struct rb_out *out)
             return false;
         }
     }
-    if (rb_js_stream_read_config(json, &arena, &config) != RB_OK) {
+    end = rb_reader_over(rb_slice_of(blob.ptr + at, blob.len - at));
+    ret_footer->before =
+        rb_slice_of(blob.ptr, replica.len > 0 ? (size_t)(replica.ptr - blob.ptr) : at);
+    ret_footer->replica = replica;
+    ret_footer->created_ns = rb_read_u64(&end);
+    ret_footer->account = rb_read_slice(&end, (size_t)account_bytes);
+    return true;
+}
+
+bool rb_js_stream_find_record(struct rb_slice blob, struct rb_out *out)
+{
+    struct rb_reader reader = rb_reader_over(blob);
+    struct rb_arena *arena;
+    struct rb_js_stream_config *config;
+    (void)rb_read_slice(&reader, 16);
+    (void)rb_js_get_text(&reader);
+    struct rb_slice json = rb_js_get_text(&reader);
+    struct footer footer;
+    if (!rb_reader_ok(&reader) || !read_footer(blob, &footer) ||
+        rb_js_stream_read_config(json, &arena, &config) != RB_OK) {
         return false;
     }
-    end = rb_reader_over(rb_slice_of(blob.ptr + at, blob.len - at));
-    uint64_t created_ns = rb_read_u64(&end);
-    rb_js_stream_put_record(out, created_ns, rb_read_slice(&end, (size_t)account_bytes),
-                            config->name, json, replica);
+    rb_js_stream_put_record(out, footer.created_ns, footer.account, config->name, json,
+                            footer.replica);
     rb_arena_destroy(arena);
     return !out->failed;
 }
@@ -220,7 +250,10 @@ enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream, struct rb_slice
 {
     struct head head;
     enum rb_err err = read_head(blob, &head);
-    return err == RB_OK ? rb_js_tables_begin(stream, head.rest) : err;
+    struct footer footer;
+    const struct rb_slice senders =
+        rb_js_senders_find_rest(read_footer(blob, &footer) ? footer.before : RB_S(""));
+    return err == RB_OK ? rb_js_tables_begin(stream, head.rest, senders) : err;
 }
 
 enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob)

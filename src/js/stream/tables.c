@@ -5,14 +5,14 @@
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
-enum part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, READ, FREES };
+enum part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
 
 struct rb_js_tables {
     struct rb_chore chore;
     struct rb_js_stream *stream;
     enum part part;
     enum rb_err err;
-    struct rb_reader reader;
+    struct rb_reader reader, senders_reader;
     bool counted;  /* the number of items of `part` was read */
     uint64_t left; /* of those */
     struct rb_js_dedup dedup;
@@ -20,11 +20,17 @@ struct rb_js_tables {
     struct rb_js_places places;
     struct rb_js_schedule_set schedules;
     struct rb_js_counters counters;
+    struct rb_js_senders senders;
 };
+
+static struct rb_reader *reader_of(struct rb_js_tables *tables)
+{
+    return tables->part == SENDERS ? &tables->senders_reader : &tables->reader;
+}
 
 static enum rb_err read_item(struct rb_js_tables *tables)
 {
-    struct rb_reader *reader = &tables->reader;
+    struct rb_reader *reader = reader_of(tables);
     struct rb_js_expiry *expiry = &tables->expiry;
     switch (tables->part) {
     case IDS:
@@ -39,6 +45,9 @@ static enum rb_err read_item(struct rb_js_tables *tables)
         return rb_js_schedule_load(tables->stream, &tables->schedules, reader);
     case COUNTERS:
         return rb_js_counter_load(&tables->counters, reader);
+    case SENDERS:
+        return rb_js_senders_load_item(&tables->senders, tables->stream->account->js->budget,
+                                       reader);
     default:
         rb_unreachable("only lists have items");
     }
@@ -52,8 +61,8 @@ static void read_some(struct rb_js_tables *tables, uint32_t steps)
             tables->err = rb_js_places_load(&tables->places, &tables->reader);
             tables->part++;
         } else if (!tables->counted) {
-            tables->left = rb_read_u64(&tables->reader);
-            tables->err = rb_reader_ok(&tables->reader) ? RB_OK : RB_ERR_CORRUPT;
+            tables->left = rb_read_u64(reader_of(tables));
+            tables->err = rb_reader_ok(reader_of(tables)) ? RB_OK : RB_ERR_CORRUPT;
             tables->counted = true;
         } else if (tables->left == 0) {
             tables->counted = false;
@@ -73,6 +82,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     struct rb_js_stream *stream = tables->stream;
     if (rb_js_dedup_forget(&tables->dedup, UINT64_MAX, most) ||
         rb_js_counters_free(&tables->counters, most) ||
+        rb_js_senders_free(&tables->senders, stream->account->js->budget, most) ||
         rb_js_schedule_set_free(&tables->schedules, most)) {
         return true;
     }
@@ -97,7 +107,8 @@ static bool run(struct rb_chore *chore, uint32_t steps)
     return rb_js_tables_state(tables->stream) == RB_ERR_BUSY;
 }
 
-enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes)
+enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes,
+                               struct rb_slice senders)
 {
     struct rb_js *js = stream->account->js;
     if (stream->inside->tables != NULL) {
@@ -109,6 +120,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
     }
     tables->stream = stream;
     tables->reader = rb_reader_over(bytes);
+    tables->senders_reader = rb_reader_over(senders);
     rb_js_dedup_init(&tables->dedup, &js->pools);
     rb_js_expiry_init(&tables->expiry, js->budget);
     rb_js_places_init(&tables->places, js->budget);
@@ -156,6 +168,7 @@ struct rb_slice rb_js_tables_swap(struct rb_js_stream *stream)
     SWAP(inside->places, tables->places);
     SWAP(inside->schedules.set, tables->schedules);
     SWAP(inside->counters, tables->counters);
+    SWAP(inside->senders, tables->senders);
     rb_js_tables_drop(stream);
     return rest;
 }

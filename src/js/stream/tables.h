@@ -1,5 +1,5 @@
 /* tables.h - the parts of a stream's saved state that may have millions of items: message ids, lifetimes,
- * places of sources, schedules, totals of counters. They are read beside the stream's own, in slices;
+ * places of sources, schedules, totals of counters, kept senders. They are read beside the stream's own, in slices;
  * then both change places in one step, and the old ones are freed in slices.
  *
  *   begin -> READS -> READ --swap, or drop--> FREES -> gone
@@ -12,10 +12,11 @@
 struct rb_js_stream;
 
 /**
- * Begins to read them at the beginning of `bytes`, which are lent until swap or drop. RB_ERR_BUSY:
+ * Begins to read them at the beginning of `bytes`, and the list `senders`. Both are lent until swap or drop. RB_ERR_BUSY:
  * others are still there; RB_ERR_MEMORY.
  */
-RB_MUST_CHECK enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes);
+RB_MUST_CHECK enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice bytes,
+                                             struct rb_slice senders);
 /** RB_ERR_BUSY until they are read. RB_ERR_CORRUPT, RB_ERR_MEMORY: only drop is left. */
 RB_MUST_CHECK enum rb_err rb_js_tables_state(const struct rb_js_stream *stream);
 /** Reads the rest at once, and returns the state: for when no client waits. */

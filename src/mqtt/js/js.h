@@ -80,6 +80,7 @@ struct rb_mqtt_lane {
     struct rb_mqtt_writer *writer;
     uint64_t sender;
     bool goes_on; /* all are sent again with the first one */
+    bool behind;  /* they wait for rb_mqtt_writer_begin() */
     bool broken;  /* its writes fail at once */
 };
 
@@ -88,7 +89,8 @@ enum rb_mqtt_lane_name {
     RB_MQTT_LANE_MESSAGES,
     RB_MQTT_LANE_HELD,
     RB_MQTT_LANE_RETAINED,
-    /* Each owner gives these the same number, so the stream stores one of their writes. */
+    /* Each owner gives these the same number, so the stream stores one of their writes. It keeps their senders until
+     * rb_mqtt_js_end(). */
     RB_MQTT_LANE_RELEASED,
     RB_MQTT_LANE_WILL,
     RB_MQTT_LANE_COUNT
@@ -114,6 +116,7 @@ struct rb_mqtt_call {
     const struct rb_conn *publisher; /* whom a slow disk is to hold back; NULL: nobody */
     struct rb_mqtt_lane *lane; /* of a message to be stored; NULL: it is safe to repeat as it is */
     uint64_t number;           /* in a lane whose numbers are given, or without a lane; 0: none */
+    uint64_t ended, stamp;     /* of rb_mqtt_js_end() */
     uint32_t number_offset;    /* where the payload has the digits of its number; 0: nowhere */
     bool once;                 /* it is not repeated */
 };
@@ -182,6 +185,9 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
 void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
                            const struct rb_mqtt_message *message, struct rb_out *lines,
                            const struct rb_mqtt_call *call);
+/** Lets the stream of the messages forget a sender whose numbers are given. Call when no owner will repeat one. */
+void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
+                    struct rb_mqtt_call call);
 /** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);
@@ -203,7 +209,7 @@ const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream);
 
 void rb_mqtt_writer_init(struct rb_mqtt_writer *writer,
                          void (*overtaken)(struct rb_mqtt_writer *writer));
-/** Call when the session's record has the epoch. Writes without an answer get new numbers. */
+/** Call when the session's record has the epoch. The lanes that are behind go on with new numbers. */
 void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js *js,
                           struct rb_slice client_id, uint64_t epoch);
 /** Fails its writes, and later ones, with RB_MQTT_RETRY. */

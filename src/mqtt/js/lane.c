@@ -34,7 +34,13 @@ static void take_number(struct rb_mqtt_request *write)
 static void send_write(struct rb_mqtt_request *write)
 {
     const struct rb_mqtt_request *before = write_at(write->call.lane, write->link.prev);
-    write->waits = false;
+    write->waits = write->call.lane->behind;
+    if (write->waits) {
+        return;
+    }
+    if (has_given_numbers(write->call.lane)) {
+        write->call.stamp = write->call.lane->writer->number;
+    }
     rb_mqtt_request_send(write, before == NULL ? 0 : before->call.number);
 }
 
@@ -87,22 +93,32 @@ static bool is_own(const struct rb_mqtt_request *write, uint64_t last)
                                        last <= write_at(lane, lane->writes.prev)->call.number);
 }
 
+void rb_mqtt_lane_behind(struct rb_mqtt_request *write, uint64_t number)
+{
+    struct rb_mqtt_lane *lane = write->call.lane;
+    struct rb_mqtt_writer *writer = lane->writer;
+    /* No epoch is above such a number. And an earlier attempt may have stored a payload with its present one. */
+    if (number > INT64_MAX ||
+        (write->call.number_offset != 0 && write->attempt > write->first_attempt)) {
+        rb_mqtt_lane_break(lane);
+        return;
+    }
+    rb_wheel_disarm(&write->js->core->wheel, &write->timer.timer);
+    write->first_attempt = write->attempt + 1;
+    lane->behind = true;
+    number = number > writer->number ? number : writer->number;
+    writer->ahead = number > writer->ahead ? number : writer->ahead;
+    writer->overtaken(writer);
+}
+
 void rb_mqtt_lane_answered(struct rb_mqtt_request *write, struct rb_mqtt_answer *answer,
                            uint32_t attempt, uint64_t last)
 {
     struct rb_mqtt_lane *lane = write->call.lane;
-    struct rb_mqtt_writer *writer = lane->writer;
     struct rb_mqtt_request *next = write_at(lane, write->link.next);
     const bool done = answer->result == RB_MQTT_DONE;
     if (last != 0 && !is_own(write, last)) {
-        if (last > INT64_MAX) { /* no session has given it, and no epoch is above it */
-            rb_mqtt_lane_break(lane);
-            return;
-        }
-        rb_wheel_disarm(&write->js->core->wheel, &write->timer.timer);
-        write->first_attempt = write->attempt + 1;
-        writer->ahead = last > writer->ahead ? last : writer->ahead;
-        writer->overtaken(writer);
+        rb_mqtt_lane_behind(write, last);
         return;
     }
     if (answer->result == RB_MQTT_RETRY || (!done && attempt != write->attempt)) {
@@ -148,6 +164,7 @@ void rb_mqtt_lane_repeat(struct rb_mqtt_request *first)
 void rb_mqtt_lane_break(struct rb_mqtt_lane *lane)
 {
     lane->broken = true;
+    lane->behind = false;
     while (!rb_list_empty(&lane->writes)) {
         rb_mqtt_request_end(write_at(lane, lane->writes.next),
                             &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
@@ -178,11 +195,17 @@ void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js
     writer->number = first > writer->number ? first : writer->number;
     writer->ahead = writer->ahead >= first ? writer->ahead : 0;
     writer->lanes[RB_MQTT_LANE_RELEASED].sender = sender + 1;
-    for (size_t i = 0; i < RB_MQTT_LANE_RELEASED; i++) {
+    for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
         struct rb_mqtt_lane *lane = &writer->lanes[i];
-        lane->sender = sender;
+        lane->sender = has_given_numbers(lane) ? lane->sender : sender;
+        if (!lane->behind || writer->ahead != 0) {
+            continue;
+        }
+        lane->behind = false;
         RB_LIST_EACH (struct rb_mqtt_request, write, &lane->writes, link) {
-            take_number(write);
+            if (!has_given_numbers(lane)) {
+                take_number(write);
+            }
             write->waits = true;
             write->first_attempt = write->attempt + 1;
             write->lone_attempt = 0;

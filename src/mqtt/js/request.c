@@ -280,11 +280,16 @@ static void take_pub_ack(struct rb_mqtt_request *request, struct rb_slice body, 
         take_document(request, body, by_leaf, attempt);
         return;
     }
+    const bool names = body.ptr[body.len - 2] == '"';
+    const struct rb_slice forgotten =
+        names ? member(body, RB_S("\"forgotten\":\""), "\"") : RB_S("");
+    if (forgotten.len > 0 && request->call.lane != NULL) {
+        rb_mqtt_lane_behind(request, rb_mqtt_read_digits(forgotten));
+        return;
+    }
     (void)rb_slice_decimal(member(body, RB_S("\"seq\":"), ",}"), 18, &answer.seq);
     finish(request, &answer, attempt,
-           body.ptr[body.len - 2] == '"'
-               ? rb_mqtt_read_digits(member(body, RB_S("\"last\":\""), "\""))
-               : 0);
+           names ? rb_mqtt_read_digits(member(body, RB_S("\"last\":\""), "\"")) : 0);
 }
 
 static void take_found(struct rb_mqtt_request *request, const struct rb_msg *msg, uint32_t status)
@@ -376,9 +381,10 @@ void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
     at += rb_format_decimal(at, id);
     *at++ = '-';
     at += rb_format_decimal(at, attempt);
-    if (request->call.number != 0) {
-        rb_mqtt_put_order(at, (struct rb_mqtt_order){ lane == NULL ? 0 : lane->sender,
-                                                      request->call.number, previous });
+    if (request->call.number != 0 || request->call.stamp != 0) {
+        rb_mqtt_put_order(
+            at, (struct rb_mqtt_order){ lane == NULL ? request->call.ended : lane->sender,
+                                        request->call.number, previous, request->call.stamp });
         at += RB_MQTT_ORDER_LEN;
     }
     const struct rb_msg msg = {
@@ -473,6 +479,18 @@ void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, st
     rb_mqtt_js_store(js, stream, key, copy, call);
     rb_mqtt_message_free(lines->budget, copy);
     rb_out_deinit(lines);
+}
+
+/* The header makes a leader that ignores the numbers refuse it. */
+void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
+                    struct rb_mqtt_call call)
+{
+    const struct rb_slice header = RB_S("NATS/1.0\r\nNats-Expected-Stream: none\r\n\r\n");
+    call.ended = sender;
+    call.stamp = rb_mqtt_writer_next(writer);
+    rb_mqtt_js_store(
+        js, RB_MQTT_MESSAGES, RB_S("$MQTT.end"),
+        &(struct rb_mqtt_message){ .payload = header, .header_len = (uint32_t)header.len }, &call);
 }
 
 static void send_to_api(const struct rb_mqtt_request *model, const char *verb, const char *consumer,

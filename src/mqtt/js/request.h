@@ -42,6 +42,8 @@ bool rb_mqtt_lane_hears(struct rb_mqtt_request *write, uint32_t attempt);
 /** Takes an answer that counts. `last`: the sender's number that the write was not above; 0: it was. */
 void rb_mqtt_lane_answered(struct rb_mqtt_request *write, struct rb_mqtt_answer *answer,
                            uint32_t attempt, uint64_t last);
+/** Takes an answer that counts, and says that the stream has `number`, or has forgotten senders up to it. */
+void rb_mqtt_lane_behind(struct rb_mqtt_request *write, uint64_t number);
 /** Call when the timer of the first write demands another attempt. */
 void rb_mqtt_lane_repeat(struct rb_mqtt_request *first);
 /** Ends its writes, and all later ones at once, with RB_MQTT_RETRY. */

@@ -203,9 +203,25 @@ void rb_mqtt_held_load(struct rb_mqtt_session *session)
                    session->held_seq, LOAD_BYTES, &call);
 }
 
+/* A leader that keeps no senders refuses it. A write of the record since the purge began has said that the session ends. */
+static enum rb_mqtt_result ended(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    session->purges = answer->result == RB_MQTT_RETRY;
+    session->dirty = true;
+    return session->purges ? RB_MQTT_RETRY : RB_MQTT_DONE;
+}
+
+/* No copy is left that an owner could release again. */
 static enum rb_mqtt_result purged_all(void *item, const struct rb_mqtt_answer *answer)
 {
-    ((struct rb_mqtt_session *)item)->purges = answer->result != RB_MQTT_DONE;
+    struct rb_mqtt_session *session = item;
+    if (answer->result == RB_MQTT_DONE) {
+        rb_mqtt_js_end(
+            &session->account->js, &session->writer,
+            session->writer.lanes[RB_MQTT_LANE_RELEASED].sender,
+            (struct rb_mqtt_call){ .wait = &session->stores, .item = session, .answered = ended });
+    }
     return answer->result;
 }
 

@@ -251,7 +251,8 @@ static void put_will(struct rb_out *out, const char *key, const struct rb_mqtt_w
     rb_out_printf(
         out, ",\"%s\":{\"due\":%llu,\"epoch\":%llu,\"sent\":%d,\"header_len\":%u,\"subject\":", key,
         (unsigned long long)will->due_ms, (unsigned long long)will->epoch,
-        will->step != RB_MQTT_WILL_WAITS, will->message->header_len);
+        (will->step != RB_MQTT_WILL_WAITS) + (will->step >= RB_MQTT_WILL_STORED),
+        will->message->header_len);
     rb_out_string(out, will->message->subject);
     rb_out_printf(out, ",\"expires\":%llu,\"scope\":%llu,\"by_default\":%d",
                   (unsigned long long)will->expires_s, (unsigned long long)will->scope,

@@ -128,7 +128,9 @@ static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
             .expires_s = number_of(will, "expires"),
             .scope = number_of(will, "scope"),
             .by_default = number_of(will, "by_default") != 0,
-            .step = number_of(will, "sent") != 0 ? RB_MQTT_WILL_SENT : RB_MQTT_WILL_WAITS,
+            .step = number_of(will, "sent") == 2   ? RB_MQTT_WILL_STORED
+                    : number_of(will, "sent") != 0 ? RB_MQTT_WILL_SENT
+                                                   : RB_MQTT_WILL_WAITS,
             .due_ms = number_of(will, "due"),
             .epoch = number_of(will, number_of(will, "epoch") != 0 ? "epoch" : "due"),
         };

@@ -319,7 +319,7 @@ static void step_leave(struct rb_mqtt_session *session, uint32_t *steps)
     }
     if (!session->clearing && expiry_ms <= rb_mqtt_wall_ms(session->mqtt->core)) {
         session->clearing = session->dirty = true;
-        session->purges |= session->unattended || session->stored_held;
+        session->purges |= session->present || session->stored_held;
         session->will.due_ms = 0;
     }
     if (session->clearing ? clear(session, steps) : pass_over_subs(session, steps)) {

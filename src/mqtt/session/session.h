@@ -113,7 +113,9 @@ enum rb_mqtt_will_step {
     RB_MQTT_WILL_MARKED,
     RB_MQTT_WILL_CHECKED,
     RB_MQTT_WILL_SENT,
+    RB_MQTT_WILL_STORING,
     RB_MQTT_WILL_STORED,
+    RB_MQTT_WILL_ENDED,
 };
 
 /** The will of a connection that has ended. */

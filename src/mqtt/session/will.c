@@ -1,12 +1,13 @@
 /* will.c - wills. The record has that of a living connection, so that another server can publish it, and that of an
  * ended one until it is out.
  *
- *   WAITS --due--> MARKED --the record says so--> [CHECKED] --subscribers, streams--> SENT --> STORED
+ *   WAITS --due--> MARKED --the record says so--> [CHECKED] --subscribers--> SENT --streams--> STORING
+ *   STORING --QoS 1 or 2--> STORED --the record says so; the sender ends--> ENDED
  *
  * 1. Only an owner whose write of the record has marked the will gives it to connected subscribers. So they get it once
  *    at most, and not from a server that its client has left for another one.
  * 2. Each owner that finds a marked will stores it, before it serves a client. The stream of the messages takes one of
- *    these writes, since the will is a sender of its own.
+ *    these writes, since the will is a sender of its own. That ends when the record tells the next owner not to store it.
  */
 #include "mqtt/session/session.h"
 
@@ -23,6 +24,7 @@
 #include "proto/reserved.h"
 
 #define WILL_BYTES_MAX (128u << 10) /* with its headers; each write of the record repeats it */
+#define ONCE_MAX (RB_NODE_HASH_LEN + 32)
 #define STORE_LINES_MAX 1024 /* bytes of the headers that a stored will gains, without its user */
 
 struct rb_mqtt_fault rb_mqtt_will_keep(struct rb_mqtt_session *session,
@@ -275,17 +277,33 @@ static enum rb_mqtt_result stored(void *item, const struct rb_mqtt_answer *answe
     return RB_MQTT_DONE;
 }
 
+/* `once` becomes its id for duplicate detection. */
+static uint64_t sender_of(const struct rb_mqtt_session *session, char once[ONCE_MAX])
+{
+    (void)snprintf(once, ONCE_MAX, "will-%s-%llu", session->hash,
+                   (unsigned long long)session->will.epoch);
+    return rb_slice_hash(rb_slice_text(once));
+}
+
+/* A leader that keeps no senders refuses it. */
+static enum rb_mqtt_result ended(void *item, const struct rb_mqtt_answer *answer)
+{
+    if (answer->result == RB_MQTT_RETRY) {
+        return RB_MQTT_RETRY;
+    }
+    ((struct rb_mqtt_session *)item)->will.step = RB_MQTT_WILL_ENDED;
+    return RB_MQTT_DONE;
+}
+
 /* Invariant 2. */
 static void store(struct rb_mqtt_session *session)
 {
     struct rb_mqtt_will *will = &session->will;
     struct rb_mqtt_lane *lane = &session->writer.lanes[RB_MQTT_LANE_WILL];
-    char once[RB_NODE_HASH_LEN + 32];
-    (void)snprintf(once, sizeof(once), "will-%s-%llu", session->hash,
-                   (unsigned long long)will->epoch);
+    char once[ONCE_MAX];
     rb_mqtt_writer_mend(&session->writer);
-    lane->sender = rb_slice_hash(rb_slice_text(once));
-    will->step = RB_MQTT_WILL_STORED; /* unless an answer objects */
+    lane->sender = sender_of(session, once);
+    will->step = RB_MQTT_WILL_STORING; /* unless an answer objects */
     rb_mqtt_wait_hold(&session->stores);
     rb_mqtt_publish_stored(session, will->message, once,
                            &(struct rb_mqtt_call){ .wait = &session->stores,
@@ -312,7 +330,14 @@ bool rb_mqtt_will_step(struct rb_mqtt_session *session)
         (will->step == RB_MQTT_WILL_WAITS && will->due_ms > rb_mqtt_wall_ms(core))) {
         return false;
     }
-    if (will->step == RB_MQTT_WILL_STORED || is_withdrawn(will, session->account->js.account)) {
+    const bool over =
+        will->step == RB_MQTT_WILL_STORING ||
+        (will->step < RB_MQTT_WILL_STORING && is_withdrawn(will, session->account->js.account));
+    if (over && will->step >= RB_MQTT_WILL_SENT &&
+        rb_mqtt_read_facts(rb_mqtt_header(will->message)).qos > 0) {
+        will->step = RB_MQTT_WILL_STORED;
+        session->dirty = true;
+    } else if (over || will->step == RB_MQTT_WILL_ENDED) {
         rb_mqtt_will_drop(session);
         session->dirty = true;
         return false;
@@ -323,8 +348,12 @@ bool rb_mqtt_will_step(struct rb_mqtt_session *session)
         rb_mqtt_record_save(session, false);
     } else if (will->step == RB_MQTT_WILL_SENT) {
         store(session);
-    } else if (session->dirty) { /* the write of the mark has failed */
+    } else if (session->dirty) { /* the record lacks its step */
         rb_mqtt_record_save(session, false);
+    } else if (will->step == RB_MQTT_WILL_STORED) {
+        char once[ONCE_MAX];
+        rb_mqtt_js_end(&session->account->js, &session->writer, sender_of(session, once),
+                       rb_mqtt_call_of(session, session, ended));
     } else if (will->step == RB_MQTT_WILL_MARKED &&
                core->now_ns > will->marked_ns + RB_MQTT_EVICT_NS / 2) {
         will->step = RB_MQTT_WILL_CHECKED; /* the server may have stood still since that write */

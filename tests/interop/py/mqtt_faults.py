@@ -8,6 +8,7 @@ A NATS client plays the other owners of a session. Faults of servers are in the 
 
 import itertools
 import json
+import signal
 import socket
 import sys
 
@@ -19,12 +20,14 @@ from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, V5, ack,
 
 MESSAGES = "$MQTT_msgs"
 BUSY = 0x89
+ORDERED = "%s.%d~%016x%016x%016x" + "0" * 16
+SENDERS_MAX = 65536
 _numbers = itertools.count()
 
 
 def write(nats, subject, body, sender, number, previous=0):
     """A numbered write. Returns the stream's answer."""
-    reply = "%s.%d~%016x%016x%016x" % (nats.inbox(), next(_numbers), sender, number, previous)
+    reply = ORDERED % (nats.inbox(), next(_numbers), sender, number, previous)
     nats.publish(subject, body, {"Nmqtt-Pub": 1}, reply)
     return json.loads(nats.answer(reply).body)
 
@@ -58,7 +61,7 @@ def earlier_owner_with_a_fast_clock(t):
     sub, pub, nats = t.client().subscribe(t.topic, 2), t.session(), t.nats()
     sid = spy(nats, "$MQTT.msgs." + t.topic)
     same(sub.rest(pub, t.topic, 1), [])
-    order = hear(nats, sid).reply[-48:]
+    order = hear(nats, sid).reply[-64:]
     sender, number = int(order[:16], 16), int(order[16:32], 16)
     for at, stream in enumerate(("msgs", "rmsgs", "qos2.in")):
         write(nats, "$MQTT.%s.%s" % (stream, t.topic), "ahead", sender, number + ((at + 1) << 50))
@@ -113,6 +116,61 @@ def release_again(t):
     same(fields(sub.rest(pub, t.topic, 2), "payload"), [("once",)])
 
 
+def repeat(nats, message):
+    """Sends a write again, as if the duplicate window had passed. Returns the stream's answer."""
+    reply = "%s.%d~%s" % (nats.inbox(), next(_numbers), message.reply.rpartition("~")[2])
+    nats.publish(message.subject, message.body, [one for one in message.headers if one[0] != "Nats-Msg-Id"], reply)
+    return json.loads(nats.answer(reply).body)
+
+
+def senders_end(t):
+    """The stream keeps the sender of a will until the record says that it is stored, and that of releases until the session ends."""
+    t.serve()
+    sub, nats = t.client().subscribe("a", 2), t.nats()
+    writes, ends, records = (spy(nats, "$MQTT." + one) for one in ("msgs.a", "msgs.$MQTT.end", "sess.*"))
+    client = t.session(will={"topic": "a", "qos": 2})
+    client.publish("a", "x", 2)
+    client.disconnect(4)
+    same(sub.payloads(2), ["x", "gone"])
+    released, will = (hear(nats, writes).reply[-64:-48] for _ in range(2))
+    same(hear(nats, ends).reply[-64:-48], will)
+    expect(any(b'"sent":2' in one.body for one in nats.came(records)), "the next owner would store the will again")
+    t.resume().disconnect(session_expiry=0)
+    same(hear(nats, ends).reply[-64:-48], released)
+
+
+@timing.timed
+def many_senders(t):
+    """Neither the next owner nor a late write doubles a message of QoS 2, or replaces a retained one. Those who were forgotten go on."""
+    node = t.serve()
+    nats, pub = t.nats(), t.session()
+    for name in ("sub", "crowd"):
+        t.session(name).subscribe(name, 2).disconnect()
+    sids = [spy(nats, "$MQTT." + one) for one in ("qos2.in.*.1", "rmsgs.state", "msgs.sub")]
+    pub.publish("sub", "once", 2)
+    pub.publish("state", "old", 1, retain=True)
+    copy, retained, release = (hear(nats, sid) for sid in sids)
+    pub.publish("state", "new", 1, retain=True)
+    pub.disconnect()
+    nats.store(copy.subject, copy.body, [(name, "forgotten" if name.endswith("-Id") else value) for name, value in copy.headers])
+    stays = t.session("stays")
+    number = int(retained.reply[-48:-32], 16) + (1 << 40)
+    for subject in ("msgs.crowd", "rmsgs.crowd", "qos2.in.crowd.1"):
+        for first in range(1, SENDERS_MAX + 2, 4096):
+            nats.send(b"".join(b"HPUB $MQTT.%s %s 18 18\r\nNATS/1.0\r\nA: b\r\n\r\n\r\n" % (subject.encode(), (ORDERED % ("nobody", 0, sender, number + sender, 0)).encode())
+                               for sender in range(first, first + 4096)))
+            write(nats, "$MQTT." + subject, "", 1 << 60, 2 * number + first)
+    stays.publish("sub", "goes on", 2, retain=True)
+    stays.publish("sub", "and on", 1)
+    node.restart(signal.SIGTERM)
+    nats = t.nats()
+    repeat(nats, release)
+    repeat(nats, retained)
+    pub = t.resume()
+    same(pub.release(1), 0)
+    same((fields(t.resume("sub").rest(pub, "sub", 2), "payload"), t.client().subscribe("state").payloads(1)), ([("once",), ("goes on",), ("and on",)], ["new"]))
+
+
 def releases_out_of_order(t):
     sub, pub = t.client().subscribe(t.topic, 2), t.session()
     for number in (101, 102, 103):
@@ -156,7 +214,7 @@ def late_delete_of_a_group(t):
     expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
     pub = t.client()
     pub.publish("jobs", "waits", 1)
-    reply = "$MQTT.JSA.late" + late.reply[-49:]
+    reply = "$MQTT.JSA.late" + late.reply[-65:]
     spy(nats, reply)
     nats.publish(late.subject, reply=reply)
     same(json.loads(nats.answer(reply).body)["error"]["err_code"], 10013)
@@ -294,5 +352,6 @@ def wills_after_a_kill(t):
 if __name__ == "__main__":
     CHECKS = [expired_messages, numbered_writes, earlier_owner_with_a_fast_clock, replaced_owner, session_taken_unnoticed, release_again,
               releases_out_of_order, moves_of_a_consumer, late_delete_of_a_group, leaving_at_once, order_across_filters, backlog_at_qos_0,
-              many_filters, id_of_a_removed_message, republished, wills_that_cannot_be_sent, backlog_of_a_group, wills_after_a_kill]
+              many_filters, id_of_a_removed_message, republished, wills_that_cannot_be_sent, senders_end,
+              backlog_of_a_group, wills_after_a_kill, many_senders]
     sys.exit(mqtt_servers.run("mqtt_faults", CHECKS, 5, with_certs=False))

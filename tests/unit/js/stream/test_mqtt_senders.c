@@ -6,40 +6,89 @@
 
 #include <cmocka.h>
 
-#define SENDER_COUNT 65536u
+#define SLICE_STEPS 1000u
+
+static struct rb_budget budget = { .limit_bytes = 64u << 20 };
+
+/* Saves and frees in slices. */
+static void reload(struct rb_js_senders *table)
+{
+    struct rb_out saved = { .budget = &budget };
+    struct rb_js_saved_place place = { 0 };
+    rb_js_senders_save(table, &saved);
+    for (bool done = false; !done;) {
+        uint32_t steps = SLICE_STEPS;
+        const size_t before = saved.len;
+        done = rb_js_senders_save_rest(table, &place, &saved, &steps);
+        assert_true(saved.len - before < 64 * SLICE_STEPS);
+    }
+    while (rb_js_senders_free(table, &budget, SLICE_STEPS)) {
+    }
+    struct rb_reader reader = rb_reader_over(rb_js_senders_find_rest(rb_out_slice(&saved)));
+    for (uint64_t count = rb_read_u64(&reader); count > 0; count--) {
+        assert_int_equal(rb_js_senders_load_item(table, &budget, &reader), RB_OK);
+    }
+    reader = rb_reader_over(rb_out_slice(&saved));
+    assert_int_equal(rb_js_senders_load(table, &budget, &reader), RB_OK);
+    rb_out_deinit(&saved);
+}
+
+static void free_all(struct rb_js_senders *table)
+{
+    assert_false(rb_js_senders_free(table, &budget, UINT32_MAX));
+    assert_int_equal(budget.used_bytes, 0);
+}
 
 /* All replicas have to forget the same one, also those that have loaded the table. */
 static void the_longest_silent_is_forgotten(void **state)
 {
-    struct rb_budget budget = { .limit_bytes = 64u << 20 };
-    struct rb_js_senders tables[2] = { 0 };
-    struct rb_out saved = { .budget = &budget };
-    for (uint64_t id = 1; id <= SENDER_COUNT; id++) {
-        assert_true(rb_js_senders_note(&tables[0], &budget, id, 10));
+    static const uint64_t lasts[] = { 0, 11, 0, 12, 0, 10 };
+    struct rb_js_senders table = { 0 };
+    for (uint64_t id = 1; id <= RB_JS_SENDERS_MAX; id++) {
+        assert_true(rb_js_senders_note(&table, &budget, id, 10, 0));
     }
-    assert_true(rb_js_senders_note(&tables[0], &budget, 1, 11));
-    assert_true(rb_js_senders_note(&tables[0], &budget, 3, 12));
-    rb_js_senders_save(&tables[0], &saved);
-    struct rb_reader reader = rb_reader_over(rb_out_slice(&saved));
-    assert_int_equal(rb_js_senders_load(&tables[1], &budget, &reader), RB_OK);
-    for (struct rb_js_senders *table = tables; table < tables + 2; table++) {
-        static const uint64_t lasts[] = { 0, 11, 0, 12, 0, 10 };
-        assert_true(rb_js_senders_note(table, &budget, SENDER_COUNT + 1, 1));
-        assert_true(rb_js_senders_note(table, &budget, SENDER_COUNT + 2, 1));
-        for (uint64_t id = 0; id < sizeof(lasts) / sizeof(lasts[0]); id++) {
-            assert_int_equal(rb_js_senders_last(table, id), lasts[id]);
-        }
-        assert_int_equal(table->count, SENDER_COUNT);
-        rb_js_senders_deinit(table, &budget);
+    assert_true(rb_js_senders_note(&table, &budget, 1, 11, 0));
+    assert_true(rb_js_senders_note(&table, &budget, 3, 12, 0));
+    assert_int_equal(table.forgotten, 0);
+    reload(&table);
+    assert_true(rb_js_senders_note(&table, &budget, RB_JS_SENDERS_MAX + 1, 1, 0));
+    assert_true(rb_js_senders_note(&table, &budget, RB_JS_SENDERS_MAX + 2, 1, 0));
+    for (uint64_t id = 0; id < sizeof(lasts) / sizeof(lasts[0]); id++) {
+        assert_int_equal(rb_js_senders_last(&table, id), lasts[id]);
     }
-    rb_out_deinit(&saved);
-    assert_int_equal(budget.used_bytes, 0);
+    assert_int_equal(table.forgotten, 10);
+    free_all(&table);
+}
+
+static void a_sender_is_kept_until_it_ends(void **state)
+{
+    const uint64_t count = RB_JS_SENDERS_MAX + 3;
+    struct rb_js_senders table = { 0 };
+    for (uint64_t id = 1; id <= count; id++) {
+        assert_true(rb_js_senders_note(&table, &budget, id, 7, 20));
+    }
+    assert_true(rb_js_senders_end(&table, &budget, 1, 19)); /* of an owner that was replaced */
+    assert_true(rb_js_senders_end(&table, &budget, 2, 30));
+    reload(&table);
+    assert_int_equal(table.forgotten, 7);
+    assert_int_equal(rb_js_senders_recent(&table, 2), 0);
+    assert_int_equal(rb_js_senders_last(&table, 2), 7);
+    for (uint64_t id = 3; id <= count; id++) {
+        assert_true(rb_js_senders_end(&table, &budget, id, 21));
+    }
+    assert_int_equal(rb_js_senders_last(&table, 1), 7);
+    assert_int_equal(rb_js_senders_last(&table, 2), 0);
+    assert_int_equal(table.forgotten, 30);
+    assert_true(rb_js_senders_note(&table, &budget, count, 8, 20)); /* nobody would end it again */
+    assert_int_equal(table.lists[RB_JS_KEPT].by_id.count, 1);
+    free_all(&table);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_longest_silent_is_forgotten),
+        cmocka_unit_test(a_sender_is_kept_until_it_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
