@@ -209,7 +209,8 @@ def live():
 
 def rolling():
     return [Job("from_" + old.name, ["python3", "tests/compat/check_rolling.py", str(old / "build/ringbus"), RELEASE], ALL)
-            for old in sorted(pathlib.Path("build-releases").iterdir())]
+            for old in sorted(pathlib.Path("build-releases").iterdir())] + [
+        script(PY + "mqtt_old_leader.py", RELEASE, env=ALL | {"OLD_SERVER": os.path.abspath("build-releases/967e7b5/build/ringbus")})]
 
 
 def replicas():
@@ -234,7 +235,7 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
                                          script(PY + "tenants.py", CHECKS, env=ALL), script(PY + "jwt_guides.py", CHECKS, env=ALL),
                                          *(script(PY + name + ".py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)
-                                           for name in ("js_migration", "takeover_live", "mqtt_takeover", "mqtt_clients"))]),
+                                           for name in ("js_migration", "takeover_live", "mqtt_takeover", "mqtt_clients", "mqtt_old_leader"))]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
                                         crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"), crash("mqtt_kill"),
                                         script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),

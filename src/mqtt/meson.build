@@ -1,7 +1,7 @@
 lib_mqtt_static = static_library('rbmqtt',
   'wire/message.c', 'wire/packet.c', 'wire/sparkplug.c', 'wire/topic.c',
   'js/lane.c', 'js/request.c', 'js/streams.c',
-  'session/account.c', 'session/check.c', 'session/consumer.c', 'session/deliver.c', 'session/held.c', 'session/owner.c',
+  'session/account.c', 'session/check.c', 'session/consumer.c', 'session/deliver.c', 'session/held.c', 'session/mark.c', 'session/owner.c',
   'session/publish.c', 'session/queues.c', 'session/record.c', 'session/restore.c', 'session/retained.c', 'session/session.c',
   'session/subscribe.c', 'session/sweep.c', 'session/watch.c', 'session/will.c', 'session/write.c',
   'client/client.c', 'client/mqtt.c',

@@ -23,6 +23,7 @@ enum rb_mqtt_stream {
 #define RB_MQTT_MESSAGES_PREFIX "$MQTT.msgs."
 /** The header line of an empty message that removes a record, and then itself. */
 #define RB_MQTT_TOMBSTONE "Nats-TTL: 1\r\n"
+#define RB_MQTT_MARK_DIGITS 18 /* decimal ones */
 
 /** JetStream's error codes, as far as they make a difference. */
 enum {
@@ -35,6 +36,7 @@ enum {
     RB_MQTT_E_NO_STREAM = 10059,
     RB_MQTT_E_WRONG_SEQUENCE = 10071,
     RB_MQTT_E_CONSUMER_EXISTS = 10148,
+    RB_MQTT_E_SUBJECT_BUSY = 10164,
     RB_MQTT_E_BUSY = 10167,
 };
 
@@ -79,9 +81,11 @@ struct rb_mqtt_lane {
     struct rb_list writes; /* without an answer */
     struct rb_mqtt_writer *writer;
     uint64_t sender;
-    bool goes_on; /* all are sent again with the first one */
-    bool behind;  /* they wait for rb_mqtt_writer_begin() */
-    bool broken;  /* its writes fail at once */
+    uint64_t mark_seq,
+        next_mark_seq; /* of session/mark.c: in use, and from the next epoch on; 0: none */
+    bool goes_on;      /* all are sent again with the first one */
+    bool behind;       /* they wait for rb_mqtt_writer_begin() */
+    bool broken;       /* its writes fail at once */
 };
 
 enum rb_mqtt_lane_name {
@@ -102,7 +106,7 @@ struct rb_mqtt_writer {
     uint64_t number; /* the last one that it has given out */
     /** A stream's number above those; 0: none. Writes then wait for rb_mqtt_writer_begin() or _break(). */
     uint64_t ahead;
-    void (*overtaken)(struct rb_mqtt_writer *writer); /* says so */
+    void (*overtaken)(struct rb_mqtt_writer *writer); /* says so, or that a lane needs a mark */
 };
 
 /** What becomes of a request's answer. Both functions may be NULL, and may make requests. */
@@ -118,6 +122,7 @@ struct rb_mqtt_call {
     uint64_t number;           /* in a lane whose numbers are given, or without a lane; 0: none */
     uint64_t ended, stamp;     /* of rb_mqtt_js_end() */
     uint32_t number_offset;    /* where the payload has the digits of its number; 0: nowhere */
+    uint32_t mark_offset;      /* the same for the sequence of its lane's mark */
     bool once;                 /* it is not repeated */
 };
 
@@ -132,6 +137,8 @@ struct rb_mqtt_js {
     struct rb_mqtt_sent *sent; /* of request.c */
     struct rb_slice domain;    /* in the subjects of records; allocated */
     bool remote;               /* the API's subjects have it, too */
+    bool far;                  /* the API has answered over a leaf node or gateway connection */
+    bool serial;               /* a leader takes only one write at a time that expects a mark */
     char why[256];             /* of the last failure */
 
     /* Of streams.c */
@@ -148,6 +155,12 @@ struct rb_mqtt_js {
 static inline const struct rb_mqtt_options *rb_mqtt_options(const struct rb_core *core)
 {
     return core->settings->mqtt;
+}
+
+/** True if a stream's leader may be a nats-server or of release 0.3.0. It stays true. */
+static inline bool rb_mqtt_js_needs_marks(const struct rb_mqtt_js *js)
+{
+    return js->far || js->remote || !js->core->options.info.jetstream || js->core->cluster.met_old;
 }
 
 static inline void rb_mqtt_timer_init(struct rb_mqtt_timer *timer,
@@ -185,9 +198,6 @@ void rb_mqtt_js_store(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
 void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice key,
                            const struct rb_mqtt_message *message, struct rb_out *lines,
                            const struct rb_mqtt_call *call);
-/** Lets the stream of the messages forget a sender whose numbers are given. Call when no owner will repeat one. */
-void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
-                    struct rb_mqtt_call call);
 /** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);
@@ -204,6 +214,7 @@ void rb_mqtt_js_tell(struct rb_mqtt_js *js, struct rb_slice subject, struct rb_s
 void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
                             enum rb_mqtt_stream stream, struct rb_slice key);
 const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream);
+struct rb_slice rb_mqtt_stream_prefix(enum rb_mqtt_stream stream);
 
 /* lane.c */
 
@@ -212,6 +223,13 @@ void rb_mqtt_writer_init(struct rb_mqtt_writer *writer,
 /** Call when the session's record has the epoch. The lanes that are behind go on with new numbers. */
 void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js *js,
                           struct rb_slice client_id, uint64_t epoch);
+/** Returns a lane whose first write waits for a mark; NULL: none. */
+struct rb_mqtt_lane *rb_mqtt_writer_unmarked(struct rb_mqtt_writer *writer);
+/** The mark counts when the record has a higher epoch. `seq` 0: the stream has refused it, which fails the writes. */
+void rb_mqtt_lane_marked(struct rb_mqtt_lane *lane, uint64_t seq, uint64_t epoch);
+/** Lets the stream of the messages forget a sender whose numbers are given. Call when no owner will repeat one. */
+void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
+                    struct rb_mqtt_call call);
 /** Fails its writes, and later ones, with RB_MQTT_RETRY. */
 void rb_mqtt_writer_break(struct rb_mqtt_writer *writer);
 /** Lets it write again, when no write is left and none of the client's can follow a failed one. */

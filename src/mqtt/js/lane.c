@@ -7,10 +7,14 @@
  *    leader that ignores the numbers, the first would replace a later value.
  * 3. No write follows one whose outcome is unknown, nor a refused one whose number another owner may use again: the
  *    stream would take that one for stored.
+ * 4. An attempt without an answer may come late. So a lane with marks takes a new one before it repeats a write.
  */
 #include "mqtt/js/request.h"
 
+#include <stdio.h>
+
 #define COUNT_BITS 20 /* of a number, below the epoch */
+#define MARKS_MAX 8   /* for one write */
 
 static struct rb_mqtt_request *write_at(const struct rb_mqtt_lane *lane, struct rb_list *link)
 {
@@ -31,15 +35,34 @@ static void take_number(struct rb_mqtt_request *write)
     }
 }
 
+static bool lacks_mark(const struct rb_mqtt_request *write)
+{
+    return write->call.mark_offset != 0 && write->call.lane->mark_seq == 0;
+}
+
+static bool goes_alone(const struct rb_mqtt_request *write)
+{
+    return write->call.mark_offset != 0 && write->js->serial;
+}
+
 static void send_write(struct rb_mqtt_request *write)
 {
-    const struct rb_mqtt_request *before = write_at(write->call.lane, write->link.prev);
-    write->waits = write->call.lane->behind;
+    const struct rb_mqtt_lane *lane = write->call.lane;
+    const struct rb_mqtt_request *before = write_at(lane, write->link.prev);
+    write->waits = lane->behind || lacks_mark(write);
     if (write->waits) {
+        lane->writer->overtaken(lane->writer);
         return;
     }
-    if (has_given_numbers(write->call.lane)) {
-        write->call.stamp = write->call.lane->writer->number;
+    if (has_given_numbers(lane)) {
+        write->call.stamp = lane->writer->number;
+    }
+    if (write->call.mark_offset != 0) {
+        char digits[24];
+        (void)snprintf(digits, sizeof(digits), "%0*llu", RB_MQTT_MARK_DIGITS,
+                       (unsigned long long)lane->mark_seq);
+        memcpy(write->bytes + write->subject_len + write->call.mark_offset, digits,
+               RB_MQTT_MARK_DIGITS);
     }
     rb_mqtt_request_send(write, before == NULL ? 0 : before->call.number);
 }
@@ -69,7 +92,7 @@ void rb_mqtt_lane_add(struct rb_mqtt_request *write)
         take_number(write);
     }
     rb_list_append(&lane->writes, &write->link);
-    write->waits = before != NULL && before->waits;
+    write->waits = before != NULL && (before->waits || goes_alone(write));
     if (before == NULL) {
         make_first(write, false);
     }
@@ -121,6 +144,15 @@ void rb_mqtt_lane_answered(struct rb_mqtt_request *write, struct rb_mqtt_answer 
         rb_mqtt_lane_behind(write, last);
         return;
     }
+    if (answer->error == RB_MQTT_E_WRONG_SEQUENCE && write->call.mark_offset != 0 &&
+        write->mark_count < MARKS_MAX) {
+        if (attempt == write->attempt && !write->waits) {
+            write->mark_count++;
+            lane->mark_seq = 0;
+            send_write(write);
+        }
+        return;
+    }
     if (answer->result == RB_MQTT_RETRY || (!done && attempt != write->attempt)) {
         rb_mqtt_lane_break(lane); /* invariant 3 */
         return;
@@ -142,10 +174,11 @@ void rb_mqtt_lane_repeat(struct rb_mqtt_request *first)
 {
     struct rb_mqtt_lane *lane = first->call.lane;
     const struct rb_mqtt_js *js = first->js;
-    const bool all = first->waits
-                         ? lane->goes_on
-                         : first->silent && lane == &lane->writer->lanes[RB_MQTT_LANE_RETAINED];
+    const bool retained = lane == &lane->writer->lanes[RB_MQTT_LANE_RETAINED];
+    const bool all =
+        !goes_alone(first) && (first->waits ? lane->goes_on : first->silent && retained);
     lane->goes_on = false;
+    lane->mark_seq = first->silent && !first->waits ? 0 : lane->mark_seq; /* invariant 4 */
     rb_mqtt_request_await(first);
     if (!all && first->lone_attempt == 0) {
         first->lone_attempt = first->attempt + 1;
@@ -165,9 +198,42 @@ void rb_mqtt_lane_break(struct rb_mqtt_lane *lane)
 {
     lane->broken = true;
     lane->behind = false;
+    lane->next_mark_seq = 0;
     while (!rb_list_empty(&lane->writes)) {
         rb_mqtt_request_end(write_at(lane, lane->writes.next),
                             &(struct rb_mqtt_answer){ .result = RB_MQTT_RETRY });
+    }
+}
+
+struct rb_mqtt_lane *rb_mqtt_writer_unmarked(struct rb_mqtt_writer *writer)
+{
+    for (size_t i = RB_MQTT_LANE_HELD; i <= RB_MQTT_LANE_RETAINED; i++) {
+        struct rb_mqtt_lane *lane = &writer->lanes[i];
+        if (!rb_list_empty(&lane->writes) && lacks_mark(write_at(lane, lane->writes.next))) {
+            return lane;
+        }
+    }
+    return NULL;
+}
+
+void rb_mqtt_lane_marked(struct rb_mqtt_lane *lane, uint64_t seq, uint64_t epoch)
+{
+    struct rb_mqtt_writer *writer = lane->writer;
+    if (rb_list_empty(&lane->writes)) {
+        return;
+    }
+    struct rb_mqtt_request *first = write_at(lane, lane->writes.next);
+    struct rb_mqtt_request *next = write_at(lane, first->link.next);
+    if (seq != 0) {
+        lane->next_mark_seq = seq;
+        writer->ahead = epoch << COUNT_BITS > writer->ahead ? epoch << COUNT_BITS : writer->ahead;
+    } else if (first->attempt > first->mark_count) {
+        rb_mqtt_lane_break(lane); /* invariant 3 */
+    } else {
+        if (next != NULL) {
+            make_first(next, false);
+        }
+        rb_mqtt_request_end(first, &(struct rb_mqtt_answer){ .result = RB_MQTT_REFUSED });
     }
 }
 
@@ -198,22 +264,36 @@ void rb_mqtt_writer_begin(struct rb_mqtt_writer *writer, const struct rb_mqtt_js
     for (size_t i = 0; i < RB_MQTT_LANE_COUNT; i++) {
         struct rb_mqtt_lane *lane = &writer->lanes[i];
         lane->sender = has_given_numbers(lane) ? lane->sender : sender;
-        if (!lane->behind || writer->ahead != 0) {
+        if ((!lane->behind && lane->next_mark_seq == 0) || writer->ahead != 0) {
             continue;
         }
-        lane->behind = false;
         RB_LIST_EACH (struct rb_mqtt_request, write, &lane->writes, link) {
-            if (!has_given_numbers(lane)) {
+            if (lane->behind && !has_given_numbers(lane)) {
                 take_number(write);
             }
             write->waits = true;
-            write->first_attempt = write->attempt + 1;
+            write->first_attempt = lane->behind ? write->attempt + 1 : write->first_attempt;
             write->lone_attempt = 0;
         }
+        lane->mark_seq = lane->next_mark_seq != 0 ? lane->next_mark_seq : lane->mark_seq;
+        lane->next_mark_seq = 0;
+        lane->behind = false;
         if (!rb_list_empty(&lane->writes)) {
             make_first(write_at(lane, lane->writes.next), true);
         }
     }
+}
+
+/* The header makes a leader that ignores the numbers refuse it. */
+void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
+                    struct rb_mqtt_call call)
+{
+    const struct rb_slice header = RB_S("NATS/1.0\r\nNats-Expected-Stream: none\r\n\r\n");
+    call.ended = sender;
+    call.stamp = rb_mqtt_writer_next(writer);
+    rb_mqtt_js_store(
+        js, RB_MQTT_MESSAGES, RB_S("$MQTT.end"),
+        &(struct rb_mqtt_message){ .payload = header, .header_len = (uint32_t)header.len }, &call);
 }
 
 void rb_mqtt_writer_break(struct rb_mqtt_writer *writer)

@@ -40,6 +40,11 @@ const char *rb_mqtt_stream_name(enum rb_mqtt_stream stream)
     return streams[stream].name;
 }
 
+struct rb_slice rb_mqtt_stream_prefix(enum rb_mqtt_stream stream)
+{
+    return streams[stream].prefix;
+}
+
 /* Empty: it is too long. */
 static struct rb_slice subject_of(const struct rb_mqtt_js *js, enum rb_mqtt_stream stream,
                                   struct rb_slice key, uint8_t out[SUBJECT_MAX])
@@ -218,7 +223,7 @@ static void finish(struct rb_mqtt_request *request, struct rb_mqtt_answer *answe
 static bool passes(uint32_t error)
 {
     return error == RB_MQTT_E_UNAVAILABLE || error == RB_MQTT_E_NOT_LEADER ||
-           error == RB_MQTT_E_BUSY;
+           error == RB_MQTT_E_BUSY || error == RB_MQTT_E_SUBJECT_BUSY;
 }
 
 /* True if another one may, after a look at the state. */
@@ -265,13 +270,17 @@ static struct rb_slice member(struct rb_slice body, struct rb_slice before, cons
 static void take_pub_ack(struct rb_mqtt_request *request, struct rb_slice body, bool by_leaf,
                          uint32_t attempt)
 {
-    const struct rb_mqtt_js *js = request->js;
+    struct rb_mqtt_js *js = request->js;
     const bool stored = rb_slice_starts(body, RB_S("{\"stream\":"));
     struct rb_mqtt_answer answer = { .result = RB_MQTT_DONE };
     if ((by_leaf && !js->by_leaf) ||
         (stored && js->domain.len > 0 &&
          !rb_slice_equal(member(body, RB_S("\"domain\":\""), "\""), js->domain))) {
         return; /* invariant 2 */
+    }
+    uint64_t error = 0;
+    if (!stored && rb_slice_decimal(member(body, RB_S("\"err_code\":"), ",}"), 9, &error)) {
+        js->serial |= error == RB_MQTT_E_SUBJECT_BUSY && request->call.mark_offset != 0;
     }
     if (request->call.lane != NULL && !rb_mqtt_lane_hears(request, attempt)) {
         return;
@@ -352,6 +361,7 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
     } else if (status == 0 && request->kind == RB_MQTT_STORE) {
         take_pub_ack(request, body, by_leaf, attempt);
     } else if (status == 0 && request->kind == RB_MQTT_ASK) {
+        request->js->far |= by_leaf || msg->origin.kind == RB_ORIGIN_GATEWAY;
         take_document(request, body, by_leaf, attempt);
     } else if (status == 0) {
         rb_mqtt_request_end(request, &(struct rb_mqtt_answer){ .result = RB_MQTT_DONE });
@@ -479,18 +489,6 @@ void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, st
     rb_mqtt_js_store(js, stream, key, copy, call);
     rb_mqtt_message_free(lines->budget, copy);
     rb_out_deinit(lines);
-}
-
-/* The header makes a leader that ignores the numbers refuse it. */
-void rb_mqtt_js_end(struct rb_mqtt_js *js, struct rb_mqtt_writer *writer, uint64_t sender,
-                    struct rb_mqtt_call call)
-{
-    const struct rb_slice header = RB_S("NATS/1.0\r\nNats-Expected-Stream: none\r\n\r\n");
-    call.ended = sender;
-    call.stamp = rb_mqtt_writer_next(writer);
-    rb_mqtt_js_store(
-        js, RB_MQTT_MESSAGES, RB_S("$MQTT.end"),
-        &(struct rb_mqtt_message){ .payload = header, .header_len = (uint32_t)header.len }, &call);
 }
 
 static void send_to_api(const struct rb_mqtt_request *model, const char *verb, const char *consumer,

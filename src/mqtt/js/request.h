@@ -19,8 +19,9 @@ struct rb_mqtt_request {
     uint32_t lone_attempt;         /* the first one without the writes behind it; 0: none */
     uint32_t subject_len, payload_len, header_len;
     uint8_t kind, stream;
-    bool waits;  /* in its lane: no attempt is under way */
-    bool silent; /* nothing has come for the last attempt */
+    uint8_t mark_count; /* attempts that were refused for their mark */
+    bool waits;         /* in its lane: no attempt is under way */
+    bool silent;        /* nothing has come for the last attempt */
     uint8_t bytes[];
 };
 

@@ -21,8 +21,7 @@
 #define H_SUBJECT "Nmqtt-Subject"
 #define H_ONCE "Nmqtt-Id"
 #define H_NUMBER "Nmqtt-Number"
-#define ID_IN_KEY_MAX 256
-#define KEY_MAX (ID_IN_KEY_MAX + 8)
+#define ID_IN_KEY_MAX (RB_MQTT_HELD_KEY_MAX - 8)
 #define ALL_IDS UINT32_MAX
 #define LOAD_BYTES (1u << 20)
 
@@ -118,15 +117,15 @@ void rb_mqtt_held_deinit(struct rb_mqtt_session *session)
 }
 
 /* As in nats-server the client id is a token, if it can be one. */
-static struct rb_slice held_key(const struct rb_mqtt_session *session, uint32_t id,
-                                uint8_t out[KEY_MAX])
+struct rb_slice rb_mqtt_held_key(const struct rb_mqtt_session *session, uint32_t id,
+                                 uint8_t out[RB_MQTT_HELD_KEY_MAX])
 {
     bool plain = session->id.len <= ID_IN_KEY_MAX;
     for (size_t at = 0; plain && at < session->id.len; at++) {
         const uint8_t byte = session->id.ptr[at];
         plain = byte > ' ' && byte != 0x7f && byte != '.' && byte != '*' && byte != '>';
     }
-    struct rb_writer writer = rb_writer_over(out, KEY_MAX);
+    struct rb_writer writer = rb_writer_over(out, RB_MQTT_HELD_KEY_MAX);
     rb_write_slice(&writer, plain ? RB_S("") : RB_S(">"));
     rb_write_slice(&writer, plain ? session->id : rb_slice_text(session->hash));
     rb_write_u8(&writer, '.');
@@ -196,10 +195,10 @@ static enum rb_mqtt_result held_read(void *item, const struct rb_mqtt_answer *an
 
 void rb_mqtt_held_load(struct rb_mqtt_session *session)
 {
-    uint8_t key[KEY_MAX];
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
     struct rb_mqtt_call call = rb_mqtt_call_of(session, session, held_read);
     call.found = found_held;
-    rb_mqtt_js_get(&session->account->js, RB_MQTT_HELD, held_key(session, ALL_IDS, key),
+    rb_mqtt_js_get(&session->account->js, RB_MQTT_HELD, rb_mqtt_held_key(session, ALL_IDS, key),
                    session->held_seq, LOAD_BYTES, &call);
 }
 
@@ -225,15 +224,15 @@ static enum rb_mqtt_result purged_all(void *item, const struct rb_mqtt_answer *a
     return answer->result;
 }
 
-/* A stream that is too full for the mark still has to be purged. */
+/* A stream that is too full for the empty message still has to be purged. */
 static enum rb_mqtt_result marked(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
-    uint8_t key[KEY_MAX];
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
     if (answer->result == RB_MQTT_RETRY) {
         return RB_MQTT_RETRY;
     }
-    rb_mqtt_js_purge(&session->account->js, RB_MQTT_HELD, held_key(session, ALL_IDS, key),
+    rb_mqtt_js_purge(&session->account->js, RB_MQTT_HELD, rb_mqtt_held_key(session, ALL_IDS, key),
                      answer->seq,
                      &(struct rb_mqtt_call){
                          .wait = &session->stores, .item = session, .answered = purged_all });
@@ -243,16 +242,14 @@ static enum rb_mqtt_result marked(void *item, const struct rb_mqtt_answer *answe
 /* An empty message goes first: it shuts out earlier owners, and has the sequence for invariant 3. */
 void rb_mqtt_held_purge(struct rb_mqtt_session *session)
 {
-    const struct rb_slice empty = RB_S("NATS/1.0\r\n" H_ONCE ":\r\n\r\n");
-    uint8_t key[KEY_MAX];
+    const struct rb_slice empty = RB_MQTT_NO_COPY;
+    struct rb_out lines = { .budget = rb_mqtt_budget(session) };
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
     rb_mqtt_writer_mend(&session->writer);
-    rb_mqtt_js_store(
-        &session->account->js, RB_MQTT_HELD, held_key(session, 0, key),
-        &(struct rb_mqtt_message){ .payload = empty, .header_len = (uint32_t)empty.len },
-        &(struct rb_mqtt_call){ .wait = &session->stores,
-                                .item = session,
-                                .answered = marked,
-                                .lane = &session->writer.lanes[RB_MQTT_LANE_HELD] });
+    rb_mqtt_store_fenced(
+        session, RB_MQTT_HELD, rb_mqtt_held_key(session, 0, key),
+        &(struct rb_mqtt_message){ .payload = empty, .header_len = (uint32_t)empty.len }, &lines,
+        (struct rb_mqtt_call){ .wait = &session->stores, .item = session, .answered = marked });
 }
 
 /* PUBLISH */
@@ -273,7 +270,7 @@ static void store_copy(struct rb_mqtt_owed *owed, const struct rb_mqtt_held *hel
 {
     struct rb_mqtt_session *session = owed->session;
     const struct rb_mqtt_message *message = held->message;
-    uint8_t key[KEY_MAX];
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
     struct rb_out lines = { .budget = rb_mqtt_budget(session) };
     rb_out_printf(&lines,
                   H_SUBJECT ":%.*s\r\n" H_ONCE ":%s\r\nNats-Msg-Id: %s\r\n" H_NUMBER ":%0*d\r\n",
@@ -283,12 +280,11 @@ static void store_copy(struct rb_mqtt_owed *owed, const struct rb_mqtt_held *hel
         .item = owed,
         .answered = copied,
         .publisher = session->conn,
-        .lane = &session->writer.lanes[RB_MQTT_LANE_HELD],
         .number_offset = message->header_len + (uint32_t)lines.len - RB_MQTT_DIGITS - 4,
     };
     session->stored_held = true;
-    rb_mqtt_js_store_with(&session->account->js, RB_MQTT_HELD, held_key(session, held->id, key),
-                          message, &lines, &call);
+    rb_mqtt_store_fenced(session, RB_MQTT_HELD, rb_mqtt_held_key(session, held->id, key), message,
+                         &lines, call);
 }
 
 void rb_mqtt_hold(struct rb_mqtt_session *session, uint16_t id,
@@ -367,13 +363,13 @@ bool rb_mqtt_release_goes_on(struct rb_mqtt_owed *owed)
     struct rb_mqtt_session *session = owed->session;
     struct rb_mqtt_held *held = owed->held;
     struct rb_mqtt_call call = { .wait = &owed->stores, .item = owed };
-    uint8_t key[KEY_MAX];
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
     held->mine |= !held->stored;
     if (held->step == STORING && held->stored) {
         held->step = PURGING;
         call.answered = purged;
-        rb_mqtt_js_purge(&session->account->js, RB_MQTT_HELD, held_key(session, held->id, key),
-                         held->seq, &call);
+        rb_mqtt_js_purge(&session->account->js, RB_MQTT_HELD,
+                         rb_mqtt_held_key(session, held->id, key), held->seq, &call);
     } else if (held->step == ASKING) {
         held->step = DONE;
         call.found = found_owner;

@@ -1,4 +1,4 @@
-/* inbound.h - what publish.c and held.c share. */
+/* inbound.h - what publish.c, held.c and mark.c share. */
 #pragma once
 
 #include "mqtt/session/session.h"
@@ -22,6 +22,13 @@ struct rb_mqtt_owed *rb_mqtt_owe(struct rb_mqtt_session *session, uint8_t type, 
 
 /* held.c */
 
+#define RB_MQTT_HELD_KEY_MAX 264
+/** The headers of an empty message in the stream of the held copies. */
+#define RB_MQTT_NO_COPY RB_S("NATS/1.0\r\nNmqtt-Id:\r\n\r\n")
+
+/** Returns the key of a copy in that stream. */
+struct rb_slice rb_mqtt_held_key(const struct rb_mqtt_session *session, uint32_t id,
+                                 uint8_t out[RB_MQTT_HELD_KEY_MAX]);
 void rb_mqtt_held_init(struct rb_mqtt_session *session);
 void rb_mqtt_held_deinit(struct rb_mqtt_session *session);
 bool rb_mqtt_is_held(const struct rb_mqtt_session *session, uint16_t id);

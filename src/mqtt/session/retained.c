@@ -53,10 +53,7 @@ void rb_mqtt_retain(struct rb_mqtt_session *session, const struct rb_mqtt_messag
     } else if (facts->expires_ms != 0) {
         rb_mqtt_put_lifetime(&lines, session->mqtt->core, facts->expires_ms, 1);
     }
-    struct rb_mqtt_call numbered = *call;
-    numbered.lane = &session->writer.lanes[RB_MQTT_LANE_RETAINED];
-    rb_mqtt_js_store_with(&session->account->js, RB_MQTT_RETAINED, message->subject, message,
-                          &lines, &numbered);
+    rb_mqtt_store_fenced(session, RB_MQTT_RETAINED, message->subject, message, &lines, *call);
 }
 
 static enum rb_mqtt_result removed(void *item, const struct rb_mqtt_answer *answer)

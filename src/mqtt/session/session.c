@@ -434,7 +434,7 @@ static void take_step(struct rb_mqtt_session *session, uint32_t *steps)
         rb_mqtt_step_overtaken(session);
         return;
     }
-    if (session->stores.count > 0) {
+    if (rb_mqtt_step_mark(session) || session->stores.count > 0) {
         return;
     }
     switch ((enum rb_mqtt_state)session->state) {

@@ -443,6 +443,15 @@ bool rb_mqtt_make_sure(struct rb_mqtt_session *session);
 /** Takes a step while `writer.ahead` is set. */
 void rb_mqtt_step_overtaken(struct rb_mqtt_session *session);
 
+/* mark.c */
+
+/** As rb_mqtt_js_store_with(), in the lane of RB_MQTT_HELD or RB_MQTT_RETAINED. */
+void rb_mqtt_store_fenced(struct rb_mqtt_session *session, enum rb_mqtt_stream stream,
+                          struct rb_slice key, const struct rb_mqtt_message *message,
+                          struct rb_out *lines, struct rb_mqtt_call call);
+/** Stores the mark that a lane waits for. False: none does. */
+bool rb_mqtt_step_mark(struct rb_mqtt_session *session);
+
 /* check.c */
 
 void rb_mqtt_check_session(const struct rb_mqtt_session *session);

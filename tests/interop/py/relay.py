@@ -16,6 +16,8 @@ class Relay:
         self.port = self.listener.getsockname()[1]
         self.lock, self.sockets, self.mode, self.swallowed = threading.Lock(), [], "passes", b""
         self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
+        self.flowing = threading.Event()
+        self.flowing.set()
         threading.Thread(target=self._accept, daemon=True).start()
 
     def __enter__(self):
@@ -39,8 +41,13 @@ class Relay:
         """Connections stay, and their bytes go to `swallowed`."""
         self.mode = "swallows"
 
+    def stall(self):
+        """Connections stay, and their bytes wait for mend()."""
+        self.flowing.clear()
+
     def mend(self):
         self.mode = "passes"
+        self.flowing.set()
 
     def _accept(self):
         with contextlib.suppress(OSError):
@@ -71,6 +78,7 @@ class Relay:
                     data = source.recv(1 << 16)
                     if not data:
                         return
+                    self.flowing.wait()
                     self.returned_bytes += len(data) if source is far else 0
                     if self.mode == "swallows":
                         self.swallowed += data

@@ -1,0 +1,158 @@
+#!/usr/bin/env python3
+"""MQTT on ringbus while $OLD_SERVER, a nats-server or release 0.3.0, leads the streams and ignores the numbers of writes.
+
+  mqtt_old_leader.py --server PATH [--only TEXT]
+"""
+
+import functools
+import os
+import sys
+
+import leaves
+import mqtt_servers
+import server as servers
+import timing
+from checks import Failed, Skipped, expect
+from mqtt_cluster import ACCOUNT, again, wait_ready
+from mqtt_faults import spy
+from mqtt_servers import fields, hear
+from mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, V5, ack, same
+from ports import free_ports
+from relay import Relay
+
+
+def old_server():
+    found = os.environ.get("OLD_SERVER") or servers.find_oracle()
+    if not found:
+        raise Skipped("neither OLD_SERVER nor NATS_SERVER is set")
+    return found
+
+
+def hub_of(t, count):
+    """Returns its first server, and that one's port for leaf nodes."""
+    ports, routes = free_ports(count), free_ports(count)
+    hubs = [t.serve(ACCOUNT % "jetstream: on," + leaves.block(ports[at]) + leaves.cluster("C", routes, at) * (count > 1), old_server(),
+                    js="domain: hub", name="hub%d" % at, shards=1) for at in range(count)]
+    expect(count == 1 or timing.until(lambda: hubs[0].page("/jsz").get("meta_cluster", {}).get("leader")), "no meta leader")
+    return hubs[0], ports[0]
+
+
+def edge_of(t, port, name, replicas=1):
+    edge = t.serve(ACCOUNT % "" + leaves.block(remotes=[leaves.remote(port)]), js=None, mqtt="js_domain: hub, stream_replicas: %d" % replicas, name=name, shards=1)
+    wait_ready(t, [edge])
+    return edge
+
+
+def hold(client, body):
+    client.send(V5.publish("exact", body, 2, number=900))
+    client.take(PUBREC, 900)
+
+
+def go_on(t, node):
+    """The client repeats what has had no answer, and says more. Its packet id 900 has the next message."""
+    client = t.resume(node=node)
+    client.publish("state", "late", 1, retain=True)
+    client.publish("state", "new", 1, retain=True)
+    hold(client, "late")
+    client.release(900)
+    hold(client, "new")
+    client.disconnect()
+
+
+def expect_no_harm(t, node, sub):
+    client = t.resume(node=node)
+    client.release(900)
+    same((t.client(node=node).subscribe("state").message().payload, fields(sub.rest(client, "exact", 2), "payload")), ("new", [("late",), ("new",)]))
+
+
+def stalled_link(t):
+    """The writes of the server that the client has left come after those of the next one."""
+    hub, port = hub_of(t, 1)
+    link = t.enter_context(Relay(port))
+    first, second, nats = edge_of(t, link.port, "first"), edge_of(t, port, "second"), t.nats(node=hub)
+    client, near = t.session(node=first), t.client(node=first).subscribe("state")
+    client.publish("exact", "early", 2, retain=True)
+    sub = t.client(node=second).subscribe("exact", 2 | 0x20)
+    link.stall()
+    client.send(V5.publish("exact", "late", 2, number=900), V5.publish("state", "late", 1, retain=True))
+    same(near.payloads(1), ["late"])
+    go_on(t, second)
+    writes, answers = spy(nats, "$MQTT.rmsgs.state"), spy(nats, "$MQTT.JSA.>")
+    link.mend()
+    reply = hear(nats, writes).reply
+    while hear(nats, answers).subject != reply:
+        pass
+    client.end()
+    expect_no_harm(t, second, sub)
+
+
+def move_lead(nats, stream, name):
+    """Fails until that server leads."""
+    if nats.raw("STREAM.INFO." + stream).get("cluster", {}).get("leader") != name:
+        nats.raw("STREAM.LEADER.STEPDOWN." + stream, {"placement": {"preferred": name}})
+        raise Failed("%s does not lead %s" % (name, stream))
+
+
+def rolling_upgrade(t):
+    """A NATS client repeats the first owner's writes. Then the new release leads, and the old one follows and leads again."""
+    if not servers.is_ringbus(old_server()):
+        raise Skipped("a nats-server has no replicas of a ringbus")
+    ports = free_ports(3)
+    old, first, second = (t.serve(leaves.cluster("C", ports, at), binary, mqtt="stream_replicas: 3", name="n%d" % at, shards=2)
+                          for at, binary in enumerate((old_server(), None, None)))
+    wait_ready(t, [first, second])
+    nats = t.nats(node=first)
+
+    def lead(node):
+        for stream in ("$MQTT_sess", "$MQTT_msgs", "$MQTT_qos2in", "$MQTT_rmsgs"):
+            again(functools.partial(move_lead, nats, stream, node.name))
+
+    lead(old)
+    sub, client = t.client(node=second).subscribe("exact", 2), t.session(node=first)
+    sids = [spy(nats, "$MQTT.rmsgs.state"), spy(nats, "$MQTT.qos2.in.*.900")]
+    client.publish("state", "late", 1, retain=True)
+    hold(client, "late")
+    late = [hear(nats, sid) for sid in sids]
+    go_on(t, second)
+    for one in late:  # as if it came for the first time
+        nats.store(one.subject, one.body, [header for header in one.headers if header[0] != "Nats-Msg-Id"])
+    expect_no_harm(t, second, sub)
+    lead(first)
+    t.session("w", node=first, will={"topic": "exact", "qos": 2}).publish("exact", "kept", 2)
+    t.client("w", node=second)
+    same(sub.payloads(2), ["kept", "gone"])
+    lead(old)
+    same(sub.rest(t.session("after", node=first), "exact", 2), [])
+    same(t.client(node=old).subscribe("state").message().properties, {})
+
+
+def lost_marks(t):
+    """The session stores a new one, and a stream that refuses that refuses the message."""
+    hub, port = hub_of(t, 1)
+    client, nats = t.client(node=edge_of(t, port, "edge")), t.nats(node=hub)
+    config = nats.raw("STREAM.INFO.$MQTT_rmsgs")["config"]
+    for size_max, code in ((-1, 0), (-1, 0), (1, 0x97), (-1, 0)):
+        nats.raw("STREAM.PURGE.$MQTT_rmsgs")
+        nats.raw("STREAM.UPDATE.$MQTT_rmsgs", config | {"max_msg_size": size_max})
+        same(client.publish("state", "x", 1, retain=True), code)
+    same(fields(t.client().subscribe("#").rest(client, "end"), "topic", "properties"), [("state", {})])
+
+
+def bursts(t):
+    """A replicated stream of nats-server takes one write at a time that expects a sequence."""
+    edge = edge_of(t, hub_of(t, 3)[1], "edge", 3)
+    sub, client, nats, numbers = t.client().subscribe("exact", 2), t.session(), t.nats(node=edge), range(1, 201)
+    sid = spy(nats, "$MQTT.rmsgs.state")
+    for kind, qos, topic in ((PUBACK, 1, "state"), (PUBREC, 2, "exact")):
+        client.send(*(V5.publish(topic, str(number), qos, retain=qos == 1, number=number) for number in numbers))
+        same({client.take(kind, number).code for number in numbers}, {0})
+    client.send(*(ack(PUBREL, number) for number in numbers))
+    same({client.take(PUBCOMP, number).code for number in numbers}, {0})
+    same([one.payload for one in sub.rest(client, "exact", 2)], list(map(str, numbers)))
+    again(lambda: same(t.client().subscribe("state").payloads(1), ["200"]))  # a follower may answer
+    nats.sync()
+    expect(len(nats.came(sid)) < 4 * len(numbers), "the session repeats all writes for each one")
+
+
+if __name__ == "__main__":
+    sys.exit(mqtt_servers.run("mqtt_old_leader", [stalled_link, rolling_upgrade, lost_marks, bursts], 5, with_certs=False))
