@@ -4,8 +4,8 @@
  *   older --no live records--> spare --renamed--> next
  *   older --damaged--> set aside, never used again
  *
- * 1. `next` is ready when it has its whole size and its name is durable, so that a rotation writes
- *    nothing but batches.
+ * 1. `next` is ready when it has its whole size, and its name and the marker (newest.c) are durable, so
+ *    that a rotation writes nothing but batches.
  * 2. A file is reused when it has no live records, is not being read, and a durable batch says so
  *    (durable_oldest). Files are released in their order, so a record that ends another one
  *    outlives it.
@@ -339,6 +339,10 @@ void rb_wal_files_step(struct wal *w)
     }
     if (w->files_step == FILES_IDLE && w->zeroes != NULL) {
         rb_wal_wipe_step(w);
+        rb_wal_newest_step(w);
+    }
+    if (rb_wal_newest_blocks(w)) {
+        return;
     }
     if (w->files_step == FILES_IDLE) {
         make_files(w);
@@ -428,7 +432,25 @@ static bool is_space(enum rb_err err)
 static bool is_repeated(const struct wal *w, enum rb_err err)
 {
     return w->repeats && err != RB_OK && !is_space(err) && err != RB_ERR_MISSING &&
-           w->files_step != FILES_SYNC_NAME && w->files_step != FILES_SYNC_WIPED;
+           w->files_op.kind != RB_DISK_SYNC_DIRECTORY;
+}
+
+/* A marker that cannot change counts as a file that cannot be made. */
+static void sync_marker(struct wal *w, enum rb_err err)
+{
+    const bool repeated = is_repeated(w, err);
+    w->files_failure = repeated ? err : RB_OK;
+    if (err == RB_OK) {
+        began(w, FILES_SYNC_MARKER, w->next,
+              rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
+        if (w->files_step == FILES_IDLE) {
+            rb_wal_stop(w, RB_ERR_FULL);
+        }
+    } else if (repeated || is_space(err)) {
+        refuse_space(w);
+    } else if (err != RB_ERR_MISSING || w->files_op.kind == RB_DISK_OPEN) {
+        rb_wal_stop(w, err);
+    }
 }
 
 /* Continues after the step that has completed. */
@@ -436,8 +458,12 @@ void rb_wal_files_complete(struct wal *w)
 {
     enum rb_wal_files_step step = w->files_step;
     enum rb_err err = w->files_op.err;
-    if (step == FILES_MARK_NEWEST) {
+    if (step == FILES_MARK_NEWEST || step == FILES_BIND_MARKER) {
         rb_wal_newest_complete(w);
+        w->files_step = FILES_IDLE;
+        if (step == FILES_BIND_MARKER) {
+            sync_marker(w, err);
+        }
         return;
     }
     bool repeated = is_repeated(w, err);
@@ -478,8 +504,13 @@ void rb_wal_files_complete(struct wal *w)
         return;
     } else if (step == FILES_NAME_NEW || step == FILES_RENAME_SPARE) {
         sync_name(w);
-    } else if (step == FILES_SYNC_NAME || step == FILES_ZERO) {
-        if (make_ready(w, step)) {
+    } else if (step == FILES_SYNC_NAME) {
+        rb_wal_newest_step(w);
+        return;
+    } else if (step == FILES_SYNC_MARKER || step == FILES_ZERO) {
+        w->marker_durable = true;
+        w->full = false;
+        if (w->next == SLOT_NONE || make_ready(w, step)) {
             return;
         }
     } else if (step == FILES_SYNC_WIPED) {

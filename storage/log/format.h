@@ -33,6 +33,7 @@
 enum wal_batch_flags {
     WAL_FLAG_OPENED = 1, /* the first batch after the log was opened */
     WAL_FLAG_SEAL = 2,   /* an empty batch, which records that everything before it is durable */
+    WAL_FLAG_MARKER = 4, /* the log's directory has a marker (newest.c) */
 };
 
 struct wal_batch_header {

@@ -2,7 +2,7 @@
  * reports damage.
  *
  *   list -> open each -> probe headers, newest first -> chain -> scan, oldest first
- *     -> sync -> names -> new file -> open
+ *     -> sync -> marker -> names -> new file -> open
  *
  * 1. A batch is *accepted* if its header and all its records are valid and it has the expected
  *    sequence. Accepted batches are applied in order, whole.
@@ -53,7 +53,37 @@ static bool parse_name(const char *name, uint64_t *ret_serial, const char **ret_
     }
     *ret_serial = serial;
     *ret_suffix = name + 16;
-    return serial > 0 && serial < UINT64_MAX / 2;
+    return serial < UINT64_MAX / 2;
+}
+
+static void count_serial(struct wal *w, uint64_t serial)
+{
+    serial %= SERIAL_UNKNOWN;
+    w->next_serial = serial >= w->next_serial ? serial + 1 : w->next_serial;
+}
+
+static uint64_t highest_of(struct wal_marker marker)
+{
+    const uint64_t named = marker.next > marker.current ? marker.next : marker.current;
+    return marker.recorded > named ? marker.recorded : named;
+}
+
+/* `text` follows the prefix. Of several markers the highest counts. */
+static void note_marker(struct wal *w, const char *text)
+{
+    struct wal_marker marker = { 0 };
+    bool good = parse_name(text, &marker.recorded, &text);
+    if (good && *text == '-') {
+        good = parse_name(text + 1, &marker.current, &text) && *text == '-' &&
+               parse_name(text + 1, &marker.next, &text) && (marker.current | marker.next) != 0;
+    }
+    if (good && *text == '\0' && highest_of(marker) >= highest_of(w->marker)) {
+        w->marker = marker;
+        w->has_marker = w->marker_durable = true; /* SYNC_NAMES comes before any batch */
+        count_serial(w, marker.recorded);
+        count_serial(w, marker.current);
+        count_serial(w, marker.next);
+    }
 }
 
 /* The next name to open; false after the last. Other files are left alone. */
@@ -65,17 +95,13 @@ static bool next_name(struct wal *w, struct found *ret_found)
         const char *suffix;
         uint64_t serial;
         r->names_at += strlen(name) + 1;
-        const bool marker = strncmp(name, NEWEST_PREFIX, strlen(NEWEST_PREFIX)) == 0;
-        if (!parse_name(marker ? name + strlen(NEWEST_PREFIX) : name, &serial, &suffix) ||
-            (marker && *suffix != '\0')) {
+        if (strncmp(name, NEWEST_PREFIX, strlen(NEWEST_PREFIX)) == 0) {
+            note_marker(w, name + strlen(NEWEST_PREFIX));
+        }
+        if (!parse_name(name, &serial, &suffix) || serial == 0 || serial >= SERIAL_UNKNOWN) {
             continue;
         }
-        if (serial >= w->next_serial) {
-            w->next_serial = serial + 1;
-        }
-        if (marker && serial > w->marker_serial) {
-            w->marker_serial = serial;
-        }
+        count_serial(w, serial);
         bool marked = strcmp(suffix, ".wal.damaged") == 0;
         if (marked || strcmp(suffix, ".wal.aside") == 0) {
             w->kept_damaged++;
@@ -232,7 +258,7 @@ static void name_missing(struct wal *w, uint64_t serial)
     rb_recover_name_damage(w, &gone, 0, 0, 0, 0);
 }
 
-/* True if the chain ends before the file, or goes past it (newest.c, invariant 2). */
+/* True if the chain ends before the file, or goes past it (newest.c, invariant 3). */
 static bool leaves_out(struct wal_recover *r, uint64_t serial)
 {
     for (uint32_t i = 0; i < r->chain_count; i++) {
@@ -242,6 +268,27 @@ static bool leaves_out(struct wal_recover *r, uint64_t serial)
         }
     }
     return true;
+}
+
+/* Invariant 2 of newest.c. */
+static bool is_gone(struct wal_recover *r, uint64_t serial)
+{
+    return serial > (r->newest == SLOT_COUNT ? 0 : r->found[r->newest].serial) &&
+           rb_recover_find_serial(r, serial) == NULL;
+}
+
+/* The first file that the marker misses; 0: none. */
+static uint64_t missed_by_marker(const struct wal *w)
+{
+    struct wal_recover *const r = w->recover;
+    const struct wal_marker marker = w->marker;
+    if (!w->has_marker) {
+        return r->had_marker ? SERIAL_UNKNOWN + w->next_serial : 0;
+    }
+    return marker.recorded != 0 && leaves_out(r, marker.recorded) ? marker.recorded
+           : is_gone(r, marker.current)                           ? marker.current
+           : is_gone(r, marker.next)                              ? marker.next
+                                                                  : 0;
 }
 
 /* Reports needed files that are missing, or have no batch at all. */
@@ -254,8 +301,10 @@ static void report_missing(struct wal *w)
             name_missing(w, serial);
         }
     }
-    if (w->marker_serial != 0 && leaves_out(r, w->marker_serial)) {
-        name_missing(w, w->marker_serial);
+    const uint64_t missed = missed_by_marker(w);
+    w->missed_serial = missed != 0 ? missed : w->marker.recorded;
+    if (missed != 0) {
+        name_missing(w, missed);
     }
 }
 
@@ -345,6 +394,17 @@ static bool step_sync(struct wal *w)
     return true;
 }
 
+/* Takes files outside the chain out of the marker. A disk that refuses that lets the opening go on. */
+static bool step_marker(struct wal *w)
+{
+    if (w->stopped) {
+        rb_recover_fail(w, w->stopped_err);
+        return false;
+    }
+    rb_wal_newest_step(w);
+    return w->files_step == FILES_IDLE || w->files_again_ns != 0;
+}
+
 /* Reuses, removes or renames files outside the chain. True: there are no more. */
 static bool step_names(struct wal *w)
 {
@@ -387,6 +447,9 @@ static bool step_names(struct wal *w)
             continue;
         } else {
             rb_disk_close(w->options.disk, handle);
+            if (f->serial == w->marker.current || f->serial == w->marker.next) {
+                continue; /* the next opening removes it */
+            }
             err = rb_disk_remove(w->options.disk, &r->op, r->name);
         }
         if (err != RB_OK) {
@@ -554,6 +617,8 @@ static bool run_step(struct wal *w)
         return rb_recover_scan(w) && !r->ahead_op.in_flight;
     case SYNC:
         return step_sync(w);
+    case MARKER:
+        return step_marker(w);
     case NAMES:
         return step_names(w);
     case NEW_FILE:
@@ -607,6 +672,8 @@ void rb_wal_recover_step(struct wal *w)
     }
     if (r->step == PROBE || r->step == SCAN) {
         rb_recover_window_read(w);
+    } else if (r->step == CLEAR_TAIL && r->op.err == RB_ERR_SPACE) {
+        go(r, FIRST_BATCH); /* it copies on write: the log waits for a new file */
     } else if (r->step != NEW_FILE && r->step != FIRST_BATCH && r->step != DONE &&
                r->op.err != RB_OK) {
         rb_recover_fail(w, r->op.err);

@@ -73,6 +73,14 @@ static bool seems_unused(const struct found *f, const uint8_t *block)
     return true;
 }
 
+/* Also the header of a file's previous use counts. */
+static bool tells_of_marker(const uint8_t *block)
+{
+    struct wal_batch_header header;
+    return rb_wal_decode_header(rb_slice_of(block, WAL_HEADER_BYTES), &header) == RB_OK &&
+           (header.flags & WAL_FLAG_MARKER) != 0;
+}
+
 /* Looks for a header in file r->at, in the newest file for all headers. True: done. */
 static bool probe_file(struct wal *w, struct found *f, bool newest)
 {
@@ -89,6 +97,7 @@ static bool probe_file(struct wal *w, struct found *f, bool newest)
         enum rb_err err = rb_recover_header_at(f, bytes, r->offset, &header);
         f->unused = r->offset == 0 ? !r->unreadable && seems_unused(f, bytes)
                                    : f->unused && !r->unreadable && err != RB_OK;
+        r->had_marker = r->had_marker || (r->offset == 0 && tells_of_marker(bytes));
         r->offset += RB_DISK_ALIGN;
         if (err == RB_ERR_UNSUPPORTED) {
             rb_recover_fail(w, err);

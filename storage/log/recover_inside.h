@@ -14,6 +14,7 @@ enum recover_step {
     PROBE,
     SCAN,
     SYNC,
+    MARKER,
     NAMES,
     SYNC_NAMES,
     NEW_FILE,
@@ -75,6 +76,7 @@ struct wal_recover {
     bool reading;                 /* `op` is a read of the window */
     bool narrow, unreadable; /* reading block by block after a failure; a block could not be read */
 
+    bool had_marker;                  /* a header says so */
     uint32_t newest;                  /* in found; SLOT_COUNT: none */
     uint64_t durable, highest, epoch; /* the log's highest durable mark (invariant 2) */
     uint64_t oldest;                  /* of the batches known to be durable */

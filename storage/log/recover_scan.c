@@ -256,6 +256,9 @@ void rb_recover_name_damage(struct wal *w, struct found *f, uint64_t from, uint6
                                     .batches = batches,
                                     .missing_serial = f->file == NULL ? f->serial : 0 };
     rb_wal_base_name(damage.file, f->serial, ".wal");
+    if (f->serial >= SERIAL_UNKNOWN) {
+        strcpy(damage.file, NEWEST_PREFIX "*");
+    }
     rb_wal_damage(w, &damage);
     f->damaged = true;
     if (f->slot != SLOT_NONE) {

@@ -253,7 +253,7 @@ static void fill_header(struct wal *w, struct wal_batch *batch)
         .file_first = file->first,
         .bytes = batch->used,
         .record_count = batch->record_count,
-        .flags = batch->flags,
+        .flags = batch->flags | (w->marker_durable ? WAL_FLAG_MARKER : 0),
         .file_bytes = file->size,
         .first_record = w->stats.records + 1,
     };

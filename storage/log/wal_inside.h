@@ -18,6 +18,8 @@
 #define READS_MAX 256u
 /* of the marker's name (newest.c); it sorts first, so a copy that ends early has it */
 #define NEWEST_PREFIX "0000000000000000.newest-"
+/* Added to a serial, it stands for whichever files a missing marker named. */
+#define SERIAL_UNKNOWN (UINT64_C(1) << 62)
 
 _Static_assert(RB_WAL_FILES_MAX + SPARES_BUSY_MAX + FILES_BEYOND + 2 <= SLOT_COUNT,
                "a slot for every file");
@@ -146,6 +148,13 @@ enum rb_wal_files_step {
     FILES_ZERO,
     FILES_SYNC_WIPED,
     FILES_MARK_NEWEST,
+    FILES_BIND_MARKER, /* the same, but other operations wait until it is durable */
+    FILES_SYNC_MARKER,
+};
+
+/* The serials in the marker's name (newest.c); 0: none. */
+struct wal_marker {
+    uint64_t recorded, current, next;
 };
 
 struct wal_recover; /* recover.c */
@@ -219,9 +228,10 @@ struct wal {
     uint64_t waiting;
 
     /* newest.c */
-    uint64_t recorded_serial; /* of the newest file with durable records; 0: none */
-    uint64_t marker_serial;   /* in the marker's name; 0: there is no marker */
-    uint64_t marking_serial;  /* the same after FILES_MARK_NEWEST */
+    uint64_t recorded_serial;          /* of the newest file with durable records; 0: none */
+    uint64_t missed_serial;            /* stands for it in the marker while a file is missing */
+    struct wal_marker marker, marking; /* now, and after the operation in flight */
+    bool has_marker, marker_durable;
     uint64_t marker_retry_ns;
 
     /* wipe.c */
@@ -290,7 +300,9 @@ void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *su
 void rb_wal_spare_next(struct wal *w);
 
 /* newest.c */
-/** Starts FILES_MARK_NEWEST if that is due, and no operation on files is in flight. */
+/** True while the marker has to change before a file is used, reused or removed. */
+bool rb_wal_newest_blocks(const struct wal *w);
+/** Starts to change the marker if that is due, and no operation on files is in flight. */
 void rb_wal_newest_step(struct wal *w);
 void rb_wal_newest_complete(struct wal *w);
 /** True while the first records of the current file are on their way, and most of it is free. */

@@ -223,7 +223,7 @@ def newest_files(store, home):
     """The newest file with records in a home's log, and those behind it."""
     log = pathlib.Path(store, "jetstream", str(home), "log")
     marker, = log.glob("*.newest-*")
-    return sorted(path for path in log.glob("*.wal") if path.stem >= marker.name[-16:])
+    return sorted(path for path in log.glob("*.wal") if path.stem >= marker.name.split("-")[1])
 
 
 def a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
@@ -249,6 +249,20 @@ def a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
             fill(js, "S", [21])
         if not idle:
             run(binary, "-c", config, "--check-store", store)
+
+
+def a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
+    killed_store(binary, top, "")
+    marker, = (top / "jetstream/0/log").glob("*.newest-*")
+    marker.unlink()
+    expect(".newest-* is missing" in read_only(binary, top, "--check-store", top, code=1), "no finding")
+    for _ in range(2):
+        with server_of(binary, top) as server:
+            expect("home 0 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
+    (top / "jetstream/missing-home-0").unlink()
+    with server_of(binary, top) as server:
+        expect(not health(server), health(server))
+    run(binary, "--check-store", top)
 
 
 @timing.timed
@@ -423,6 +437,7 @@ def cases(binary):
              a_store_is_exported_in_the_middle_of_a_conversion, backups_go_past_a_damaged_message,
              a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
              a_missing_home_is_unhealthy_until_it_is_noted, a_missing_end_of_the_log_is_unhealthy_until_it_is_noted,
+             a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted,
              a_replica_without_the_end_of_its_log_elects_nobody, an_only_replica_without_the_end_of_its_log_is_unhealthy,
              stores_of_earlier_releases_are_exported,
              the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,

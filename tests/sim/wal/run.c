@@ -49,6 +49,7 @@ struct run {
     uint32_t body_max, group_count, busy_permille;
     bool clean; /* the last session was closed in order */
     bool flipped;
+    bool looks_torn; /* the flipped bits may be in batches that no later one calls durable */
     uint64_t
         wiped_below; /* the id of the first write after rb_wal_wipe(); 0: no wipe is under way */
     bool wipes;
@@ -387,7 +388,7 @@ static void drop_all(struct run *r)
     r->rig.on_written = on_written;
     struct model_state empty = { 0 };
     adopt(r, &empty);
-    r->flipped = false;
+    r->flipped = r->looks_torn = false;
 }
 
 static void compare(struct run *r)
@@ -398,7 +399,7 @@ static void compare(struct run *r)
         model_free(&found);
         return;
     }
-    uint64_t from = r->flipped && !r->clean ? 0 : r->acknowledged;
+    uint64_t from = r->flipped && r->looks_torn && !r->clean ? 0 : r->acknowledged;
     uint64_t at = match(r, &found, from);
     struct rb_wal_stats stats;
     rb_wal_stats(r->rig.log, &stats);
@@ -429,7 +430,7 @@ static void compare(struct run *r)
         drop_all(r);
     } else {
         adopt(r, &found);
-        r->flipped = false;
+        r->flipped = r->looks_torn = false;
         r->scarred = r->scarred || stats.damages > 0;
         if (seed_chance(&r->seed, 500)) {
             rb_wal_damage_handled(r->rig.log);
@@ -581,7 +582,7 @@ static void flip(struct run *r)
             seed_trace(&r->seed, "a bit of %s at %llu flips", name, (unsigned long long)at);
             rb_sim_disk_flip(r->rig.disk, name, at, (uint8_t)(1 << seed_below(&r->seed, 8)));
         }
-        r->flipped = true;
+        r->flipped = r->looks_torn = true;
         r->totals->flips++;
     }
 }
@@ -625,7 +626,7 @@ static void end_session(struct run *r)
     }
     if (seed_chance(&r->seed, r->clean ? 400 : 100)) {
         flip(r);
-    } else if (seed_chance(&r->seed, r->clean ? 300 : 50)) {
+    } else if (seed_chance(&r->seed, 300)) {
         lose_files(r);
     }
     r->clean = r->clean && !r->rig.stopped; /* a log whose write fails as it closes has no seal */

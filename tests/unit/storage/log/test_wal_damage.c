@@ -245,53 +245,134 @@ static void the_loss_of_all_files_is_named(void **state)
     assert_int_equal(open_and_miss(f), 0);
 }
 
-/* The marker does not wait for the next file, which is still to be created. */
-static void the_marker_follows_the_first_acknowledgement(void **state)
+static void lose_marker(struct fixture *f)
 {
-    struct fixture *f = *state;
-    write_two_files(f);
-    assert_true(rig_turn(&f->rig));
-    rig_cut(&f->rig, false);
-    lose_from(f, 2);
-    assert_int_equal(open_and_miss(f), 2);
+    char name[RB_DISK_NAME_MAX + 1];
+    snprintf(name, sizeof(name), "%s", rb_sim_disk_name(f->rig.disk, 1));
+    assert_non_null(strstr(name, ".newest-"));
+    assert_true(rb_sim_disk_unlink(f->rig.disk, name));
 }
 
-/* A store of an earlier release has no marker, or one that stayed behind. */
-static void an_opening_brings_the_marker_up_to_date(void **state)
+/* Returns the serial of the file that has this entry. */
+static uint32_t file_of_entry(struct fixture *f, const char *text)
+{
+    const char *name;
+    for (uint32_t i = 0; (name = rb_sim_disk_name(f->rig.disk, i)) != NULL; i++) {
+        uint64_t size = 0;
+        const uint8_t *const bytes = rb_sim_disk_bytes(f->rig.disk, name, &size);
+        if (size > 0 && memmem(bytes, size, text, strlen(text)) != NULL) {
+            return (uint32_t)strtoul(name + strlen("wal/"), NULL, 16);
+        }
+    }
+    fail();
+    return 0;
+}
+
+/* The cut comes in the turn of the acknowledgement, in the first file and in each of the next ones. */
+static void a_file_is_missed_from_its_first_acknowledgement_on(void **state)
+{
+    for (uint32_t run = 0; run < 80; run++) {
+        struct fixture *const f = calloc(1, sizeof(*f));
+        const uint64_t last = 1 + run / 2;
+        rig_init_sim(&f->rig, 2000 + run);
+        assert_int_equal(rig_open(&f->rig), RB_OK);
+        append_some(f, 1, 1, last - 1, 3000);
+        static const char text[3000] = "the last entry";
+        const struct rb_wal_record record = { .kind = RB_WAL_ENTRY,
+                                              .group = 1,
+                                              .term = 1,
+                                              .index = last,
+                                              .body = rb_slice_of(text, sizeof(text)) };
+        struct rb_wal_write *const write = next_write(f);
+        while (f->rig.log->ops->write(f->rig.log, write, &record) != RB_OK) {
+            assert_true(rig_turn(&f->rig));
+        }
+        while (f->rig.written_count < last) {
+            assert_true(rig_turn(&f->rig));
+        }
+        rig_cut(&f->rig, run % 2 == 0);
+        const uint32_t serial = file_of_entry(f, text);
+        lose_from(f, serial);
+        for (int i = 0; i < 2; i++) {
+            assert_true(open_and_miss(f) != 0);
+            rig_cut(&f->rig, true);
+        }
+        rig_deinit(&f->rig);
+        free(f);
+    }
+}
+
+/* Release 0.3.0 reuses the prepared file under a later name, and leaves the marker alone. */
+static void a_marker_that_stayed_behind_raises_no_alarm(void **state)
 {
     struct fixture *f = *state;
-    write_two_files(f);
-    for (int stale = 0; stale < 2; stale++) {
-        rig_close(&f->rig);
-        assert_true(
-            rb_sim_disk_unlink(f->rig.disk, "wal/0000000000000000.newest-0000000000000002"));
-        if (stale) {
-            rb_sim_disk_plant(f->rig.disk, "wal/0000000000000000.newest-0000000000000001", "", 0);
-        }
-        assert_int_equal(open_and_miss(f), 0);
+    append_some(f, 1, 1, 3, 100);
+    while (rig_turn(&f->rig)) {
     }
+    rig_cut(&f->rig, false);
+    char before[RB_DISK_NAME_MAX + 1];
+    snprintf(before, sizeof(before), "%s", rb_sim_disk_name(f->rig.disk, 1));
+    assert_string_equal(before + strlen(before) - 17, "-0000000000000002");
+    (void)rb_sim_disk_unlink(f->rig.disk, "wal/0000000000000003.wal");
+    assert_int_equal(open_and_miss(f), 0);
+    append_some(f, 1, 4, 4, 100);
+    rig_close(&f->rig);
+    assert_null(rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000002.wal", NULL));
+    lose_marker(f);
+    rb_sim_disk_plant(f->rig.disk, before, "", 0);
+    assert_int_equal(open_and_miss(f), 0);
     rig_close(&f->rig);
     lose_from(f, 2);
-    assert_int_equal(open_and_miss(f), 2);
+    assert_true(open_and_miss(f) > 2);
 }
 
-static void a_marker_without_room_holds_nothing_up(void **state)
+static void a_missing_marker_is_named_until_that_is_handled(void **state)
+{
+    struct fixture *f = *state;
+    write_two_files(f);
+    rig_close(&f->rig);
+    lose_from(f, 2);
+    lose_marker(f);
+    const uint64_t first = open_and_miss(f);
+    for (int i = 0; i < 2; i++) {
+        assert_string_equal(f->rig.damages[0].file, "0000000000000000.newest-*");
+        assert_true(first != 0 && info_of(f, 1).in_doubt);
+        rig_cut(&f->rig, false);
+        assert_int_equal(open_and_miss(f), first);
+    }
+    rb_wal_damage_handled(f->rig.log);
+    rig_close(&f->rig);
+    assert_int_equal(open_and_miss(f), 0);
+    rig_close(&f->rig);
+    lose_marker(f);
+    assert_true(open_and_miss(f) > first); /* the owner can tell the two losses apart */
+}
+
+static void a_file_waits_for_a_marker_without_room(void **state)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 3, 100);
     rig_close(&f->rig);
     lose_from(f, 2);
-    assert_int_equal(open_and_miss(f), 0);
-    rb_sim_disk_fail_next(f->rig.disk, RB_DISK_RENAME, RB_ERR_SPACE);
-    for (uint64_t i = 4; i <= 9; i++) {
-        append_some(f, 1, i, i, 100);
+    lose_marker(f);
+    rb_sim_disk_plant(f->rig.disk, "wal/0000000000000000.newest-0000000000000001", "", 0);
+    rig_create(&f->rig);
+    while (rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000002.wal", NULL) == NULL) {
+        assert_true(rig_turn(&f->rig));
     }
+    rb_sim_disk_fail_next(f->rig.disk, RB_DISK_RENAME, RB_ERR_SPACE);
+    while (!f->rig.opened) {
+        assert_true(rig_turn(&f->rig));
+    }
+    assert_true(stats_of(f).full);
+    assert_int_equal(rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000002.wal", NULL)[0], 0);
+    while (rig_turn(&f->rig)) {
+    }
+    append_some(f, 1, 4, 40, 3000);
     assert_false(stats_of(f).full || stats_of(f).stopped);
-    assert_string_equal(rb_sim_disk_name(f->rig.disk, 1),
-                        "wal/0000000000000000.newest-0000000000000001");
-    rig_close(&f->rig);
+    rig_cut(&f->rig, true);
     lose_from(f, 2);
-    assert_int_equal(open_and_miss(f), 2);
+    assert_true(open_and_miss(f) != 0);
 }
 
 static void a_later_version_is_refused(void **state)
@@ -349,9 +430,10 @@ int main(void)
         WITH(a_missing_file_is_named),
         WITH(a_missing_newest_file_is_named_until_that_is_handled),
         WITH(the_loss_of_all_files_is_named),
-        WITH(the_marker_follows_the_first_acknowledgement),
-        WITH(an_opening_brings_the_marker_up_to_date),
-        WITH(a_marker_without_room_holds_nothing_up),
+        cmocka_unit_test(a_file_is_missed_from_its_first_acknowledgement_on),
+        WITH(a_marker_that_stayed_behind_raises_no_alarm),
+        WITH(a_missing_marker_is_named_until_that_is_handled),
+        WITH(a_file_waits_for_a_marker_without_room),
         WITH(a_later_version_is_refused),
         cmocka_unit_test(crashes_at_every_step_keep_what_was_acknowledged),
     };
