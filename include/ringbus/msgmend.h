@@ -14,7 +14,7 @@
 
 /**
  * Somebody will look for the texts of damaged messages. Until then, and after `offered` false,
- * rb_msgstore_get() returns RB_ERR_CORRUPT for them.
+ * rb_msgstore_get() returns RB_ERR_CORRUPT for them. Each offer includes those that were given up.
  */
 void rb_msgmend_offer(struct rb_msgstore *store, bool offered);
 /** The next damaged message from `seq` on whose text is looked for; 0: there is none. */
@@ -25,5 +25,10 @@ uint64_t rb_msgmend_next(const struct rb_msgstore *store, uint64_t seq);
  */
 RB_MUST_CHECK enum rb_err rb_msgmend_put(struct rb_msgstore *store,
                                          const struct rb_message *message);
-/** No copy has it: rb_msgstore_get() returns RB_ERR_CORRUPT until the store is opened again. */
+/**
+ * Makes the texts that were put back durable, in a store without other changes since it was opened: writes its
+ * restored checkpoint again. CHECKPOINTED follows. RB_ERR_BUSY: some have not moved yet; RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_msgmend_save(struct rb_msgstore *store);
+/** No copy has it: rb_msgstore_get() returns RB_ERR_CORRUPT until the next offer. */
 void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq);

@@ -109,6 +109,9 @@ static void tell_waits(struct rb_msgstore *store)
 void rb_msgmend_offer(struct rb_msgstore *store, bool offered)
 {
     store->mends = offered && !store->memory;
+    for (uint32_t i = 0; i < store->damaged_count; i++) {
+        store->damaged[i].hopeless = false;
+    }
     tell_waits(store);
 }
 
@@ -164,6 +167,13 @@ enum rb_err rb_msgmend_put(struct rb_msgstore *store, const struct rb_message *m
     }
     tell_waits(store);
     return RB_OK;
+}
+
+enum rb_err rb_msgmend_save(struct rb_msgstore *store)
+{
+    return store->mended_bytes > 0
+               ? RB_ERR_BUSY
+               : rb_msgstore_checkpoint(store, store->restored_index, store->blob);
 }
 
 void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq)

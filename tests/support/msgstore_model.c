@@ -436,6 +436,11 @@ enum rb_err rb_msgmend_put(struct rb_msgstore *store, const struct rb_message *m
     return RB_ERR_MISSING;
 }
 
+enum rb_err rb_msgmend_save(struct rb_msgstore *store)
+{
+    return RB_ERR_INVALID;
+}
+
 void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq)
 {
 }

@@ -159,6 +159,24 @@ struct rb_js_replica_point {
     uint64_t index, term;
     struct rb_raft_members members;
 };
+#define RB_JS_TERM_END_BYTES 16u
+#define RB_JS_TERM_ENDS_MAX 200u
+/** Index and term of the last committed entry of each of some terms, as a frame and the log have them. */
+struct rb_js_term_ends {
+    size_t len;
+    uint8_t bytes[RB_JS_TERM_ENDS_MAX * RB_JS_TERM_END_BYTES];
+};
+/** Skips ends that are out of order or cut short. */
+void rb_js_term_ends_decode(struct rb_slice body, struct rb_js_term_ends *ret_ends);
+/** Of the terms that ended before an applied entry, as far as the replica knows them. */
+void rb_js_replica_term_ends(const struct rb_js_group *group, uint64_t before,
+                             struct rb_js_term_ends *ret_ends);
+/**
+ * Applies the entries of the own log that a snapshot covers, as far as its point and its sender's `ends` prove
+ * that they are committed. False: call again later.
+ */
+bool rb_js_replica_apply_known(struct rb_js_group *group, const struct rb_js_replica_point *point,
+                               const struct rb_js_term_ends *ends);
 /** RB_ERR_BUSY: a command is suspended, or the group is being opened. */
 RB_MUST_CHECK enum rb_err rb_js_replica_point(const struct rb_js_group *group,
                                               struct rb_js_replica_point *ret_point);
@@ -175,9 +193,10 @@ RB_MUST_CHECK enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
                                                    const struct rb_js_replica_point *point);
 /**
  * The owner's state is that of the snapshot, complete and durable; `applied` moves there. Call it only after
- * restorable() has returned RB_OK in the same turn.
+ * restorable() has returned RB_OK in the same turn. `ends` are the sender's, and may be NULL.
  */
-void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point);
+void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point,
+                           const struct rb_js_term_ends *ends);
 /**
  * A replica receives a snapshot with the place `index`, and will need all entries behind it. They are kept until the
  * log is half full. 0: none does.

@@ -190,7 +190,8 @@ enum rb_err rb_js_replica_restorable(struct rb_js_group *group,
     return rb_js_replica_reserve(r, 0) && rb_js_replica_grow(r) ? RB_OK : RB_ERR_MEMORY;
 }
 
-void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point)
+void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica_point *point,
+                           const struct rb_js_term_ends *ends)
 {
     struct rb_js_replica *r = group->replica;
     rb_js_tail_unstage_all(r);
@@ -201,6 +202,8 @@ void rb_js_replica_restore(struct rb_js_group *group, const struct rb_js_replica
                                                           .term = point->term,
                                                           .members = &point->members });
         rb_assert(err == RB_OK);
+        r->tail.terms_due |=
+            ends != NULL && rb_js_replica_set_terms(r, rb_slice_of(ends->bytes, ends->len));
     } /* else the log has all that follows, which is applied again */
     group->applied = point->index;
     group->committed = point->index > group->committed ? point->index : group->committed;
@@ -248,9 +251,8 @@ static bool may_hold(struct rb_js_replica *r, uint64_t confirmed)
     return r->peers->now_ns < r->held_ns + HOLD_NS;
 }
 
-uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through)
+static uint64_t trim_limit(struct rb_js_replica *r, uint64_t through)
 {
-    struct rb_js_replica *r = group->replica;
     bool tight = rb_js_disk_is_tight(r->peers);
     if (!replica_runs(r)) {
         return 0; /* whether the log has all that it once had is not decided */
@@ -273,4 +275,13 @@ uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t thro
     }
     const uint64_t confirmed = confirmed_by_all(r);
     return confirmed < through && may_hold(r, confirmed) ? confirmed : through;
+}
+
+uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through)
+{
+    through = trim_limit(group->replica, through);
+    if (through > replica_log_info(group).base) {
+        rb_js_replica_keep_terms(group->replica, through);
+    }
+    return through;
 }

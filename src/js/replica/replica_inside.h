@@ -6,7 +6,8 @@
  *   replica_damage.c  damage and snapshots         peers_disk.c     the health of the home's disk
  *   replica_ask.c     the owner's requests         peers_known.c    how far other logs went
  *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
- *   tail*.c, fetch*.c its log                      peers_homes.c    which home has a replica */
+ *   tail*.c, fetch*.c its log                      peers_homes.c    which home has a replica
+ *   terms.c           where its dropped terms ended */
 #pragma once
 
 #include "base/map.h"
@@ -28,6 +29,7 @@ enum rb_js_replica_record {
     RB_JS_STATE_VOTE = 32,    /* key 0: number, term, vote, incarnation */
     RB_JS_STATE_MEMBERS = 33, /* key 0: index and term of their entry, its body */
     RB_JS_STATE_KNOWN = 34,   /* of options.state_group, keys 0 and 1: peers_known.c */
+    RB_JS_STATE_TERMS = 35,   /* key 0: struct rb_js_term_ends */
 };
 
 /* ---------------------------------------------------------------- the log of a group: tail.c */
@@ -49,7 +51,7 @@ struct rb_js_tail {
     /* Records that go to the log before the next entry. */
     uint64_t install_index, install_term; /* a snapshot took the place of all up to here; 0: no */
     uint64_t cut_from;                    /* remove entries from here on; 0: no */
-    bool vote_due, members_due;
+    bool vote_due, members_due, terms_due;
     uint64_t members_index; /* of the entry that the log's record of members names */
 
     uint64_t writes;          /* given to the log; group->io_count of them are in flight */
@@ -135,6 +137,7 @@ struct rb_js_replica {
     size_t raft_bytes; /* less than for RB_JS_MEMBERS_MAX while the members stay */
     struct rb_js_tail tail;
     struct rb_js_damage damage;
+    struct rb_slice term_ends; /* terms.c; from the budget */
     struct rb_timer timer;
     uint64_t timer_ns;  /* raft's */
     uint64_t retry_ns;  /* memory was refused: when it tries again; 0: none was */
@@ -197,6 +200,8 @@ void rb_js_tail_cut(struct rb_js_replica *r, uint64_t from);
 void rb_js_tail_install(struct rb_js_replica *r, uint64_t index, uint64_t term);
 /** Gives waiting records and entries to the log, as far as it accepts them. */
 enum rb_err rb_js_tail_write(struct rb_js_replica *r);
+/** Gives the ends of terms to the log, if that is due. No other record waits for them. */
+void rb_js_tail_write_terms(struct rb_js_replica *r);
 /** What has become durable since the last call; false: nothing. */
 bool rb_js_tail_durable(struct rb_js_replica *r, struct rb_raft_mark *ret_mark);
 /** RB_ERR_BUSY: being read; the group gets a turn then. RB_ERR_CORRUPT: lost. RB_ERR_MISSING. */
@@ -284,6 +289,12 @@ bool rb_js_replica_withholds(struct rb_js_replica *r, uint64_t index, const stru
 void rb_js_replica_ask_snapshot(struct rb_js_replica *r);
 /** rb_js_group_trim() */
 uint64_t rb_js_replica_trim_limit(const struct rb_js_group *group, uint64_t through);
+
+/* terms.c */
+/** Replaces the ends in memory. True: they have changed. */
+bool rb_js_replica_set_terms(struct rb_js_replica *r, struct rb_slice ends);
+/** Call before the log drops the entries up to `through`. */
+void rb_js_replica_keep_terms(struct rb_js_replica *r, uint64_t through);
 
 /* replica_watch.c */
 /** A message came while no leader is known. */

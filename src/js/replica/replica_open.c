@@ -391,8 +391,25 @@ static void validate_log(struct rb_js_replica *r)
 static void next_record(struct rb_js_replica *r, bool lost)
 {
     struct rb_js_opening *opening = r->opening;
-    opening->lost = opening->lost || lost;
-    opening->next = opening->next == RB_JS_STATE_VOTE && opening->known ? RB_JS_STATE_MEMBERS : 0;
+    const bool has_terms =
+        has_state(r->group->options.log, r->group->options.id, RB_JS_STATE_TERMS);
+    if (opening->next == RB_JS_STATE_TERMS) {
+        r->tail.terms_due = lost; /* raft's promises do not rest on them */
+    } else {
+        opening->lost = opening->lost || lost;
+    }
+    opening->next = opening->next == RB_JS_STATE_VOTE && opening->known ? RB_JS_STATE_MEMBERS
+                    : opening->next == RB_JS_STATE_MEMBERS && has_terms ? RB_JS_STATE_TERMS
+                                                                        : 0;
+}
+
+static bool load_record(struct rb_js_replica *r, struct rb_slice body)
+{
+    if (r->opening->next == RB_JS_STATE_TERMS) {
+        (void)rb_js_replica_set_terms(r, body);
+        return true;
+    }
+    return r->opening->next == RB_JS_STATE_VOTE ? load_vote(r, body) : load_members(r, body);
 }
 
 void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read)
@@ -401,8 +418,7 @@ void rb_js_replica_state_read(struct rb_js_replica *r, struct rb_wal_read *read)
     if (rb_js_group_stopped(r->group)) {
         return;
     }
-    if (read->err == RB_OK && !(r->opening->next == RB_JS_STATE_VOTE ? load_vote : load_members)(
-                                  r, read->records[0].body)) {
+    if (read->err == RB_OK && !load_record(r, read->records[0].body)) {
         rb_js_replica_fail(r,
                            "its vote in the log is not known to this version, or another group's");
         return;

@@ -345,10 +345,23 @@ static enum rb_err give_install(struct rb_js_replica *r)
     return err;
 }
 
+void rb_js_tail_write_terms(struct rb_js_replica *r)
+{
+    if (r->tail.terms_due) {
+        const struct rb_wal_record record = { .kind = r->term_ends.len > 0 ? RB_WAL_STATE
+                                                                           : RB_WAL_STATE_REMOVE,
+                                              .type = RB_JS_STATE_TERMS,
+                                              .body = r->term_ends };
+        const enum rb_err err = give_record(r, record);
+        r->tail.terms_due = err != RB_OK && err != RB_ERR_MISSING;
+    }
+}
+
 static enum rb_err write_records(struct rb_js_replica *r)
 {
     struct rb_js_tail *tail = &r->tail;
     enum rb_err err = RB_OK;
+    rb_js_tail_write_terms(r);
     if (tail->install_index != 0 && (err = give_install(r)) == RB_OK) {
         tail->install_index = 0;
     }

@@ -1,7 +1,7 @@
 /* frame.c - the bytes of a frame on the channel of snapshots:
  *
- *   version (1), kind (1), 0 (2), file (4), count (4), 0 (4), cluster, number, view, offset, bytes (8 each)
- *   VIEW:  index, term (8 each), members as in the entry that names them
+ *   version (1), kind (1), 0 (2), file (4), count (4), ends_bytes (4), cluster, number, view, offset, bytes (8 each)
+ *   VIEW:  index, term (8 each), ends of terms if they were asked for, members as in the entry that names them
  *   PIECE: name, with zeroes to 32 bytes; pages (16); the pages that are not all zero
  *   TEXT:  a piece of it
  */
@@ -20,7 +20,7 @@ size_t rb_js_copy_frame_write(const struct frame *frame, uint64_t cluster,
     rb_write_u16(&writer, 0);
     rb_write_u32(&writer, frame->file);
     rb_write_u32(&writer, frame->count);
-    rb_write_u32(&writer, 0);
+    rb_write_u32(&writer, frame->ends_bytes);
     rb_write_u64(&writer, cluster);
     rb_write_u64(&writer, frame->number);
     rb_write_u64(&writer, frame->view);
@@ -77,7 +77,7 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
     (void)rb_read_u16(&reader);
     frame.file = rb_read_u32(&reader);
     frame.count = rb_read_u32(&reader);
-    (void)rb_read_u32(&reader);
+    frame.ends_bytes = rb_read_u32(&reader);
     uint64_t of = rb_read_u64(&reader);
     frame.number = rb_read_u64(&reader);
     frame.view = rb_read_u64(&reader);
@@ -100,7 +100,8 @@ bool rb_js_copy_frame_read(struct rb_slice bytes, uint64_t cluster, struct frame
         return false;
     }
     frame.rest = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
-    if (frame.kind == FRAME_PIECE && !piece_is_good(&frame)) {
+    if (frame.ends_bytes > frame.rest.len ||
+        (frame.kind == FRAME_PIECE && !piece_is_good(&frame))) {
         return false;
     }
     *ret_frame = frame;

@@ -41,7 +41,7 @@
  */
 #define HURRY_NS UINT64_C(60000000000)
 #define LOOK_NS UINT64_C(60000000000) /* for a newer view, which has to be written */
-/* A larger copy is not read before the switch: the log would go on without it. */
+/* While a larger copy is read, the log may go on without it (install.c). */
 #define READ_FIRST_BYTES (UINT64_C(1) << 30)
 #define ALIVE_NS UINT64_C(5000000000)    /* between signs that a replica still works on a view */
 #define PROGRESS_NS UINT64_C(5000000000) /* between lines in the server's log */
@@ -49,7 +49,8 @@
 
 enum frame_kind {
     /*
-     * View 0: for a view; `count` 1: in a hurry; `offset`: the view that the replica has as a whole, 0: none.
+     * View 0: for a view; `count` 1: in a hurry; `offset`: the view that the replica has as a whole, 0: none;
+     * `file` 1: it wants the ends of terms.
      * Else for `count` pieces from `file`, `offset` on; `bytes`: number of this request.
      */
     FRAME_ASK = 1,
@@ -76,7 +77,8 @@ struct frame {
     uint64_t pages[PIECE_PAGES / 64];
     char name[RB_MSGVIEW_NAME_MAX];
     uint64_t index, term; /* VIEW */
-    struct rb_slice rest; /* VIEW: members; PIECE: the pages */
+    uint32_t ends_bytes;  /* VIEW: of the ends of terms, with which `rest` begins */
+    struct rb_slice rest; /* VIEW: those and the members; PIECE: the pages */
 };
 
 /* Pieces are counted from each request on, so that none is missed, though files are left out that the
@@ -99,6 +101,7 @@ struct reader {
     struct rb_home_id end;
     uint32_t file, left; /* pieces that it has asked for */
     bool done;           /* it needs no more */
+    bool wants_ends;     /* of terms; 0.3.0 would refuse a frame with them */
     bool has_before;     /* all files of the view before this one */
     uint32_t at;         /* in `before`: its next file is probably there */
     uint64_t request;    /* its last one, and the pieces sent since */
@@ -152,6 +155,7 @@ enum receiving_state {
     RECEIVING_SYNCS_PARENT, /* the one that has it */
     RECEIVING_OPENS,        /* the store */
     RECEIVING_READS,        /* each message once */
+    RECEIVING_SAVES,        /* the texts that it got from the old store */
     RECEIVING_SWITCHES,
     RECEIVING_ENDS,
 };
@@ -164,6 +168,7 @@ struct rb_js_receiving {
     uint32_t home; /* of `from`, as last known */
     enum receiving_state state;
     struct rb_js_replica_point point;
+    struct rb_js_term_ends ends;
     uint64_t id;       /* of its directory; 0: none yet */
     bool marked;       /* the log says that it is to be removed */
     bool done;         /* the view is not needed any more */
@@ -191,8 +196,10 @@ struct rb_js_receiving {
     struct rb_msgstore *store;
     uint64_t read_seq; /* up to here its messages were read */
     struct rb_msgstore_wait wait, old_wait;
-    bool loads;     /* the stream has tables that are read from the store's state (tables.h) */
-    bool destroyed; /* the store, whose files go with it */
+    uint64_t mended_ns; /* when the copy got a text from the old store last; 0: never */
+    bool saving;        /* its checkpoint is being written */
+    bool loads;         /* the stream has tables that are read from the store's state (tables.h) */
+    bool destroyed;     /* the store, whose files go with it */
 };
 
 /* ---- repair ---- */
@@ -244,6 +251,8 @@ void rb_js_sending_end(struct sending *sending);
 void rb_js_sending_free(struct sending *sending);
 
 /* receive.c */
+/** True if the stream's last snapshot was not enough (HURRY_NS). */
+bool rb_js_receiving_hurries(const struct rb_js_receiving *receiving);
 void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame);
 bool rb_js_receiving_turn(struct rb_js_receiving *receiving);
 uint64_t rb_js_receiving_due(const struct rb_js_receiving *receiving);
@@ -268,5 +277,7 @@ bool rb_js_files_step(struct rb_js_receiving *receiving);
 void rb_js_install_drop(struct rb_js_receiving *receiving);
 /** Reads some messages of the copy. True: there was work. */
 bool rb_js_read_step(struct rb_js_receiving *receiving);
+/** Makes the repairs of the copy durable. True: there was work. */
+bool rb_js_save_step(struct rb_js_receiving *receiving);
 /** The store is open: the stream moves there as soon as it can. True: there was work. */
 bool rb_js_install_step(struct rb_js_receiving *receiving);

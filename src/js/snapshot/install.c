@@ -1,5 +1,6 @@
 /* install.c - reads each message of a snapshot, since the replica that sent it may have damage that nobody has
- * found yet, and the tables of its state; then the stream switches to it, in one turn:
+ * found yet, and the tables of its state. Damaged messages come from the old store and the entries behind it,
+ * and are durable in the copy before those go. Then the stream switches to it, in one turn:
  *
  *   the log: "this directory is to be removed", "that one has the store" --> the group moves there --> the
  *   stream has the new store and its state --> durable: the old files are removed
@@ -102,17 +103,21 @@ bool rb_js_install_step(struct rb_js_receiving *receiving)
         rb_js_store_move(js, group, rb_js_stream_files(stream), receiving->id) != RB_OK) {
         return false;
     }
-    rb_js_replica_restore(&stream->group, &receiving->point);
+    rb_js_replica_restore(&stream->group, &receiving->point, &receiving->ends);
     switch_store(receiving);
     return true;
 }
 
-/* The copy lacks this text: the stream's present store may have it. False: later. */
+/* The copy lacks this text: the stream's present store or its log may have it. False: later. */
 static bool repair_copy(struct rb_js_receiving *receiving, uint64_t seq)
 {
     struct rb_msgstore *old = receiving->stream->store;
     struct rb_message message;
     rb_msgstore_forget(&receiving->wait);
+    if (!rb_js_replica_apply_known(&receiving->stream->group, &receiving->point,
+                                   &receiving->ends)) {
+        return false;
+    }
     enum rb_err err = rb_msgstore_get(old, seq, &receiving->old_wait, &message);
     if (err == RB_ERR_BUSY && rb_msgmend_next(old, seq) != seq) {
         return false;
@@ -121,7 +126,29 @@ static bool repair_copy(struct rb_js_receiving *receiving, uint64_t seq)
     if (err == RB_OK) {
         err = rb_msgmend_put(receiving->store, &message);
     }
-    return err != RB_ERR_FULL && err != RB_ERR_MEMORY;
+    if (err == RB_ERR_FULL || err == RB_ERR_MEMORY) {
+        return false;
+    }
+    if (err == RB_OK) {
+        receiving->mended_ns = receiving->js->now_ns;
+    } else {
+        rb_msgmend_give_up(receiving->store,
+                           seq); /* until the switch, or it would hold up the others */
+    }
+    return true;
+}
+
+bool rb_js_save_step(struct rb_js_receiving *receiving)
+{
+    if (receiving->saving) {
+        return false;
+    }
+    receiving->saving = rb_msgmend_save(receiving->store) == RB_OK;
+    if (!receiving->saving && receiving->js->now_ns > receiving->mended_ns + LOOK_NS) {
+        rb_js_receiving_end(receiving, "its repairs cannot be written");
+        return true;
+    }
+    return receiving->saving;
 }
 
 bool rb_js_read_step(struct rb_js_receiving *receiving)
@@ -131,7 +158,7 @@ bool rb_js_read_step(struct rb_js_receiving *receiving)
         struct rb_message message = { 0 };
         uint64_t seq = rb_msgstore_next(receiving->store, receiving->read_seq + 1);
         if (seq == 0) {
-            receiving->state = RECEIVING_SWITCHES;
+            receiving->state = receiving->mended_ns != 0 ? RECEIVING_SAVES : RECEIVING_SWITCHES;
             return true;
         }
         enum rb_err err = rb_msgstore_get(receiving->store, seq, &receiving->wait, &message);
@@ -145,6 +172,13 @@ bool rb_js_read_step(struct rb_js_receiving *receiving)
     return true;
 }
 
+/* A large copy is read only if the replica gives up messages for it, and not again and again in vain. */
+static bool reads_first(const struct rb_js_receiving *receiving)
+{
+    return receiving->bytes <= READ_FIRST_BYTES ||
+           (receiving->stream->group.last > 0 && !rb_js_receiving_hurries(receiving));
+}
+
 static void opened(struct rb_js_receiving *receiving, enum rb_err err)
 {
     struct rb_slice blob;
@@ -155,7 +189,7 @@ static void opened(struct rb_js_receiving *receiving, enum rb_err err)
                          rb_msgstore_restored(receiving->store, &blob) != receiving->point.index)) {
         err = RB_ERR_CORRUPT;
     }
-    receiving->state = receiving->bytes <= READ_FIRST_BYTES ? RECEIVING_READS : RECEIVING_SWITCHES;
+    receiving->state = reads_first(receiving) ? RECEIVING_READS : RECEIVING_SWITCHES;
     if (err != RB_OK) {
         rb_js_receiving_end(receiving, rb_err_text(err));
     } else {
@@ -169,6 +203,13 @@ void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
     switch (event->kind) {
     case RB_MSGSTORE_OPENED:
         opened(receiving, event->err);
+        break;
+    case RB_MSGSTORE_CHECKPOINTED:
+        if (receiving->state == RECEIVING_SAVES && event->err == RB_OK) {
+            receiving->state = RECEIVING_SWITCHES;
+        } else if (receiving->state == RECEIVING_SAVES) {
+            rb_js_receiving_end(receiving, rb_err_text(event->err));
+        }
         break;
     case RB_MSGSTORE_DAMAGED:
         rb_log_wrn(js->text_log, "JetStream: a snapshot is damaged: %s", event->text);

@@ -1,7 +1,7 @@
 /* receive.c - the replica that needs a snapshot: asks for a view, then for its files, piece by piece.
  *
  *   ASKS --VIEW--> PLACE --written--> MAKES --> FILES --all there--> LOOKS --> SYNCS --> OPENS --> READS
- *     ^                                           |                                   `--> SWITCHES --> ends
+ *     ^                                           |                           `--> SAVES --> SWITCHES --> ends
  *     `------- GONE, or silence for long ---------'
  */
 #include <stdio.h>
@@ -150,13 +150,18 @@ static void send(struct rb_js_receiving *receiving, const struct frame *frame)
                                  frame);
 }
 
+bool rb_js_receiving_hurries(const struct rb_js_receiving *receiving)
+{
+    const uint64_t last_ns = receiving->stream->inside->snapshot_ns;
+    return last_ns != 0 && receiving->begun_ns < last_ns + HURRY_NS;
+}
+
 static void ask_view(struct rb_js_receiving *receiving)
 {
-    uint64_t last_ns = receiving->stream->inside->snapshot_ns;
-    bool hurries = last_ns != 0 && receiving->begun_ns < last_ns + HURRY_NS;
     struct frame frame = { .kind = FRAME_ASK,
                            .number = receiving->number,
-                           .count = receiving->view != 0 || hurries,
+                           .file = 1,
+                           .count = receiving->view != 0 || rb_js_receiving_hurries(receiving),
                            .offset = receiving->view };
     receiving->asked_ns = receiving->js->now_ns;
     send(receiving, &frame);
@@ -207,9 +212,11 @@ static void tell_done(struct rb_js_receiving *receiving)
 static void accept_view(struct rb_js_receiving *receiving, const struct frame *frame)
 {
     struct rb_raft_members members;
+    const struct rb_slice list =
+        rb_slice_of(frame->rest.ptr + frame->ends_bytes, frame->rest.len - frame->ends_bytes);
     bool first = receiving->state == RECEIVING_ASKS;
     if ((!first && receiving->state != RECEIVING_LOOKS) || frame->count == 0 || frame->view == 0 ||
-        rb_raft_members_decode(frame->rest, &members) != RB_OK) {
+        rb_raft_members_decode(list, &members) != RB_OK) {
         return;
     }
     if (frame->view == receiving->view) {
@@ -221,6 +228,7 @@ static void accept_view(struct rb_js_receiving *receiving, const struct frame *f
     receiving->bytes = frame->bytes;
     receiving->tells_idle = frame->file == 1;
     receiving->point = (struct rb_js_replica_point){ frame->index, frame->term, members };
+    rb_js_term_ends_decode(rb_slice_of(frame->rest.ptr, frame->ends_bytes), &receiving->ends);
     receiving->state = first ? RECEIVING_PLACE : RECEIVING_FILES;
     receiving->rounds += !first;
     receiving->file = receiving->left = 0;
@@ -444,6 +452,8 @@ bool rb_js_receiving_turn(struct rb_js_receiving *receiving)
         return rb_js_files_step(receiving);
     case RECEIVING_READS:
         return rb_js_read_step(receiving);
+    case RECEIVING_SAVES:
+        return rb_js_save_step(receiving);
     case RECEIVING_SWITCHES:
         return rb_js_install_step(receiving);
     case RECEIVING_ENDS:

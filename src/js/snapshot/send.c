@@ -150,9 +150,14 @@ static bool renew(struct sending *sending)
     return true;
 }
 
-static void tell_view(struct sending *sending, struct rb_home_id end)
+static void tell_view(struct sending *sending, const struct reader *reader)
 {
-    uint8_t members[RB_RAFT_MEMBERS_BYTES];
+    struct rb_js_term_ends ends = { 0 };
+    uint8_t rest[sizeof(ends.bytes) + RB_RAFT_MEMBERS_BYTES];
+    if (reader->wants_ends) {
+        rb_js_replica_term_ends(&sending->stream->group, sending->point.index, &ends);
+    }
+    memcpy(rest, ends.bytes, ends.len);
     struct frame frame = { .kind = FRAME_VIEW,
                            .number = sending->number,
                            .view = sending->view,
@@ -161,10 +166,12 @@ static void tell_view(struct sending *sending, struct rb_home_id end)
                            .offset = sending->point.members.index,
                            .bytes = sending->bytes,
                            .index = sending->point.index,
-                           .term = sending->point.term };
-    frame.rest = rb_slice_of(members, rb_raft_members_encode(&sending->point.members, members));
+                           .term = sending->point.term,
+                           .ends_bytes = (uint32_t)ends.len };
+    frame.rest = rb_slice_of(
+        rest, ends.len + rb_raft_members_encode(&sending->point.members, rest + ends.len));
     /* lost if there is no space: it will be asked for again */
-    (void)!rb_js_copy_frame_send(sending->stream->account->js, end, &frame);
+    (void)!rb_js_copy_frame_send(sending->stream->account->js, reader->end, &frame);
 }
 
 static void tell_gone(struct rb_js *js, struct rb_home_id to, const struct frame *asked)
@@ -205,9 +212,10 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct 
     } else if (frame->view == 0) {
         sending->hurries = sending->hurries || frame->count > 0;
         reader->left = 0;
+        reader->wants_ends = frame->file == 1;
         reader->has_before = frame->offset != 0 && frame->offset == sending->before_view;
         if (sending->state == SENDING_READY) {
-            tell_view(sending, from);
+            tell_view(sending, reader);
         }
     } else if (frame->file <= rb_msgview_files(sending->stream->store) &&
                frame->offset % PIECE_BYTES == 0) {
@@ -268,7 +276,7 @@ void rb_js_snapshots_viewed(struct rb_js_stream *stream, enum rb_err err)
         sending->bytes += rb_msgview_file(stream->store, i).bytes;
     }
     for (uint32_t i = 0; i < sending->reader_count; i++) {
-        tell_view(sending, sending->readers[i].end);
+        tell_view(sending, &sending->readers[i]);
     }
 }
 

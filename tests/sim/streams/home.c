@@ -252,20 +252,6 @@ static bool all_vote(const struct world *world)
     return leaders == 1 && count >= 3 && count == point.members.count;
 }
 
-/* A repair reads the stores of other replicas, and not the entries that they have yet to apply. */
-static bool others_can_repair(const struct world *world, const struct home *home)
-{
-    const struct home *flipped = world->flipped == 0 ? home : &world->homes[world->flipped - 1];
-    for (uint32_t i = 0; flipped != home && i < world->home_count; i++) {
-        const struct home *other = &world->homes[i];
-        if (other != home && other != flipped &&
-            rb_msgstore_durable_index(other->stream->store) < flipped->harmed_at) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /* One home at a time may have flipped bits that nobody has found yet. The others have what it lacks. */
 void home_harm(struct home *home)
 {
@@ -280,9 +266,6 @@ void home_harm(struct home *home)
             world->homes[i].applied < world->homes[i].harmed_at) {
             return;
         }
-    }
-    if (!others_can_repair(world, home)) {
-        return;
     }
     home->harmed_at = home->applied;
     (void)snprintf(begin, sizeof(begin), "streams/%llu/", (unsigned long long)home->files);

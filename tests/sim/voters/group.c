@@ -320,7 +320,7 @@ static void fetch(struct group *group)
     }
     group->fetched = (struct state){ point.index, from->state.sum };
     if (rb_js_replica_restorable(&group->group, &point) == RB_OK) {
-        rb_js_replica_restore(&group->group, &point);
+        rb_js_replica_restore(&group->group, &point, NULL);
         group->state = group->fetched;
         group->replaced = group->saved;
         group->saved_at = 0; /* what was being written is older */

@@ -682,6 +682,115 @@ static void two_lack_files(void **state)
     publish(w, MESSAGES + 1);
 }
 
+/* The others drop the entries that this server has, have later terms, and get damage in the same message. */
+static void go_on_without(struct world *w, struct server *away)
+{
+    stop(away);
+    cut(w, away, false);
+    servers_run_for(&w->all, 3000);
+    publish(w, MESSAGES + 1);
+    trim(w, false);
+    for (uint32_t i = 1; i < SERVERS; i++) {
+        flip(&w->all.server[(away->number + i) % SERVERS], 50000);
+    }
+    servers_run_for(&w->all, 3000);
+    publish(w, 2 * MESSAGES + 1);
+    trim(w, false);
+}
+
+/* Returns a server that is down. Its log has the first messages, and it does not know that they are committed. */
+static struct server *only_copy_in_a_log(struct world *w)
+{
+    struct server *const away = follower(w);
+    publish(w, 1);
+    go_on_without(w, away);
+    return away;
+}
+
+static void check_all_whole(struct world *w, uint32_t messages)
+{
+    servers_run_for(&w->all, 5000);
+    for (uint32_t i = 0; i < SERVERS; i++) {
+        check_whole(w, &w->all.server[i], messages);
+    }
+}
+
+static void await_snapshot(struct world *w, struct server *server)
+{
+    for (uint32_t ms = 0; !came_as_snapshot(server); ms++) {
+        assert_true(ms < 20000);
+        servers_run(&w->all);
+    }
+}
+
+static size_t stored_term_ends(struct server *server)
+{
+    struct rb_js_term_ends ends;
+    rb_js_replica_term_ends(&replica(server)->group, 0, &ends);
+    return ends.len / RB_JS_TERM_END_BYTES;
+}
+
+static void only_copy_is_not_applied(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = only_copy_in_a_log(w);
+    server_start(away);
+    await_snapshot(w, away);
+    assert_true(stored_term_ends(away) > 0); /* for the snapshots that it may send */
+    check_all_whole(w, 3 * MESSAGES);
+    publish(w, 3 * MESSAGES + 1);
+    servers_run_for(&w->all, 3000);
+    trim(w, false);
+    assert_int_equal(stored_term_ends(away), 0); /* no voter needs them */
+}
+
+static void only_copy_and_a_large_snapshot(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = only_copy_in_a_log(w);
+    struct rb_js_receiving *receiving;
+    server_start(away);
+    for (uint32_t ms = 0; (receiving = receiving_of(away)) == NULL || receiving->bytes == 0; ms++) {
+        assert_true(ms < 10000);
+        servers_run(&w->all);
+    }
+    assert_true(receiving->state < RECEIVING_READS);
+    receiving->bytes += READ_FIRST_BYTES;
+    check_all_whole(w, 3 * MESSAGES);
+}
+
+/* The switch gives up the old store and the entries, so the copy must have the message on its disk by then. */
+static void only_copy_outlives_a_power_cut(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = only_copy_in_a_log(w);
+    server_start(away);
+    await_snapshot(w, away);
+    servers_run_for(&w->all, 50);
+    stop(away);
+    server_start(away);
+    check_all_whole(w, 3 * MESSAGES);
+}
+
+/* The last entry is a purge that no majority had. It is not applied, although its term has committed ones. */
+static void only_copy_before_an_uncommitted_purge(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = servers_stream_leader(&w->all, "S");
+    publish(w, 1);
+    cut(w, away, true);
+    server_wake(away);
+    js_rig_begin(&away->rig);
+    struct rb_js_group *const group = &replica(away)->group;
+    const struct rb_command purge = { .type = RB_COMMAND_PURGE };
+    assert_int_equal(rb_js_group_propose(group, &purge, NULL), RB_OK);
+    servers_run_for(&w->all, 100);
+    assert_int_equal(group->last, group->applied + 1);
+    go_on_without(w, away);
+    server_start(away);
+    check_all_whole(w, 3 * MESSAGES);
+}
+
 /* ---- frames ---- */
 
 static uint8_t bytes[FRAME_HEAD_MAX + 2 * RB_DISK_ALIGN];
@@ -752,6 +861,10 @@ static void bad_pieces(void **state)
     frame.pages[0] = 1; /* one more came */
     write_and_refuse(frame);
     frame = good;
+    frame.kind = FRAME_VIEW;
+    frame.ends_bytes = 2 * RB_DISK_ALIGN + 1;
+    write_and_refuse(frame);
+    frame = good;
     frame.kind = FRAME_IDLE + 1;
     write_and_refuse(frame);
 }
@@ -781,6 +894,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(checkpoint_torn, begin, end),
         cmocka_unit_test_setup_teardown(directory_empty, begin, end),
         cmocka_unit_test_setup_teardown(two_lack_files, begin, end),
+        cmocka_unit_test_setup_teardown(only_copy_is_not_applied, begin, end),
+        cmocka_unit_test_setup_teardown(only_copy_and_a_large_snapshot, begin, end),
+        cmocka_unit_test_setup_teardown(only_copy_outlives_a_power_cut, begin, end),
+        cmocka_unit_test_setup_teardown(only_copy_before_an_uncommitted_purge, begin, end),
         cmocka_unit_test(frames_are_read),
         cmocka_unit_test(bad_pieces),
     };
