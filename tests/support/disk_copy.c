@@ -12,19 +12,21 @@ void disk_copy_take(struct disk_copy *copy, struct rb_disk *disk)
     const char *name;
     copy->count = 0;
     for (uint32_t i = 0; (name = rb_sim_disk_name(disk, i)) != NULL; i++) {
-        uint64_t size = 0;
+        uint64_t size = UINT64_MAX;
         const uint8_t *bytes = rb_sim_disk_bytes(disk, name, &size);
-        if (bytes == NULL || size == 0) {
-            continue; /* a directory, or a file that is being made */
+        if (size == UINT64_MAX) {
+            continue; /* a directory */
         }
         rb_assert(copy->count < DISK_COPY_FILES_MAX);
         struct disk_copy_file *file = &copy->files[copy->count++];
         rb_assert(strlen(name) < sizeof(file->name));
         memcpy(file->name, name, strlen(name) + 1);
         file->size = size;
-        file->bytes = malloc(size);
+        file->bytes = malloc(size + 1);
         rb_assert(file->bytes != NULL);
-        memcpy(file->bytes, bytes, size);
+        if (size > 0) {
+            memcpy(file->bytes, bytes, size);
+        }
     }
 }
 
