@@ -41,21 +41,22 @@ static bool has_reserve(int64_t limit, int64_t used, uint64_t pending_bytes)
     return used + (int64_t)pending_bytes - limit < limit / RESERVE_PARTS;
 }
 
-uint8_t rb_js_letter_flags(const struct rb_js_stream *stream, uint8_t flags)
+uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     const bool memory = stream->config->storage == RB_JS_MEMORY;
     const int64_t replicas = stream->config->num_replicas;
     const uint64_t pending_bytes = stream->group.pending_bytes;
+    uint8_t flags = 0;
     if (has_reserve(rb_js_bytes_limit(stream->account, replicas, memory),
                     rb_js_bytes_used(stream->account, replicas, memory),
                     pending_bytes * (uint64_t)replicas)) {
-        flags &= (uint8_t)~RB_COMMAND_OVER_ACCOUNT;
+        flags |= RB_COMMAND_OVER_ACCOUNT;
     }
     if ((stream->in_memory || !js->shared->out_of_space) &&
         has_reserve(memory ? js->settings->max_memory : js->settings->max_storage,
                     memory ? js->shared->memory : js->shared->storage, pending_bytes)) {
-        flags &= (uint8_t)~RB_COMMAND_NO_ROOM;
+        flags |= RB_COMMAND_NO_ROOM;
     }
     return flags;
 }

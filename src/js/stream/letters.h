@@ -20,9 +20,9 @@
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change);
 /**
- * Gives a letter's flags. Its message frees its room only afterwards, so letters may exceed the limits of
- * account and server by a sixteenth.
+ * Returns the flags for lack of room that do not hold for the next letter. Its message frees its room only afterwards, so
+ * letters may exceed the limits of account and server by a sixteenth.
  */
-uint8_t rb_js_letter_flags(const struct rb_js_stream *stream, uint8_t flags);
+uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream);
 void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome);

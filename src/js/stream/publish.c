@@ -231,7 +231,7 @@ bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
 
 /* Takes the stream offline: a half-applied command cannot be undone, and a replay could give
  * another result. */
-static void give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
+void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
 {
     rb_js_stream_go_offline(stream, "memory was refused while a message was stored");
     rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
@@ -396,7 +396,7 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
     if (rb_msgstore_append(stream->store, &message) != RB_OK ||
         !note_id(stream, headers, message.seq) ||
         !note_lifetime(stream, headers, message.seq, message.time_ns)) {
-        give_up(stream, outcome);
+        rb_js_publish_give_up(stream, outcome);
     } else {
         outcome->seq = message.seq;
         /* A message that keeps its sequence was rolled up in the stream that it comes from. */
@@ -432,7 +432,7 @@ static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command *
     outcome->seq = state.last_seq + 1;
     rb_msgstore_skip_at(stream->store, outcome->seq, stream->inside->clock_ns);
     if (!note_id(stream, headers, outcome->seq)) {
-        give_up(stream, outcome);
+        rb_js_publish_give_up(stream, outcome);
     }
     return true;
 }
@@ -549,7 +549,7 @@ void rb_js_counted_stored(struct rb_js_stream *stream, struct rb_js_counted *cou
     struct rb_js_counter_value now;
     if (outcome->error.code == 0) {
         if (!rb_js_counter_note(stream, counted->command.subject, outcome->seq, &counted->value)) {
-            give_up(stream, outcome);
+            rb_js_publish_give_up(stream, outcome);
         } else if (rb_js_counter_find(stream, counted->command.subject, &now)) {
             outcome->total = now.total;
         }
@@ -562,7 +562,7 @@ static void schedule(struct rb_js_stream *stream, const struct rb_command *comma
 {
     struct rb_js_scheduled scheduled;
     if (!rb_js_schedule_begin(stream, command, headers, &scheduled, outcome)) {
-        give_up(stream, outcome);
+        rb_js_publish_give_up(stream, outcome);
         return;
     }
     rb_js_headers_scan(rb_slice_of(scheduled.command.text.ptr, scheduled.command.header_len),
@@ -571,8 +571,8 @@ static void schedule(struct rb_js_stream *stream, const struct rb_command *comma
     rb_js_schedule_end(stream, &scheduled, outcome);
 }
 
-static void apply(struct rb_js_stream *stream, const struct rb_command *command,
-                  struct rb_js_headers *headers, struct rb_js_outcome *outcome)
+void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command *command,
+                           struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!check_as_published(stream, command, headers, outcome)) {
         return;
@@ -586,102 +586,8 @@ static void apply(struct rb_js_stream *stream, const struct rb_command *command,
     } else { /* restored: the message has the total */
         publish(stream, command, headers, outcome);
         if (outcome->error.code == 0 && !rb_js_counter_note_stored(stream, command, outcome->seq)) {
-            give_up(stream, outcome);
+            rb_js_publish_give_up(stream, outcome);
         }
-    }
-}
-
-/* The message does not follow the last one taken, or there is no room for it: the message has to be
- * sent again. */
-static void ask_again(struct rb_js_outcome *outcome)
-{
-    if (outcome->error.code == 0) {
-        rb_js_error_set(&outcome->error, RB_JS_E_STORE,
-                        "message of another stream is out of order");
-    }
-    outcome->resend = true;
-}
-
-static bool is_want_of_room(const struct rb_js_error *error)
-{
-    return error->code == RB_JS_E_STORE || error->code == RB_JS_E_RESOURCES ||
-           error->code == RB_JS_E_ACCOUNT_RESOURCES;
-}
-
-/* Takes the epochs that follow the first `at` bytes of the command's name. A command without a name voids them. */
-static void note_epochs(struct rb_js_stream *stream, const struct rb_command *command,
-                        const struct rb_js_source_header *key, size_t at)
-{
-    const struct rb_slice name = command->name;
-    if (name.len > at || name.len == 0) {
-        const struct rb_js_epochs epochs = rb_js_epochs_of(
-            name.len > at ? rb_slice_of(name.ptr + at + 1, name.len - at - 1) : name);
-        rb_js_place_set_epochs(&stream->inside->places, key, &epochs);
-    }
-}
-
-/* Applies a message of a mirror or a restore: command->value is the last sequence that must be
- * there, 0: any. */
-static void apply_kept(struct rb_js_stream *stream, const struct rb_command *command,
-                       struct rb_js_headers *headers, struct rb_js_outcome *outcome)
-{
-    struct rb_msgstore_state state;
-    struct rb_js_source_header source;
-    rb_msgstore_state(stream->store, &state);
-    if (command->seq <= state.last_seq ||
-        (command->value != 0 && command->value != state.last_seq)) {
-        ask_again(outcome);
-        return;
-    }
-    bool sourced = rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) &&
-                   rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source);
-    apply(stream, command, headers,
-          outcome); /* from here on `headers` may point into a freed copy */
-    struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
-    struct rb_slice name = command->name;
-    (void)rb_slice_next_part(&name, '\0', &mirror.identity);
-    source.time_ns = command->time_ns;
-    source.approximate = true;
-    if (outcome->error.code != 0) {
-        ask_again(outcome);
-    } else if ((sourced && !rb_js_place_set(&stream->inside->places, &source)) ||
-               (mirror.identity.len > 0 && !rb_js_place_set(&stream->inside->places, &mirror))) {
-        give_up(stream, outcome);
-    } else {
-        note_epochs(stream, command, &mirror, mirror.identity.len);
-    }
-}
-
-/* Applies a message of a source: command->value is the position that the source must have. A command
- * of release 0.3.0 has no times, and passes a message that is refused for good. */
-static void apply_sourced(struct rb_js_stream *stream, const struct rb_command *command,
-                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
-{
-    struct rb_js_places *places = &stream->inside->places;
-    struct rb_js_source_header source;
-    if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
-        !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source)) {
-        ask_again(outcome);
-        return;
-    }
-    struct rb_js_source_header place = source;
-    struct rb_reader times = rb_reader_over(command->name);
-    const bool timed = command->name.len > 0;
-    const uint64_t before_ns = rb_read_u64(&times);
-    source.time_ns = rb_read_u64(&times);
-    source.bound_ns = timed ? 0 : stream->inside->clock_ns;
-    rb_js_place_get(places, &place);
-    if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
-        ask_again(outcome);
-        return;
-    }
-    apply(stream, command, headers, outcome);
-    if (timed ? outcome->error.code != 0 : is_want_of_room(&outcome->error)) {
-        ask_again(outcome);
-    } else if (!rb_js_place_set(places, &source)) {
-        give_up(stream, outcome);
-    } else {
-        note_epochs(stream, command, &source, RB_JS_SOURCE_TIMES_BYTES);
     }
 }
 
@@ -723,14 +629,14 @@ void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *c
     if ((command->flags & RB_COMMAND_FAST) != 0) {
         rb_js_fast_apply(stream, command, &headers, outcome);
     } else if ((command->flags & RB_COMMAND_KEEP_SEQ) != 0) {
-        apply_kept(stream, command, &headers, outcome);
+        rb_js_copied_apply(stream, command, &headers, outcome);
     } else if ((command->flags & RB_COMMAND_SOURCED) != 0) {
-        apply_sourced(stream, command, &headers, outcome);
+        rb_js_sourced_apply(stream, command, &headers, outcome);
     } else if ((command->flags & RB_COMMAND_MARKER) == 0 ||
                rb_js_schedule_is(stream, &headers, command->value)) {
-        apply(stream, command, &headers, outcome);
+        rb_js_check_and_store(stream, command, &headers, outcome);
     } else {
-        ask_again(outcome); /* from a schedule that was replaced */
+        rb_js_ask_again(outcome); /* from a schedule that was replaced */
     }
 }
 

@@ -58,6 +58,11 @@ struct rb_js_trial {
  */
 void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *command,
                        struct rb_js_outcome *outcome, struct rb_js_trial *ret_trial);
+/** Runs all checks, and stores a message that passes them. */
+void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command *command,
+                           struct rb_js_headers *headers, struct rb_js_outcome *outcome);
+/** Takes the stream offline, because memory was refused. */
+void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome);
 /** Stores a message, enforces limits, tells consumers and republishes. */
 void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
                  struct rb_js_headers *headers, struct rb_js_outcome *outcome);
@@ -75,6 +80,19 @@ void rb_js_counted_stored(struct rb_js_stream *stream, struct rb_js_counted *cou
  * its result does not depend on other messages.
  */
 void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *command,
+                         struct rb_js_headers *headers, struct rb_js_outcome *outcome);
+
+/* copied.c */
+/** The message does not follow the last one taken, or there is no room for it: its sender has to repeat it. */
+void rb_js_ask_again(struct rb_js_outcome *outcome);
+/** Applies a message of a mirror or a restore: command->value is the last sequence that must be there, 0: any. */
+void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *command,
+                        struct rb_js_headers *headers, struct rb_js_outcome *outcome);
+/**
+ * Applies a message of a source: command->value is the position that the source must have. A command of release 0.3.0
+ * has no times, and passes a message that is refused for good.
+ */
+void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
 /* republish.c */

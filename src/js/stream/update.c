@@ -71,12 +71,11 @@ void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *
                           struct rb_js_change *change)
 {
     struct rb_command copy = *command;
-    const uint8_t allowed =
-        copy.type == RB_COMMAND_LETTER ? rb_js_letter_flags(stream, UINT8_MAX) : UINT8_MAX;
+    const uint8_t excused = copy.type == RB_COMMAND_LETTER ? rb_js_letter_excuses(stream) : 0;
     if ((copy.flags & RB_COMMAND_KEEP_SEQ) == 0) {
         rb_js_stream_stamp(stream, &copy);
     }
-    copy.flags &= allowed;
+    copy.flags &= (uint8_t)~excused;
     propose(stream, &copy, change);
 }
 

@@ -1,0 +1,90 @@
+/* copied.c - applies the messages of mirrors, sources and restores, and moves their positions (source/source.h). */
+#include "js/stream/publish.h"
+
+void rb_js_ask_again(struct rb_js_outcome *outcome)
+{
+    if (outcome->error.code == 0) {
+        rb_js_error_set(&outcome->error, RB_JS_E_STORE,
+                        "message of another stream is out of order");
+    }
+    outcome->resend = true;
+}
+
+static bool is_want_of_room(const struct rb_js_error *error)
+{
+    return error->code == RB_JS_E_STORE || error->code == RB_JS_E_RESOURCES ||
+           error->code == RB_JS_E_ACCOUNT_RESOURCES;
+}
+
+/* Takes the epochs that follow the first `at` bytes of the command's name. A command without a name voids them. */
+static void note_epochs(struct rb_js_stream *stream, const struct rb_command *command,
+                        const struct rb_js_source_header *key, size_t at)
+{
+    const struct rb_slice name = command->name;
+    if (name.len > at || name.len == 0) {
+        const struct rb_js_epochs epochs = rb_js_epochs_of(
+            name.len > at ? rb_slice_of(name.ptr + at + 1, name.len - at - 1) : name);
+        rb_js_place_set_epochs(&stream->inside->places, key, &epochs);
+    }
+}
+
+void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *command,
+                        struct rb_js_headers *headers, struct rb_js_outcome *outcome)
+{
+    struct rb_msgstore_state state;
+    struct rb_js_source_header source;
+    rb_msgstore_state(stream->store, &state);
+    if (command->seq <= state.last_seq ||
+        (command->value != 0 && command->value != state.last_seq)) {
+        rb_js_ask_again(outcome);
+        return;
+    }
+    bool sourced = rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) &&
+                   rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source);
+    rb_js_check_and_store(stream, command, headers, outcome);
+    /* From here on `headers` may point into a freed copy. */
+    struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
+    struct rb_slice name = command->name;
+    (void)rb_slice_next_part(&name, '\0', &mirror.identity);
+    source.time_ns = command->time_ns;
+    source.approximate = true;
+    if (outcome->error.code != 0) {
+        rb_js_ask_again(outcome);
+    } else if ((sourced && !rb_js_place_set(&stream->inside->places, &source)) ||
+               (mirror.identity.len > 0 && !rb_js_place_set(&stream->inside->places, &mirror))) {
+        rb_js_publish_give_up(stream, outcome);
+    } else {
+        note_epochs(stream, command, &mirror, mirror.identity.len);
+    }
+}
+
+void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
+                         struct rb_js_headers *headers, struct rb_js_outcome *outcome)
+{
+    struct rb_js_places *places = &stream->inside->places;
+    struct rb_js_source_header source;
+    if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
+        !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source)) {
+        rb_js_ask_again(outcome);
+        return;
+    }
+    struct rb_js_source_header place = source;
+    struct rb_reader times = rb_reader_over(command->name);
+    const bool timed = command->name.len > 0;
+    const uint64_t before_ns = rb_read_u64(&times);
+    source.time_ns = rb_read_u64(&times);
+    source.bound_ns = timed ? 0 : stream->inside->clock_ns;
+    rb_js_place_get(places, &place);
+    if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
+        rb_js_ask_again(outcome);
+        return;
+    }
+    rb_js_check_and_store(stream, command, headers, outcome);
+    if (timed ? outcome->error.code != 0 : is_want_of_room(&outcome->error)) {
+        rb_js_ask_again(outcome);
+    } else if (!rb_js_place_set(places, &source)) {
+        rb_js_publish_give_up(stream, outcome);
+    } else {
+        note_epochs(stream, command, &source, RB_JS_SOURCE_TIMES_BYTES);
+    }
+}
