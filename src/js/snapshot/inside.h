@@ -194,7 +194,8 @@ struct rb_js_receiving {
     char directory[RB_JS_DIRECTORY_MAX], name[RB_JS_DIRECTORY_MAX + RB_MSGVIEW_NAME_MAX];
     struct rb_js_store_owner owner;
     struct rb_msgstore *store;
-    uint64_t read_seq; /* up to here its messages were read */
+    uint64_t read_seq, read_last_seq; /* up to here its messages were read; are to be read */
+    struct rb_js_seq_range repaired;  /* from the first to the last text of the old store */
     struct rb_msgstore_wait wait, old_wait;
     uint64_t mended_ns; /* when the copy got a text from the old store last; 0: never */
     bool saving;        /* its checkpoint is being written */

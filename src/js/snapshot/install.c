@@ -46,6 +46,7 @@ static void switch_store(struct rb_js_receiving *receiving)
         js->api.rebuild_meta(js);
     }
     stream->inside->snapshot_ns = js->now_ns;
+    stream->inside->snapshot_repaired = receiving->repaired;
     if (err == RB_OK) {
         rb_log_inf(js->text_log,
                    RB_JS_STREAM_TEXT
@@ -130,6 +131,8 @@ static bool repair_copy(struct rb_js_receiving *receiving, uint64_t seq)
         return false;
     }
     if (err == RB_OK) {
+        const uint64_t first_seq = receiving->repaired.first_seq;
+        receiving->repaired = (struct rb_js_seq_range){ first_seq == 0 ? seq : first_seq, seq };
         receiving->mended_ns = receiving->js->now_ns;
     } else {
         rb_msgmend_give_up(receiving->store,
@@ -157,7 +160,7 @@ bool rb_js_read_step(struct rb_js_receiving *receiving)
     for (uint32_t i = 0; i < READS_MAX && bytes < READ_BYTES_MAX; i++) {
         struct rb_message message = { 0 };
         uint64_t seq = rb_msgstore_next(receiving->store, receiving->read_seq + 1);
-        if (seq == 0) {
+        if (seq == 0 || seq > receiving->read_last_seq) {
             receiving->state = receiving->mended_ns != 0 ? RECEIVING_SAVES : RECEIVING_SWITCHES;
             return true;
         }
@@ -172,11 +175,16 @@ bool rb_js_read_step(struct rb_js_receiving *receiving)
     return true;
 }
 
-/* A large copy is read only if the replica gives up messages for it, and not again and again in vain. */
-static bool reads_first(const struct rb_js_receiving *receiving)
+/* A large copy is read only if the replica gives up messages for it. If the log has overtaken the last one, only the
+ * part that needed repairs is read again: the sender does not know of its damage, and sends it once more. */
+static struct rb_js_seq_range range_to_read(const struct rb_js_receiving *receiving)
 {
-    return receiving->bytes <= READ_FIRST_BYTES ||
-           (receiving->stream->group.last > 0 && !rb_js_receiving_hurries(receiving));
+    const struct rb_js_stream *stream = receiving->stream;
+    if (receiving->bytes > READ_FIRST_BYTES &&
+        (stream->group.last == 0 || rb_js_receiving_hurries(receiving))) {
+        return stream->inside->snapshot_repaired;
+    }
+    return (struct rb_js_seq_range){ 1, UINT64_MAX };
 }
 
 static void opened(struct rb_js_receiving *receiving, enum rb_err err)
@@ -189,7 +197,10 @@ static void opened(struct rb_js_receiving *receiving, enum rb_err err)
                          rb_msgstore_restored(receiving->store, &blob) != receiving->point.index)) {
         err = RB_ERR_CORRUPT;
     }
-    receiving->state = reads_first(receiving) ? RECEIVING_READS : RECEIVING_SWITCHES;
+    const struct rb_js_seq_range range = range_to_read(receiving);
+    receiving->read_seq = range.first_seq == 0 ? 0 : range.first_seq - 1;
+    receiving->read_last_seq = range.last_seq;
+    receiving->state = RECEIVING_READS;
     if (err != RB_OK) {
         rb_js_receiving_end(receiving, rb_err_text(err));
     } else {

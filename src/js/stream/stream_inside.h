@@ -175,6 +175,11 @@ struct rb_js_parts {
     uint64_t index; /* of the last one's entry */
 };
 
+/** Both are 0 in an empty one. */
+struct rb_js_seq_range {
+    uint64_t first_seq, last_seq;
+};
+
 struct rb_js_stream_inside {
     bool damaged;                    /* the store reported damage since it was opened */
     bool leaves;                     /* home/move.c has the stream */
@@ -214,6 +219,7 @@ struct rb_js_stream_inside {
     uint64_t grown_index; /* grow.c: the last command that was applied before that; 0: saved */
     uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
     uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
+    struct rb_js_seq_range snapshot_repaired; /* in that one (snapshot/install.c) */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
     struct rb_js_replica_point *view_point; /* where a view of the store is; lent by its reader */
     /* the store's figures as last added to the sums of account and server */

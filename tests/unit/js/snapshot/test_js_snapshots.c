@@ -744,19 +744,42 @@ static void only_copy_is_not_applied(void **state)
     assert_int_equal(stored_term_ends(away), 0); /* no voter needs them */
 }
 
-static void only_copy_and_a_large_snapshot(void **state)
+static struct rb_js_receiving *make_snapshot_large(struct world *w, struct server *server)
 {
-    struct world *w = *state;
-    struct server *const away = only_copy_in_a_log(w);
     struct rb_js_receiving *receiving;
-    server_start(away);
-    for (uint32_t ms = 0; (receiving = receiving_of(away)) == NULL || receiving->bytes == 0; ms++) {
+    for (uint32_t ms = 0; (receiving = receiving_of(server)) == NULL || receiving->bytes == 0;
+         ms++) {
         assert_true(ms < 10000);
         servers_run(&w->all);
     }
     assert_true(receiving->state < RECEIVING_READS);
     receiving->bytes += READ_FIRST_BYTES;
+    return receiving;
+}
+
+static void only_copy_and_a_large_snapshot(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = only_copy_in_a_log(w);
+    server_start(away);
+    (void)make_snapshot_large(w, away);
     check_all_whole(w, 3 * MESSAGES);
+}
+
+/* The others still do not know of their damage. */
+static void only_copy_and_a_second_large_snapshot(void **state)
+{
+    struct world *w = *state;
+    struct server *const away = only_copy_in_a_log(w);
+    server_start(away);
+    await_snapshot(w, away);
+    cut(w, away, true);
+    servers_run_for(&w->all, 12000);
+    publish(w, 3 * MESSAGES + 1);
+    trim(w, false);
+    cut(w, away, false);
+    assert_true(rb_js_receiving_hurries(make_snapshot_large(w, away)));
+    check_all_whole(w, 4 * MESSAGES);
 }
 
 /* The switch gives up the old store and the entries, so the copy must have the message on its disk by then. */
@@ -896,6 +919,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(two_lack_files, begin, end),
         cmocka_unit_test_setup_teardown(only_copy_is_not_applied, begin, end),
         cmocka_unit_test_setup_teardown(only_copy_and_a_large_snapshot, begin, end),
+        cmocka_unit_test_setup_teardown(only_copy_and_a_second_large_snapshot, begin, end),
         cmocka_unit_test_setup_teardown(only_copy_outlives_a_power_cut, begin, end),
         cmocka_unit_test_setup_teardown(only_copy_before_an_uncommitted_purge, begin, end),
         cmocka_unit_test(frames_are_read),
