@@ -35,9 +35,7 @@ static uint32_t filter_count(const struct rb_js_source_config *source)
 
 static struct rb_slice nth_filter(const struct rb_js_source_config *source, uint32_t n)
 {
-    const struct rb_js_transform *items = source->subject_transforms.items;
-    const struct rb_slice given =
-        source->subject_transforms.count > 0 ? items[n].src : source->filter_subject;
+    const struct rb_slice given = rb_js_source_filter(source, n);
     return given.len > 0 ? given : RB_S(">");
 }
 
@@ -269,11 +267,6 @@ static uint64_t confirmed_seq(const struct rb_natsstore_reading *reading,
     return lowest;
 }
 
-static bool has_one_input(const struct rb_js_stream_config *config)
-{
-    return config->subjects.count == 0 && config->sources.count == 1;
-}
-
 /* Invariant 4. The source skips the messages in doubt up to `skipped_seq`; UINT64_MAX: all. */
 static void say_doubt(const struct rb_natsstore_reading *reading, const struct doubt *doubt,
                       uint64_t skipped_seq)
@@ -349,7 +342,7 @@ static bool settle_with_origin(struct rb_natsstore_reading *reading,
     uint64_t skipped_seq = 0;
     if (confirmed == UINT64_MAX && !rb_natsstore_configured(origin, "retention", "workqueue")) {
         skipped_seq = reading->config->retention == RB_JS_WORKQUEUE ? doubt->last_seq
-                      : has_one_input(reading->config)              ? doubt->counted_seq
+                      : rb_js_has_one_input(reading->config)        ? doubt->counted_seq
                                                                     : 0;
     }
     say_doubt(reading, doubt, skipped_seq);
@@ -370,7 +363,8 @@ static bool settle_without_origin(struct rb_natsstore_reading *reading, uint32_t
                                                        .value = index,
                                                        .time_ns = (uint64_t)doubt->until_ns });
     }
-    const bool counts = may_skip && position->identity_len > 0 && has_one_input(reading->config);
+    const bool counts =
+        may_skip && position->identity_len > 0 && rb_js_has_one_input(reading->config);
     const uint64_t skipped_seq = counts ? position->seq + doubt->count : 0;
     say_doubt(reading, doubt, skipped_seq);
     return move_to(reading, position, skipped_seq);

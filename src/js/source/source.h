@@ -34,6 +34,7 @@ struct rb_js_source_header {
     uint64_t time_ns;  /* of that message at the origin; 0: unknown. The header does not have it */
     bool approximate;  /* the time is that of the message's copy */
     uint64_t bound_ns; /* without a time: the copy had that message by then; 0: unknown */
+    bool loose;        /* that is the time of a checkpoint, not of the message's copy */
 };
 /** The key under which a mirror keeps the identity of its origin. No stream has that name. */
 #define RB_JS_MIRROR_KEY                                                                           \
@@ -55,6 +56,14 @@ bool rb_js_source_key(const struct rb_js_source_config *config, struct rb_arena 
 /** True if both have the same origin, filters and destinations. */
 bool rb_js_source_keys_equal(const struct rb_js_source_header *a,
                              const struct rb_js_source_header *b);
+
+static inline bool rb_js_has_one_input(const struct rb_js_stream_config *config)
+{
+    return config->subjects.count == 0 && config->sources.count == 1;
+}
+
+/** A source has one filter for each transform, or else its filter_subject, which may be empty. */
+struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, uint32_t n);
 
 /* source_rules.c */
 enum rb_js_source_role { RB_JS_MIRROR, RB_JS_SOURCE };

@@ -57,6 +57,7 @@ void rb_js_held_compare(struct rb_js_source *source)
     }
     history->found = (struct rb_js_source_run){ 0 };
     history->comparison = RB_JS_COMPARING;
+    history->found_ns = 0;
     history->differs = false;
 }
 
@@ -69,8 +70,11 @@ static bool completes(struct rb_js_source *source, const struct rb_message *mess
     struct rb_js_source_header from;
     if (block.len == 0 ||
         !rb_js_source_header_parse(rb_header_get(block, RB_S("Nats-Stream-Source")), &from) ||
-        !rb_js_source_keys_equal(&from, &source->key) || from.seq < held->first_seq ||
-        from.seq > held->last_seq) {
+        !rb_js_source_keys_equal(&from, &source->key) || from.seq < held->first_seq) {
+        return false;
+    }
+    history->found_ns = from.seq >= held->last_seq ? message->time_ns : history->found_ns;
+    if (from.seq > held->last_seq) {
         return false;
     }
     if (from.seq <= history->found.last_seq) { /* the source has gone back with its origin before */

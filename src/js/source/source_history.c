@@ -13,7 +13,8 @@
  *    messages as new for that reason alone, it looks for them in its own stream. New messages may have the content of old
  *    ones, so only those with Nats-Msg-Id count as found.
  * 5. A position of release 0.3.0 or of nats-server has no time. Held messages then also count as repeats if they are older
- *    than the position, unless the stream has others in their place. Workers may have removed them.
+ *    than the copy of the position's message, unless the stream has others in their place. Workers may have removed them.
+ *    If other inputs hide when that copy was made, only a copy that the stream still has can show it.
  * 6. A consumer without confirmations starts behind the position's time, at a foreign epoch, or at the beginning where a
  *    proof is needed.
  */
@@ -31,17 +32,31 @@ struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source
 }
 
 /* Invariant 5. */
-static bool holds_older(const struct rb_js_source_history *history)
+static bool holds_older(const struct rb_js_source_history *history, uint64_t than_ns)
 {
-    return (history->time_ns == 0 || history->approximate) &&
-           history->held.last_ns <= history->bound_ns + SKEW_NS;
+    return (history->time_ns == 0 || history->approximate) && than_ns != 0 &&
+           history->held.last_ns <= than_ns + SKEW_NS;
+}
+
+static bool is_on_this_server(const struct rb_js_source *source)
+{
+    return source->config->external == NULL && rb_js_source_js(source)->meta == NULL;
+}
+
+/* Invariant 5. An origin in the same store cannot have started from an old copy alone. */
+static bool has_loose_bound(const struct rb_js_source *source,
+                            const struct rb_js_source_header *place)
+{
+    return !is_on_this_server(source) && !rb_js_has_one_input(source->stream->config) &&
+           !place->approximate && (place->bound_ns == 0 || place->loose);
 }
 
 /* Invariants 4 and 5. */
 static void take_comparison(struct rb_js_source_history *history)
 {
-    if (history->comparison == RB_JS_COMPARED_SAME ||
-        (history->comparison == RB_JS_COMPARED_MISSING && holds_older(history))) {
+    const bool older = holds_older(history, history->loose ? history->found_ns : history->bound_ns);
+    if ((history->comparison == RB_JS_COMPARED_SAME && (older || !history->held.lacks_id)) ||
+        (history->comparison == RB_JS_COMPARED_MISSING && older)) {
         history->proven_seq = history->held.last_seq;
         history->proven_ns = history->held.last_ns;
     } else {
@@ -66,7 +81,9 @@ void rb_js_history_begin(struct rb_js_source *source)
     history->approximate = place.approximate;
     if (history->bound_ns == 0) {
         const uint64_t bound_ns = place.approximate ? place.time_ns : place.bound_ns;
-        history->bound_ns = bound_ns != 0 ? bound_ns : state.last_ns;
+        const bool tighter = bound_ns == 0 || (state.last_ns != 0 && state.last_ns < bound_ns);
+        history->bound_ns = tighter ? state.last_ns : bound_ns;
+        history->loose = has_loose_bound(source, &place);
     }
     history->held = (struct rb_js_source_run){ 0 };
     history->fresh |= history->replaced && place.time_ns == 0;
@@ -79,10 +96,8 @@ static uint64_t latest_ns(const struct rb_js_source *source)
     if (!history->approximate) {
         return history->time_ns;
     }
-    const bool one_clock =
-        source->config->external == NULL && rb_js_source_js(source)->meta == NULL;
     /* Clocks may be further apart, and under the same identity the sequence is the better guide. */
-    return !history->replaced ? 0 : history->time_ns + (one_clock ? 0 : SKEW_NS);
+    return !history->replaced ? 0 : history->time_ns + (is_on_this_server(source) ? 0 : SKEW_NS);
 }
 
 static bool is_foreign(const struct rb_js_source_history *history, uint64_t seq)
@@ -172,7 +187,8 @@ bool rb_js_history_settle(struct rb_js_source *source)
         return true;
     }
     if (needs_proof(source) || source->role == RB_JS_MIRROR ||
-        (source->history.held.lacks_id && !holds_older(&source->history))) {
+        (source->history.held.lacks_id &&
+         !holds_older(&source->history, source->history.bound_ns))) {
         (void)start_over(source);
     } else { /* invariant 4 */
         rb_js_held_compare(source);

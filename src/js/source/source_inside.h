@@ -60,11 +60,13 @@ struct rb_js_source_history {
     struct rb_js_source_run held;   /* messages that may be repeats, and have no proof yet */
     struct rb_js_fork fork;         /* by the epochs of the last answer */
     uint64_t bound_ns;              /* the copy had the position's message by then */
+    bool loose;                     /* the stream's other inputs may have set that time */
     uint64_t proven_seq, proven_ns; /* the last message that a comparison has found */
     enum rb_js_comparison comparison;
     uint64_t compared_seq;         /* of the stream, where the comparison goes on; 0: nowhere */
     struct rb_js_source_run found; /* by the comparison so far */
-    bool differs;                  /* it has found other messages from the held sequences */
+    uint64_t found_ns; /* of its last copy from the last held sequence or a higher one */
+    bool differs;      /* it has found other messages from the held sequences */
 };
 
 enum rb_js_source_state {

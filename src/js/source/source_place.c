@@ -1,9 +1,12 @@
 /* source_place.c - positions of sources, by the request to the origin.
  *
- * A checkpoint has the details of a position as further positions, which release 0.3.0 keeps without using them. The
- * key of a detail has another word, its sequence is a time, and its identity is the sequence that the detail is of.
+ * Release 0.3.0 knows only a position's key, sequence and identity. So a checkpoint stores each further detail as an
+ * extra position, which that release keeps without using it. Its key is the position's key and a word, its sequence
+ * field holds a time, and its identity field holds the position's sequence. The detail is void if that has changed.
  *
- *   at, by, until   the time of the position, the time of its copy, a time by which the copy was made
+ *   at              the time of the position's message at the origin
+ *   by, until       the time of that message's copy: from a backup; from a command without times
+ *   before          the stream's clock in the first checkpoint that had the position without a time
  *   epochs DIGITS   the stream's clock. If that has moved, release 0.3.0 has stored messages, and the epochs are void
  */
 #include <string.h>
@@ -17,7 +20,7 @@ struct rb_js_place {
     uint64_t seq, time_ns, bound_ns;
     uint64_t epochs_ns; /* the clock with which a checkpoint has the epochs */
     struct rb_js_epochs epochs;
-    bool approximate;
+    bool approximate, loose;
     uint32_t key_len, identity_len;
     uint8_t text[]; /* key, then IDENTITY_MAX bytes for the identity */
 };
@@ -117,6 +120,7 @@ void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_head
     key->time_ns = place->time_ns;
     key->approximate = place->approximate;
     key->bound_ns = place->bound_ns;
+    key->loose = place->loose;
     key->identity = rb_slice_of(place->text + place->key_len, place->identity_len);
 }
 
@@ -171,6 +175,7 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
     place->time_ns = header->time_ns;
     place->approximate = header->approximate;
     place->bound_ns = header->bound_ns;
+    place->loose = header->loose;
     place->identity_len = (uint32_t)header->identity.len;
     if (header->identity.len > 0) {
         memcpy(place->text + place->key_len, header->identity.ptr, header->identity.len);
@@ -218,8 +223,9 @@ static void load_detail(struct rb_js_places *places, const struct rb_js_source_h
     if (rb_slice_equal(word, RB_S("epochs"))) {
         place->epochs = rb_js_epochs_parse(rest);
         place->epochs_ns = saved->seq;
-    } else if (rb_slice_equal(word, RB_S("until"))) {
+    } else if (rb_slice_equal(word, RB_S("until")) || rb_slice_equal(word, RB_S("before"))) {
         place->bound_ns = saved->seq;
+        place->loose = rb_slice_equal(word, RB_S("before"));
     } else {
         place->time_ns = saved->seq;
         place->approximate = rb_slice_equal(word, RB_S("by"));
@@ -244,7 +250,8 @@ void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, str
             save_detail(place, place->time_ns, place->approximate ? RB_S(" by") : RB_S(" at"),
                         RB_S(""), out);
         } else if (place->bound_ns != 0) {
-            save_detail(place, place->bound_ns, RB_S(" until"), RB_S(""), out);
+            save_detail(place, place->bound_ns, place->loose ? RB_S(" before") : RB_S(" until"),
+                        RB_S(""), out);
         }
         if (place->epochs.len > 0) {
             save_detail(place, clock_ns, RB_S(" epochs "), rb_js_epochs_print(&place->epochs, text),
@@ -284,6 +291,7 @@ void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns)
         }
         if (place->time_ns == 0 && place->bound_ns == 0 && place->text[0] != '.') {
             place->bound_ns = clock_ns;
+            place->loose = true;
         }
     }
 }

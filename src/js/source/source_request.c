@@ -59,7 +59,7 @@ static void name_consumer(struct rb_js_source *source)
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
-static struct rb_slice nth_filter(const struct rb_js_source_config *config, uint32_t n)
+struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, uint32_t n)
 {
     if (config->subject_transforms.count == 0) {
         return config->filter_subject;
@@ -70,7 +70,7 @@ static struct rb_slice nth_filter(const struct rb_js_source_config *config, uint
 
 struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config)
 {
-    const struct rb_slice filter = nth_filter(config, 0);
+    const struct rb_slice filter = rb_js_source_filter(config, 0);
     return (struct rb_js_source_header){ .origin = RB_S("."),
                                          .filter = config->name,
                                          .destination = filter.len > 0 ? filter : RB_S(">") };
@@ -107,12 +107,12 @@ static void put_filters(struct rb_out *out, const struct rb_js_source_config *co
     if (count > 1) {
         for (uint32_t i = 0; i < count; i++) {
             rb_out_put(out, i == 0 ? RB_S(",\"filter_subjects\":[") : RB_S(","));
-            rb_out_string(out, nth_filter(config, i));
+            rb_out_string(out, rb_js_source_filter(config, i));
         }
         rb_out_put(out, RB_S("]"));
-    } else if (nth_filter(config, 0).len > 0) {
+    } else if (rb_js_source_filter(config, 0).len > 0) {
         rb_out_put(out, RB_S(",\"filter_subject\":"));
-        rb_out_string(out, nth_filter(config, 0));
+        rb_out_string(out, rb_js_source_filter(config, 0));
     }
 }
 
@@ -158,7 +158,7 @@ static struct rb_slice api_of(const struct rb_js_source *source)
 
 static void put_subject(struct rb_out *out, const struct rb_js_source *source, uint32_t form)
 {
-    struct rb_slice filter = nth_filter(source->config, 0);
+    struct rb_slice filter = rb_js_source_filter(source->config, 0);
     rb_out_put(out, api_of(source));
     if (source->config->consumer != NULL) {
         rb_out_put(out, RB_S(".CONSUMER.RESET."));

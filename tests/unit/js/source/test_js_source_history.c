@@ -16,6 +16,7 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define ORIGIN "{\"name\":\"O\",\"external\":{\"api\":\"far\",\"deliver\":\"back\"}}"
 #define SOURCE "{\"name\":\"C\",\"sources\":[" ORIGIN "]}"
+#define BESIDE_A_SUBJECT "{\"name\":\"C\",\"subjects\":[\"c\"],\"sources\":[" ORIGIN "]}"
 #define MIRROR "{\"name\":\"C\",\"mirror\":" ORIGIN "}"
 #define LATE 59u /* the origin's clock, in the seconds that its messages have as times */
 
@@ -464,8 +465,7 @@ static void a_position_without_time_repeats_no_finished_job(void **state)
 static void a_position_without_time_does_not_grow_younger(void **state)
 {
     struct origin *o = *state;
-    js_rig_make(o->rig, "{\"name\":\"C\",\"subjects\":[\"c\"],\"sources\":[" ORIGIN "]}");
-    copy_ten_without_times(state, NULL);
+    copy_ten_without_times(state, BESIDE_A_SUBJECT);
     const uint32_t upgrade_s = (uint32_t)(o->rig->js->wall_ns / SECOND_NS);
     for (uint32_t i = 0; i < 3; i++) {
         js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":");
@@ -482,6 +482,48 @@ static void a_position_without_time_does_not_grow_younger(void **state)
         assert_true(i == 1 || confirmed(o) == 0);
     }
     assert_int_equal(count(o), 4);
+}
+
+/* Before the upgrade the origin starts from an old copy, and stores messages that look like the copied ones. The stream
+ * stores one of its own later, and removes its first `removed_count`. Returns how many messages the source adds. */
+static uint64_t copied_after_an_upgrade(void **state, uint32_t removed_count, bool restored)
+{
+    struct origin *o = copy_ten_without_times(state, BESIDE_A_SUBJECT);
+    const uint32_t copied_s = (uint32_t)(o->rig->js->wall_ns / SECOND_NS);
+    char purge[32];
+    o->rig->wall_offset_ns += 100 * SECOND_NS;
+    js_rig_expect(o->rig, "c", NULL, "own", "\"seq\":11");
+    (void)snprintf(purge, sizeof(purge), "{\"seq\":%u}", removed_count + 1);
+    js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, purge, "\"purged\":");
+    for (uint32_t i = 0; i < 2; i++) { /* the first checkpoint has no bound, the second has */
+        js_rig_close(o->rig);
+        js_rig_forget(o->rig);
+        js_rig_open(o->rig);
+        js_rig_expect(o->rig, "c", NULL, "own", "\"seq\"");
+    }
+    const uint64_t before = count(o);
+    for (uint32_t i = 0; i < 2; i++) {
+        grant(o);
+        deliver(o, 5, 7, restored ? copied_s + 50 : copied_s - 50);
+        assert_int_equal(confirmed(o), i == 0 ? 0 : 7);
+        assert_true(i == 1 || confirmed(o) == 0);
+    }
+    return count(o) - before;
+}
+
+static void other_inputs_hide_no_new_messages(void **state)
+{
+    assert_int_equal(copied_after_an_upgrade(state, 10, true), 3);
+}
+
+static void other_inputs_hide_no_new_messages_with_equal_content(void **state)
+{
+    assert_int_equal(copied_after_an_upgrade(state, 1, true), 3);
+}
+
+static void a_later_copy_proves_the_repeats_beside_other_inputs(void **state)
+{
+    assert_int_equal(copied_after_an_upgrade(state, 9, false), 0);
 }
 
 /* Its clock is right by now, but not its message with the position's sequence. */
@@ -627,6 +669,9 @@ int main(void)
         WITH(a_counter_is_tried_with_its_total),
         WITH(equal_content_without_ids_is_no_proof),
         WITH(a_position_without_time_does_not_grow_younger),
+        WITH(other_inputs_hide_no_new_messages),
+        WITH(other_inputs_hide_no_new_messages_with_equal_content),
+        WITH(a_later_copy_proves_the_repeats_beside_other_inputs),
         WITH(another_message_with_the_last_numbers_is_no_copy),
         WITH(a_restarted_origin_shows_its_position_before_it_delivers),
         WITH(a_refusal_is_not_passed_by_way_of_the_former_position),
