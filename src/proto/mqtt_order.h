@@ -10,6 +10,8 @@
 #define RB_MQTT_INBOX "$MQTT.JSA." /* the reply subjects of sessions begin with it */
 #define RB_MQTT_DIGITS 16          /* of a number: hexadecimal, in lower case */
 #define RB_MQTT_MARK '~'
+/** A member of a consumer's info for a session. True: each possible leader knows these numbers. */
+#define RB_MQTT_FENCED "fenced"
 /** Ends the reply subject of a write: the mark, then the four numbers. */
 #define RB_MQTT_ORDER_LEN (1 + 4 * RB_MQTT_DIGITS)
 

@@ -401,6 +401,9 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     if (rb_js_consumer_has_settings(consumer)) { /* others answer as nats-server does */
         rb_js_write_consumer_why(&out, consumer);
     }
+    if (rb_js_mqtt_fences(consumer->stream, request->reply)) {
+        rb_out_put(&out, RB_S(",\"" RB_MQTT_FENCED "\":true"));
+    }
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

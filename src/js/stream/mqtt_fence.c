@@ -120,6 +120,12 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
     return true;
 }
 
+bool rb_js_mqtt_fences(const struct rb_js_stream *stream, struct rb_slice reply)
+{
+    return rb_js_is_mqtt_stream(stream) && rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
+           rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
+}
+
 bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply)
 {
     const struct rb_js_consumer_config *config = consumer->config;

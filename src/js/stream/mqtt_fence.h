@@ -26,6 +26,8 @@ static inline bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct
     return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
 }
 
+/** True if a session asks, and each replica would apply rb_js_mqtt_keeps() as the leader. */
+bool rb_js_mqtt_fences(const struct rb_js_stream *stream, struct rb_slice reply);
 /** True if a session asks to delete the consumer of a shared subscription that a member listens to, or has used
  * since the time that the reply subject has as its number. */
 bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice reply);

@@ -32,6 +32,7 @@ enum {
     RB_MQTT_E_NOT_LEADER = 10009,
     RB_MQTT_E_CONSUMER_IN_USE = 10013,
     RB_MQTT_E_NO_CONSUMER = 10014,
+    RB_MQTT_E_NO_MESSAGE = 10037,
     RB_MQTT_E_STREAM_IN_USE = 10058,
     RB_MQTT_E_NO_STREAM = 10059,
     RB_MQTT_E_WRONG_SEQUENCE = 10071,
@@ -158,7 +159,7 @@ static inline const struct rb_mqtt_options *rb_mqtt_options(const struct rb_core
 }
 
 /** True if a stream's leader may be a nats-server or of release 0.3.0. It stays true. */
-static inline bool rb_mqtt_js_needs_marks(const struct rb_mqtt_js *js)
+static inline bool rb_mqtt_js_may_meet_old_leader(const struct rb_mqtt_js *js)
 {
     return js->far || js->remote || !js->core->options.info.jetstream || js->core->cluster.met_old;
 }
@@ -201,6 +202,15 @@ void rb_mqtt_js_store_with(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, st
 /** Reads the first messages from `seq` on that match `filter`: one, and more within `bytes_max`. */
 void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call);
+/**
+ * Asks the leader whether a message from `seq` on matches `filter`; the answer's `error` is RB_MQTT_E_NO_MESSAGE if none
+ * does. A get is no proof of that, because a lagging follower of a nats-server may answer it.
+ */
+void rb_mqtt_js_find(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
+                     uint64_t seq, const struct rb_mqtt_call *call);
+/** Takes that answer for the sequences behind a get's last message. RB_MQTT_RETRY: the get has missed one. */
+enum rb_mqtt_result rb_mqtt_js_missed(struct rb_mqtt_js *js, enum rb_mqtt_stream stream,
+                                      const struct rb_mqtt_answer *answer);
 /** Removes the messages that match `filter`, up to `last_seq`; 0: all. */
 void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                       uint64_t last_seq, const struct rb_mqtt_call *call);

@@ -244,7 +244,7 @@ static void take_document(struct rb_mqtt_request *request, struct rb_slice body,
     if (answer.document == NULL || passes(answer.error)) {
         put_off(request, answer.document == NULL ? RB_S("its answer is no JSON") : description);
     } else {
-        if (error != NULL) {
+        if (error != NULL && answer.error != RB_MQTT_E_NO_MESSAGE) {
             answer.result = conflicts(answer.error) ? RB_MQTT_RETRY : RB_MQTT_REFUSED;
             request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM;
             explain(request->js, request->stream, description);
@@ -528,6 +528,26 @@ void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb
         &(struct rb_mqtt_request){
             .js = js, .call = *call, .kind = RB_MQTT_GET, .stream = (uint8_t)stream },
         "DIRECT.GET", NULL, &body);
+}
+
+void rb_mqtt_js_find(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
+                     uint64_t seq, const struct rb_mqtt_call *call)
+{
+    struct rb_out body = { .budget = js->core->budget };
+    rb_out_printf(&body, "{\"seq\":%llu,\"next_by_subj\":", (unsigned long long)seq);
+    rb_mqtt_js_put_subject(js, &body, stream, filter);
+    rb_out_put(&body, RB_S("}"));
+    rb_mqtt_js_ask(js, "STREAM.MSG.GET", stream, NULL, &body, call);
+}
+
+enum rb_mqtt_result rb_mqtt_js_missed(struct rb_mqtt_js *js, enum rb_mqtt_stream stream,
+                                      const struct rb_mqtt_answer *answer)
+{
+    if (answer->result != RB_MQTT_DONE || answer->error == RB_MQTT_E_NO_MESSAGE) {
+        return answer->result;
+    }
+    explain(js, stream, RB_S("a follower lags"));
+    return RB_MQTT_RETRY;
 }
 
 void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,

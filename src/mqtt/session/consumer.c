@@ -1,7 +1,8 @@
 /* consumer.c - the push consumers on the stream of QoS 1 and 2 messages.
  *
  *   own:     CREATE -> READY          DELETE -> GONE
- *   shared:  JOIN -> CREATE -> READY  QUIT -> LOOK -> COUNT -> DELETE -> RECOUNT -> RECREATE -> GONE
+ *   shared:  JOIN -> [AWAIT] -> CREATE -> READY
+ *            QUIT -> LOOK -> COUNT -> [ANNOUNCE -> COUNT] -> DELETE -> RECOUNT -> RECREATE -> [RETRACT] -> GONE
  *
  * 1. Each connection gives a session's own consumers another deliver subject. JetStream then sends
  *    what is not acknowledged first and in order, and nothing more to the connection before.
@@ -14,6 +15,9 @@
  *    delivery comes before it.
  * 5. The deliver subject ends with a number of the session's writer. The leader takes only a higher
  *    one, so a late CREATE cannot take the consumer from its next owner.
+ * 6. A nats-server or release 0.3.0 deletes without a condition. There the last member stores a
+ *    notice before it counts, and a new member stores its note before it looks for notices, so one of
+ *    them sees the other. A notice expires, and stays until then if its DELETE may still arrive.
  */
 #include "mqtt/session/session.h"
 
@@ -27,6 +31,9 @@
 #define SHARED_QUEUE "mqtt"
 #define PUBREL_PREFIX RB_S("$MQTT_PUBREL_")
 #define REQUESTS_MAX 16 /* of one step */
+#define NOTE_BYTES (RB_MQTT_CONSUMER_NAME_MAX + RB_NUID_LEN + 32)
+#define NOTICE_HEADER RB_S("NATS/1.0\r\nNats-TTL: 120\r\n\r\n")
+#define NOTICE_FRESH_NS (20000 * RB_MQTT_MS_NS) /* a DELETE leaves only so soon after its notice */
 
 static void name_shared(const struct rb_mqtt_sub *sub, char out[RB_MQTT_CONSUMER_NAME_MAX])
 {
@@ -240,17 +247,34 @@ void rb_mqtt_consumer_free(struct rb_mqtt_consumer *consumer)
 
 /* Requests */
 
-static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consumer)
+/* Invariant 6. */
+static bool lacks_notice(const struct rb_mqtt_consumer *consumer)
 {
+    const struct rb_mqtt_js *js = &consumer->session->account->js;
+    return consumer->shared.len > 0 && !consumer->fenced && rb_mqtt_js_may_meet_old_leader(js) &&
+           (consumer->announced_ns == 0 ||
+            js->core->now_ns > consumer->announced_ns + NOTICE_FRESH_NS);
+}
+
+/* `found`: the answer to a count has a member. */
+static enum rb_mqtt_consumer_step next_step(const struct rb_mqtt_consumer *consumer, bool found)
+{
+    const enum rb_mqtt_consumer_step last =
+        consumer->announced_ns != 0 && !consumer->in_doubt ? RB_MQTT_RETRACT : RB_MQTT_GONE;
     switch ((enum rb_mqtt_consumer_step)consumer->step) {
+    case RB_MQTT_JOIN:
+        return rb_mqtt_js_may_meet_old_leader(&consumer->session->account->js) ? RB_MQTT_AWAIT
+                                                                               : RB_MQTT_CREATE;
     case RB_MQTT_COUNT:
-        return !consumer->has_members ? RB_MQTT_DELETE
-               : consumer->in_doubt   ? RB_MQTT_RECREATE
-                                      : RB_MQTT_GONE;
+        return !found ? RB_MQTT_DELETE : consumer->in_doubt ? RB_MQTT_RECREATE : last;
+    case RB_MQTT_ANNOUNCE:
+        return RB_MQTT_COUNT;
     case RB_MQTT_DELETE:
         return consumer->shared.len > 0 ? RB_MQTT_RECOUNT : RB_MQTT_GONE;
     case RB_MQTT_RECOUNT:
-        return consumer->has_members ? RB_MQTT_RECREATE : RB_MQTT_GONE;
+        return found ? RB_MQTT_RECREATE : last;
+    case RB_MQTT_RECREATE:
+        return last;
     default:
         return (enum rb_mqtt_consumer_step)(consumer->step + 1);
     }
@@ -293,15 +317,22 @@ static uint64_t time_of(const json_t *info)
 static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_consumer *consumer = item;
+    const bool found = answer->result == RB_MQTT_DONE && answer->error != RB_MQTT_E_NO_MESSAGE;
     const bool gone =
         (consumer->step == RB_MQTT_DELETE || consumer->step == RB_MQTT_LOOK) &&
         (answer->error == RB_MQTT_E_NO_CONSUMER || answer->error == RB_MQTT_E_NO_STREAM);
     if (consumer->step == RB_MQTT_LOOK && (gone || answer->result == RB_MQTT_DONE)) {
         consumer->looked_ns = time_of(answer->document);
+        consumer->fenced = json_is_true(json_object_get(answer->document, RB_MQTT_FENCED));
         consumer->step = gone ? RB_MQTT_RECOUNT : RB_MQTT_COUNT;
+    } else if (consumer->step == RB_MQTT_AWAIT && found) {
+        struct rb_mqtt_js *js = &consumer->session->account->js;
+        (void)snprintf(js->why, sizeof(js->why), "another server deletes the consumer %s",
+                       consumer->name);
+        return RB_MQTT_RETRY;
     } else if (answer->result == RB_MQTT_DONE || answer->error == RB_MQTT_E_CONSUMER_EXISTS ||
                gone) {
-        consumer->step = (uint8_t)next_step(consumer);
+        consumer->step = (uint8_t)next_step(consumer, found);
         if (consumer->step == RB_MQTT_READY) {
             note_state(consumer, answer->document);
         }
@@ -316,11 +347,6 @@ static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *ans
         return answer->result;
     }
     return RB_MQTT_DONE;
-}
-
-static void found_member(void *item, uint64_t seq, const struct rb_mqtt_message *message)
-{
-    ((struct rb_mqtt_consumer *)item)->has_members = true;
 }
 
 static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt_call *call)
@@ -347,21 +373,49 @@ static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt
     rb_mqtt_js_ask(js, "CONSUMER.DURABLE.CREATE", RB_MQTT_MESSAGES, consumer->name, &body, call);
 }
 
+/* The key of a member's note or of a notice, or the filter for all of them. Each notice has a key of its own, so that
+ * only its writer removes it. */
+static struct rb_slice note_of(const struct rb_mqtt_consumer *consumer, bool all,
+                               char out[NOTE_BYTES])
+{
+    const bool notice = consumer->step == RB_MQTT_AWAIT || consumer->step == RB_MQTT_ANNOUNCE ||
+                        consumer->step == RB_MQTT_RETRACT;
+    const int len = snprintf(out, NOTE_BYTES, "%s%s.%s", consumer->name, notice ? "_ends" : "",
+                             all ? "*" : consumer->token);
+    if (notice && !all) {
+        (void)snprintf(out + len, NOTE_BYTES - (size_t)len, "_%llu",
+                       (unsigned long long)consumer->number);
+    }
+    return rb_slice_text(out);
+}
+
 static void send_request(struct rb_mqtt_consumer *consumer)
 {
     struct rb_mqtt_js *js = &consumer->session->account->js;
     struct rb_mqtt_call call = rb_mqtt_call_of(consumer->session, consumer, answered);
-    const bool counts = consumer->step == RB_MQTT_COUNT || consumer->step == RB_MQTT_RECOUNT;
-    char note[RB_MQTT_INBOX_MAX];
-    (void)snprintf(note, sizeof(note), "%s.%s", consumer->name, counts ? "*" : consumer->token);
+    if (consumer->step == RB_MQTT_DELETE && lacks_notice(consumer)) {
+        consumer->step = RB_MQTT_ANNOUNCE;
+    }
+    if (consumer->step == RB_MQTT_ANNOUNCE) {
+        if (consumer->announced_ns == 0) {
+            consumer->number = rb_mqtt_writer_next(&consumer->session->writer);
+        }
+        consumer->announced_ns = js->core->now_ns;
+    }
+    const bool counts = consumer->step == RB_MQTT_COUNT || consumer->step == RB_MQTT_RECOUNT ||
+                        consumer->step == RB_MQTT_AWAIT;
+    char bytes[NOTE_BYTES];
+    const struct rb_slice note = note_of(consumer, counts, bytes);
     if (counts) {
-        call.found = found_member;
-        rb_mqtt_js_get(js, RB_MQTT_SESSIONS, rb_slice_text(note), 1, 1, &call);
-    } else if (consumer->step == RB_MQTT_JOIN) {
-        rb_mqtt_js_store(js, RB_MQTT_SESSIONS, rb_slice_text(note),
-                         &(struct rb_mqtt_message){ .payload = RB_S("") }, &call);
-    } else if (consumer->step == RB_MQTT_QUIT) {
-        rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, rb_slice_text(note), 0, &call);
+        rb_mqtt_js_find(js, RB_MQTT_SESSIONS, note, 1, &call);
+    } else if (consumer->step == RB_MQTT_JOIN || consumer->step == RB_MQTT_ANNOUNCE) {
+        const struct rb_slice header = consumer->step == RB_MQTT_JOIN ? RB_S("") : NOTICE_HEADER;
+        rb_mqtt_js_store(
+            js, RB_MQTT_SESSIONS, note,
+            &(struct rb_mqtt_message){ .payload = header, .header_len = (uint32_t)header.len },
+            &call);
+    } else if (consumer->step == RB_MQTT_QUIT || consumer->step == RB_MQTT_RETRACT) {
+        rb_mqtt_js_purge(js, RB_MQTT_SESSIONS, note, 0, &call);
     } else if (consumer->step == RB_MQTT_LOOK) {
         rb_mqtt_js_ask(js, "CONSUMER.INFO", RB_MQTT_MESSAGES, consumer->name, &(struct rb_out){ 0 },
                        &call);

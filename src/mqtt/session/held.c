@@ -9,6 +9,7 @@
  * 2. Connected subscribers get it from the owner whose purge has removed the copy, hence once at most. If the answer
  *    to that purge was lost, an owner that has stored the copy and is not replaced knows that it was its own.
  * 3. A purge names the last sequence, so a late one leaves the next owner's copies alone.
+ * 4. A PUBREL without a copy is completed at once. So a session has read all copies only when the leader says so.
  */
 #include "mqtt/session/inbound.h"
 
@@ -183,14 +184,31 @@ static void found_held(void *item, uint64_t seq, const struct rb_mqtt_message *s
     }
 }
 
+/* Invariant 4. */
+static enum rb_mqtt_result held_checked(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    session->held_seq = answer->error == RB_MQTT_E_NO_MESSAGE ? 0 : session->held_seq;
+    return rb_mqtt_js_missed(&session->account->js, RB_MQTT_HELD, answer);
+}
+
 static enum rb_mqtt_result held_read(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
-    if (answer->result == RB_MQTT_DONE && session->requests.result == RB_MQTT_DONE &&
-        !answer->more) {
+    struct rb_mqtt_js *js = &session->account->js;
+    uint8_t key[RB_MQTT_HELD_KEY_MAX];
+    if (answer->result != RB_MQTT_DONE || session->requests.result != RB_MQTT_DONE ||
+        answer->more) {
+        return answer->result;
+    }
+    if (rb_mqtt_js_may_meet_old_leader(js)) {
+        const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, held_checked);
+        rb_mqtt_js_find(js, RB_MQTT_HELD, rb_mqtt_held_key(session, ALL_IDS, key),
+                        session->held_seq, &call);
+    } else {
         session->held_seq = 0;
     }
-    return answer->result;
+    return RB_MQTT_DONE;
 }
 
 void rb_mqtt_held_load(struct rb_mqtt_session *session)

@@ -34,10 +34,24 @@ static void found(void *item, uint64_t seq, const struct rb_mqtt_message *messag
     session->unreadable = session->record == NULL && rb_mqtt_body(message).len > 0;
 }
 
+static enum rb_mqtt_result checked(void *item, const struct rb_mqtt_answer *answer)
+{
+    struct rb_mqtt_session *session = item;
+    session->loaded = answer->error == RB_MQTT_E_NO_MESSAGE;
+    return rb_mqtt_js_missed(&session->account->js, RB_MQTT_SESSIONS, answer);
+}
+
+/* An old record fails a claim. But it would make an owner delete its consumers, as one that was replaced. */
 static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
+    struct rb_mqtt_js *js = &session->account->js;
     session->loaded = answer->result == RB_MQTT_DONE;
+    if (session->loaded && session->unsure && rb_mqtt_js_may_meet_old_leader(js)) {
+        const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, checked);
+        rb_mqtt_js_find(js, RB_MQTT_SESSIONS, rb_slice_text(session->hash), session->record_seq + 1,
+                        &call);
+    }
     return answer->result;
 }
 

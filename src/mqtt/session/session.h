@@ -260,16 +260,19 @@ struct rb_mqtt_sub {
 };
 
 enum rb_mqtt_consumer_step {
-    RB_MQTT_JOIN, /* a shared one: the session notes itself as a member */
+    RB_MQTT_JOIN,  /* a shared one: the session notes itself as a member */
+    RB_MQTT_AWAIT, /* the end of another session's notice of deletion */
     RB_MQTT_CREATE,
     RB_MQTT_READY,
     RB_MQTT_DENIED,
     RB_MQTT_QUIT, /* a shared one: the session removes its note */
     RB_MQTT_LOOK,
     RB_MQTT_COUNT,
+    RB_MQTT_ANNOUNCE, /* the session stores a notice of deletion, and counts again */
     RB_MQTT_DELETE,
     RB_MQTT_RECOUNT, /* a member may have joined meanwhile */
     RB_MQTT_RECREATE,
+    RB_MQTT_RETRACT, /* it removes the notice */
     RB_MQTT_GONE,
 };
 
@@ -282,12 +285,14 @@ struct rb_mqtt_consumer {
     char token[RB_NUID_LEN + 1];  /* of a shared one, names the member */
     char name[RB_MQTT_CONSUMER_NAME_MAX];
     uint64_t next_number; /* the consumer sequence of its next delivery; 0: not known yet */
-    uint64_t number;    /* of the writer, in the subject of an own one's deliveries; 0: none yet */
-    uint64_t awaited;   /* messages that were waiting when the session resumed, and have not come */
-    uint64_t last_seq;  /* of its last delivery */
-    uint64_t looked_ns; /* of a shared one: the leader's time at LOOK */
+    uint64_t number;   /* of the writer, in an own one's deliver subject or a notice; 0: none yet */
+    uint64_t awaited;  /* messages that were waiting when the session resumed, and have not come */
+    uint64_t last_seq; /* of its last delivery */
+    uint64_t looked_ns;    /* of a shared one: the leader's time at LOOK */
+    uint64_t announced_ns; /* monotonic, of the last ANNOUNCE; 0: there was none */
     uint8_t step;
-    bool memory, has_members;
+    bool memory;
+    bool fenced;   /* the leader refuses a DELETE if a member has come since LOOK */
     bool in_doubt; /* a DELETE has had no answer */
     bool behind;   /* it had more messages at its last delivery */
 };

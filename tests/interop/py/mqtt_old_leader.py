@@ -4,6 +4,7 @@
   mqtt_old_leader.py --server PATH [--only TEXT]
 """
 
+import concurrent.futures
 import functools
 import os
 import sys
@@ -14,9 +15,9 @@ import server as servers
 import timing
 from checks import Failed, Skipped, expect
 from mqtt_cluster import ACCOUNT, again, wait_ready
-from mqtt_faults import spy
+from mqtt_faults import consumers, spy
 from mqtt_servers import fields, hear
-from mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, V5, ack, same
+from mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack, same
 from ports import free_ports
 from relay import Relay
 
@@ -84,6 +85,65 @@ def stalled_link(t):
         pass
     client.end()
     expect_no_harm(t, second, sub)
+
+
+def join_during_a_delete(t):
+    """The last member's server has found the group empty, and its request to delete the consumer is late."""
+    hub, port = hub_of(t, 1)
+    link = t.enter_context(Relay(port))
+    first, second, nats = edge_of(t, link.port, "first"), edge_of(t, port, "second"), t.nats(node=hub)
+    link.stall_at = b".CONSUMER.DELETE."
+    t.client(node=first).subscribe("$share/g/jobs", 1).disconnect()
+    expect(timing.until(lambda: link.stall_at is None), "the consumer is not deleted")
+    joiner, requests = t.session(node=second), spy(nats, "$JS.API.*.*.*.>")
+    joiner.send(V5.subscribe([("$share/g/jobs", 1)], 1))
+    for _ in range(2):
+        same(hear(nats, requests).subject, "$JS.API.STREAM.MSG.GET.$MQTT_sess", "it does not wait")
+    link.mend()
+    joiner.take(SUBACK)
+    joiner.disconnect()
+    expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
+    t.client(node=second).publish("jobs", "waits", 1)
+    same(t.resume(node=second).payloads(1), ["waits"])
+
+
+def with_a_lagging_follower(nats, stream, work):
+    """Returns the result of `work`, whose first direct get for that stream finds nothing."""
+    if servers.is_ringbus(old_server()):
+        raise Skipped("only the followers of a nats-server answer with old state")
+    config = nats.raw("STREAM.INFO." + stream)["config"]
+    nats.raw("STREAM.UPDATE." + stream, config | {"allow_direct": False})
+    gets, status = spy(nats, "$JS.API.DIRECT.GET." + stream), b"NATS/1.0 404 Message Not Found\r\n\r\n"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        done = pool.submit(work)
+        nats.send(b"HPUB %s %d %d\r\n%s\r\n" % (hear(nats, gets).reply.encode(), len(status), len(status), status))
+        nats.raw("STREAM.UPDATE." + stream, config)
+        return done.result()
+
+
+def follower_lacks_a_held_copy(t):
+    hub, port = hub_of(t, 1)
+    edge = edge_of(t, port, "edge")
+    sub, client = t.client(node=edge).subscribe("exact", 2), t.session(node=edge)
+    hold(client, "held")
+    client.disconnect()
+    client = with_a_lagging_follower(t.nats(node=hub), "$MQTT_qos2in", lambda: t.resume(node=edge))
+    client.release(900)
+    same(fields(sub.rest(client, "exact", 2), "payload"), [("held",)])
+
+
+def follower_lacks_the_record(t):
+    """The owner reads its record, because a write has expected another sequence."""
+    hub, port = hub_of(t, 1)
+    edge, nats = edge_of(t, port, "edge"), t.nats(node=hub)
+    pub, sub, records = t.client(node=edge), t.session(node=edge), spy(nats, "$MQTT.sess.hub.*")
+    sub.subscribe("jobs", 1)
+    while b"jobs" not in (record := hear(nats, records)).body:
+        pass
+    nats.store(record.subject, record.body)
+    with_a_lagging_follower(nats, "$MQTT_sess", lambda: sub.subscribe("more", 1))
+    pub.publish("jobs", "waits", 1)
+    same(sub.payloads(1), ["waits"])
 
 
 def move_lead(nats, stream, name):
@@ -155,4 +215,5 @@ def bursts(t):
 
 
 if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt_old_leader", [stalled_link, rolling_upgrade, lost_marks, bursts], 5, with_certs=False))
+    sys.exit(mqtt_servers.run("mqtt_old_leader", [stalled_link, join_during_a_delete, follower_lacks_a_held_copy, follower_lacks_the_record,
+                                                  rolling_upgrade, lost_marks, bursts], 5, with_certs=False))

@@ -16,7 +16,7 @@ class Relay:
         self.port = self.listener.getsockname()[1]
         self.lock, self.sockets, self.mode, self.swallowed = threading.Lock(), [], "passes", b""
         self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
-        self.flowing = threading.Event()
+        self.flowing, self.stall_at = threading.Event(), None  # those bytes stall it once, and wait
         self.flowing.set()
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -78,6 +78,9 @@ class Relay:
                     data = source.recv(1 << 16)
                     if not data:
                         return
+                    if self.stall_at and self.stall_at in data:
+                        self.stall()
+                        self.stall_at = None
                     self.flowing.wait()
                     self.returned_bytes += len(data) if source is far else 0
                     if self.mode == "swallows":
