@@ -101,12 +101,6 @@ static const char *refusal(struct rb_js_stream *stream, const struct rb_command 
     return letter->value > last ? "an earlier dead letter is missing" : NULL; /* rule 2 */
 }
 
-static void give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome)
-{
-    rb_js_stream_go_offline(stream, "memory was refused while a dead letter was stored");
-    rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
-}
-
 void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_js_outcome *outcome)
 {
@@ -116,7 +110,7 @@ void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *co
     const uint64_t stamp = rb_read_u64(&name);
     struct rb_budget *budget = stream->account->js->budget;
     if (command->seq == 0 && !rb_js_senders_end(senders, budget, sender, stamp)) { /* rule 3 */
-        give_up(stream, outcome);
+        rb_js_publish_give_up(stream, outcome);
     }
     if (command->seq <= last) {
         return; /* rule 1 */
@@ -130,6 +124,6 @@ void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *co
     rb_js_publish_apply(stream, command, outcome);
     if (outcome->error.code == 0 &&
         !rb_js_senders_note(senders, budget, sender, command->seq, stamp)) {
-        give_up(stream, outcome);
+        rb_js_publish_give_up(stream, outcome);
     }
 }

@@ -1,8 +1,9 @@
 /* senders.h - the number that a stream has stored last for each sender of letters (letters.h).
  *
  * 1. Only the recent senders decide whether a replica stores a letter. Release 0.3.0 has the same ones.
- * 2. A sender that asks for it is also kept until it ends, and then for a while among the ended ones. A leader looks at
- *    these before it proposes (mqtt_fence.h).
+ * 2. Each owner of an MQTT session repeats some writes under the same number. Those have a stamp, a number that rises
+ *    from owner to owner. Their sender is *kept* without a limit until the session ends it, and is then among the
+ *    *ended* ones, which have a limit. A leader looks at both before it proposes (mqtt_fence.h).
  * 3. A sender that the stream has forgotten had no number, and no stamp, above `forgotten`. */
 #pragma once
 
