@@ -195,7 +195,7 @@ struct rb_js_receiving {
     struct rb_js_store_owner owner;
     struct rb_msgstore *store;
     uint64_t read_seq, read_last_seq; /* up to here its messages were read; are to be read */
-    struct rb_js_seq_range repaired;  /* from the first to the last text of the old store */
+    struct rb_js_seq_range repaired;  /* the first and last message that the old store supplied */
     struct rb_msgstore_wait wait, old_wait;
     uint64_t mended_ns; /* when the copy got a text from the old store last; 0: never */
     bool saving;        /* its checkpoint is being written */

@@ -219,7 +219,7 @@ struct rb_js_stream_inside {
     uint64_t grown_index; /* grow.c: the last command that was applied before that; 0: saved */
     uint64_t store_id;    /* of the directory of its store; 0: not opened yet */
     uint64_t snapshot_ns; /* when it got its last one; 0: none since the start */
-    struct rb_js_seq_range snapshot_repaired; /* in that one (snapshot/install.c) */
+    struct rb_js_seq_range snapshot_repaired; /* the messages that it repaired in that snapshot */
     struct rb_list damaged_link; /* in js->snapshots: messages are looked for in other replicas */
     struct rb_js_replica_point *view_point; /* where a view of the store is; lent by its reader */
     /* the store's figures as last added to the sums of account and server */

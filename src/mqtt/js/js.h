@@ -208,7 +208,7 @@ void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb
  */
 void rb_mqtt_js_find(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb_slice filter,
                      uint64_t seq, const struct rb_mqtt_call *call);
-/** Takes that answer for the sequences behind a get's last message. RB_MQTT_RETRY: the get has missed one. */
+/** Judges the answer to rb_mqtt_js_find() for the sequences after a get's last message. RB_MQTT_RETRY: the get was stale. */
 enum rb_mqtt_result rb_mqtt_js_missed(struct rb_mqtt_js *js, enum rb_mqtt_stream stream,
                                       const struct rb_mqtt_answer *answer);
 /** Removes the messages that match `filter`, up to `last_seq`; 0: all. */

@@ -41,7 +41,8 @@ static enum rb_mqtt_result checked(void *item, const struct rb_mqtt_answer *answ
     return rb_mqtt_js_missed(&session->account->js, RB_MQTT_SESSIONS, answer);
 }
 
-/* An old record fails a claim. But it would make an owner delete its consumers, as one that was replaced. */
+/* The stream refuses a claim that rests on a stale record. But an owner that reads one takes itself for replaced, and
+ * deletes its consumers. So that owner asks the leader. */
 static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;

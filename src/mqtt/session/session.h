@@ -261,7 +261,7 @@ struct rb_mqtt_sub {
 
 enum rb_mqtt_consumer_step {
     RB_MQTT_JOIN,  /* a shared one: the session notes itself as a member */
-    RB_MQTT_AWAIT, /* the end of another session's notice of deletion */
+    RB_MQTT_AWAIT, /* it waits until no other session has a notice of deletion */
     RB_MQTT_CREATE,
     RB_MQTT_READY,
     RB_MQTT_DENIED,

@@ -16,7 +16,7 @@ class Relay:
         self.port = self.listener.getsockname()[1]
         self.lock, self.sockets, self.mode, self.swallowed = threading.Lock(), [], "passes", b""
         self.accepted_count, self.returned_bytes = 0, 0  # the bytes have come from `to`
-        self.flowing, self.stall_at = threading.Event(), None  # those bytes stall it once, and wait
+        self.flowing, self.stall_at = threading.Event(), None  # it stalls once, before it passes on the bytes `stall_at`
         self.flowing.set()
         threading.Thread(target=self._accept, daemon=True).start()
 
