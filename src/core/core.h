@@ -54,6 +54,7 @@ struct rb_traffic {
 struct rb_core_stats {
     struct rb_counter conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     struct rb_counter slow_consumers, stale_conns, queue_dropped, mail_dropped;
+    struct rb_counter mail_records, mail_wakeups; /* taken from other shards; sent to them */
     struct rb_counter stalled; /* times that a connection had to wait at a gate */
     struct rb_traffic routes; /* the part of other servers; the counters above count clients only */
     struct rb_traffic leafs, gateways;

@@ -20,7 +20,6 @@ unit_tests = {
     'addr': [lib_base, []],
     'wheel': [lib_base, []],
     'chore': [lib_base, []],
-    'spsc': [lib_base, []],
     'map': [lib_base, []],
     'env': [lib_base, []],
     'work': [lib_base, []],

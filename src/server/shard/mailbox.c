@@ -1,8 +1,8 @@
 /* mailbox.c - see mailbox.h.
  *
- * The sleep protocol (as in a futex): a consumer sets its bell, then checks its rings once more; a
- * producer pushes, then checks the bell. All four are sequentially consistent accesses
- * (rb_spsc_push and rb_spsc_ready are), so one of the two sees the other.
+ * The sleep protocol (as in a futex): a consumer says that it sleeps, then checks its inbox once more;
+ * a producer pushes, then checks whether the consumer sleeps. All four are sequentially consistent
+ * accesses, so one of the two sees the other.
  */
 #include "server/shard/mailbox.h"
 
@@ -10,41 +10,19 @@
 
 #include "ringbus/check.h"
 
-#define RING_CAP (4 * RB_MAIL_BLOCKS_MAX)
-
-static struct rb_mail_pair *pair_of(struct rb_mail *mail, uint32_t from, uint32_t to)
-{
-    return &mail->pairs[from * mail->count + to];
-}
+#define OUT_MAX (4 * RB_MAIL_BLOCKS_MAX)
+#define SPARES 4 /* beside one for each consumer */
 
 enum rb_err rb_mail_init(struct rb_mail *mail, uint32_t shard_count)
 {
     rb_assert(shard_count > 0);
-    size_t pairs = (size_t)shard_count * shard_count;
     mail->count = shard_count;
     mail->record_share = RB_MAIL_RECORDS_MAX / (shard_count > 1 ? shard_count - 1 : 1);
-    mail->pairs = aligned_alloc(64, pairs * sizeof(*mail->pairs));
-    mail->bells = aligned_alloc(64, shard_count * sizeof(*mail->bells));
-    mail->backlogs = aligned_alloc(64, shard_count * sizeof(*mail->backlogs));
-    if (mail->pairs == NULL || mail->bells == NULL || mail->backlogs == NULL) {
-        free(mail->pairs);
-        free(mail->bells);
-        free(mail->backlogs);
+    mail->boxes = aligned_alloc(64, shard_count * sizeof(*mail->boxes));
+    if (mail->boxes == NULL) {
         return RB_ERR_MEMORY;
     }
-    memset(mail->pairs, 0, pairs * sizeof(*mail->pairs));
-    memset(mail->bells, 0, shard_count * sizeof(*mail->bells));
-    memset(mail->backlogs, 0, shard_count * sizeof(*mail->backlogs));
-    for (size_t i = 0; i < pairs; i++) {
-        if (i / shard_count == i % shard_count) {
-            continue; /* a shard has no ring to itself */
-        }
-        if (rb_spsc_init(&mail->pairs[i].mail, RING_CAP) != RB_OK ||
-            rb_spsc_init(&mail->pairs[i].back, RING_CAP) != RB_OK) {
-            rb_mail_deinit(mail);
-            return RB_ERR_MEMORY;
-        }
-    }
+    memset(mail->boxes, 0, shard_count * sizeof(*mail->boxes));
     return RB_OK;
 }
 
@@ -58,54 +36,57 @@ struct rb_buf *rb_mail_detach(struct rb_mail_block *block)
     return buf;
 }
 
-static void free_block(struct rb_mail_block *block)
+static void free_blocks(struct rb_mail_block *block)
 {
-    if (block == NULL) {
-        return;
+    for (struct rb_mail_block *next; block != NULL; block = next) {
+        next = block->next;
+        for (struct rb_buf *buf; (buf = rb_mail_detach(block)) != NULL;) {
+            rb_buf_free_exported(buf);
+        }
+        free(block);
     }
-    for (struct rb_buf *buf; (buf = rb_mail_detach(block)) != NULL;) {
-        rb_buf_free_exported(buf);
-    }
-    free(block);
-}
-
-static void free_ring(struct rb_spsc *ring)
-{
-    if (ring->items == NULL) {
-        return;
-    }
-    for (void *block; (block = rb_spsc_pop(ring)) != NULL;) {
-        free_block(block);
-    }
-    rb_spsc_deinit(ring);
 }
 
 void rb_mail_deinit(struct rb_mail *mail)
 {
-    for (size_t i = 0; i < (size_t)mail->count * mail->count; i++) {
-        struct rb_mail_pair *pair = &mail->pairs[i];
-        free_ring(&pair->mail);
-        free_ring(&pair->back);
-        free_block(pair->current);
-        for (uint32_t k = 0; k < pair->spare_count; k++) {
-            free(pair->spare[k]);
+    for (uint32_t i = 0; i < mail->count; i++) {
+        struct rb_mail_box *box = &mail->boxes[i];
+        free_blocks(atomic_load(&box->inbox));
+        free_blocks(atomic_load(&box->returns));
+        free_blocks(box->spares);
+        for (uint32_t to = 0; to < mail->count; to++) {
+            free_blocks(box->pairs[to].current);
         }
     }
-    free(mail->pairs);
-    free(mail->bells);
-    free(mail->backlogs);
+    free(mail->boxes);
 }
 
-static void collect(struct rb_mail_pair *pair)
+static void push(_Atomic(struct rb_mail_block *) *list, struct rb_mail_block *block)
 {
-    while (rb_spsc_ready(&pair->back)) {
-        struct rb_mail_block *block = rb_spsc_pop(&pair->back);
+    block->next = atomic_load_explicit(list, memory_order_relaxed);
+    while (!atomic_compare_exchange_weak(list, &block->next, block)) {
+    }
+}
+
+static struct rb_mail_block *take_all(_Atomic(struct rb_mail_block *) *list)
+{
+    return atomic_load(list) == NULL ? NULL : atomic_exchange(list, NULL);
+}
+
+static void collect(const struct rb_mail *mail, struct rb_mail_box *box)
+{
+    for (struct rb_mail_block *block = take_all(&box->returns), *next; block != NULL;
+         block = next) {
+        struct rb_mail_pair *pair = &box->pairs[block->to];
+        next = block->next;
         rb_assert(pair->out_count > 0);
         pair->out_count--;
         pair->record_count -= block->record_count;
         pair->attached_bytes -= block->attached_bytes;
-        if (block->cap == RB_MAIL_BLOCK_BYTES && pair->spare_count < RB_MAIL_SPARES) {
-            pair->spare[pair->spare_count++] = block;
+        if (block->cap == RB_MAIL_BLOCK_BYTES && box->spare_count < SPARES + mail->count - 1) {
+            block->next = box->spares;
+            box->spares = block;
+            box->spare_count++;
         } else {
             free(block);
         }
@@ -118,75 +99,75 @@ static inline bool has_room(struct rb_mail *mail, const struct rb_mail_pair *pai
     return pair->out_count + blocks <= RB_MAIL_BLOCKS_MAX &&
            pair->attached_bytes < RB_MAIL_LARGE_BYTES_MAX &&
            (pair->record_count < mail->record_share ||
-            atomic_load(&mail->backlogs[to].record_count) < RB_MAIL_RECORDS_MAX);
+            atomic_load(&mail->boxes[to].record_count) < RB_MAIL_RECORDS_MAX);
 }
 
 bool rb_mail_room(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t blocks)
 {
-    struct rb_mail_pair *pair = pair_of(mail, from, to);
-    if (has_room(mail, pair, to, blocks)) {
+    struct rb_mail_box *box = &mail->boxes[from];
+    if (has_room(mail, &box->pairs[to], to, blocks)) {
         return true;
     }
-    collect(pair);
-    return has_room(mail, pair, to, blocks);
+    collect(mail, box);
+    return has_room(mail, &box->pairs[to], to, blocks);
 }
 
-static bool hand_over(struct rb_mail_pair *pair, struct rb_mail_backlog *backlog)
+static void hand_over(struct rb_mail_pair *pair, struct rb_mail_box *consumer)
 {
-    uint32_t record_count = pair->current->record_count;
-    atomic_fetch_add(&backlog->record_count, record_count); /* before the consumer can subtract */
-    if (!rb_spsc_push(&pair->mail, pair->current)) {
-        atomic_fetch_sub(&backlog->record_count, record_count);
-        return false;
+    if (pair->current != NULL) {
+        /* Before the consumer can subtract. */
+        atomic_fetch_add(&consumer->record_count, pair->current->record_count);
+        push(&consumer->inbox, pair->current);
+        pair->out_count++;
+        pair->current = NULL;
     }
-    pair->out_count++;
-    pair->current = NULL;
-    return true;
 }
 
-uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len,
-                        uint64_t turn_ns)
+/* Makes a new block the current one. NULL: as rb_mail_record. */
+static struct rb_mail_block *begin_block(struct rb_mail *mail, uint32_t from, uint32_t to,
+                                         uint32_t len)
 {
-    struct rb_mail_pair *pair = pair_of(mail, from, to);
+    struct rb_mail_box *box = &mail->boxes[from];
+    const uint32_t cap = len > RB_MAIL_BLOCK_BYTES ? len : RB_MAIL_BLOCK_BYTES;
+    hand_over(&box->pairs[to], &mail->boxes[to]);
+    collect(mail, box);
+    if (box->pairs[to].out_count >= OUT_MAX) {
+        return NULL;
+    }
+    struct rb_mail_block *block = cap == RB_MAIL_BLOCK_BYTES ? box->spares : NULL;
+    if (block != NULL) {
+        box->spares = block->next;
+        box->spare_count--;
+    } else if ((block = malloc(sizeof(*block) + cap)) == NULL) {
+        return NULL;
+    }
+    *block = (struct rb_mail_block){ .cap = cap, .from = (uint16_t)from, .to = (uint16_t)to };
+    box->pairs[to].current = block;
+    box->unpublished |= UINT64_C(1) << to;
+    return block;
+}
+
+uint8_t *rb_mail_record(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t len)
+{
+    struct rb_mail_pair *pair = &mail->boxes[from].pairs[to];
     struct rb_mail_block *block = pair->current;
-    if (block != NULL &&
-        (block->cap - block->len < len || block->attached_bytes >= RB_MAIL_ATTACHED_MAX)) {
-        if (!hand_over(pair, &mail->backlogs[to])) {
+    if (block == NULL || block->cap - block->len < len ||
+        block->attached_bytes >= RB_MAIL_ATTACHED_MAX) {
+        block = begin_block(mail, from, to, len);
+        if (block == NULL) {
             return NULL;
         }
-        block = NULL;
-    }
-    if (block == NULL) {
-        collect(pair);
-        if (pair->out_count >= RING_CAP - 1) {
-            return NULL;
-        }
-        uint32_t cap = len > RB_MAIL_BLOCK_BYTES ? len : RB_MAIL_BLOCK_BYTES;
-        if (cap == RB_MAIL_BLOCK_BYTES && pair->spare_count > 0) {
-            block = pair->spare[--pair->spare_count];
-        } else {
-            block = malloc(sizeof(*block) + cap);
-            if (block == NULL) {
-                return NULL;
-            }
-            block->cap = cap;
-        }
-        block->len = block->record_count = 0;
-        block->attached_bytes = 0;
-        block->attached = block->attached_tail = NULL;
-        pair->current = block;
     }
     uint8_t *out = block->data + block->len;
     block->len += len;
     block->record_count++;
-    block->turn_ns = turn_ns;
     pair->record_count++;
     return out;
 }
 
 void rb_mail_attach(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_buf *buf)
 {
-    struct rb_mail_pair *pair = pair_of(mail, from, to);
+    struct rb_mail_pair *pair = &mail->boxes[from].pairs[to];
     struct rb_mail_block *block = pair->current;
     buf->next = NULL;
     if (block->attached == NULL) {
@@ -200,106 +181,56 @@ void rb_mail_attach(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_
 }
 
 /* True when the shard slept; for all other producers it is awake from here on. */
-static bool ring_bell(struct rb_mail_bell *bell)
+static bool ring_bell(struct rb_mail_box *box)
 {
-    return atomic_load(&bell->sleeping) != 0 && atomic_exchange(&bell->sleeping, 0) != 0;
+    return atomic_load(&box->sleeping) != 0 && atomic_exchange(&box->sleeping, 0) != 0;
 }
 
 bool rb_mail_publish(struct rb_mail *mail, uint32_t from, uint32_t to)
 {
-    struct rb_mail_pair *pair = pair_of(mail, from, to);
-    if (pair->current != NULL) {
-        bool handed = hand_over(pair, &mail->backlogs[to]);
-        rb_assert(handed); /* rb_mail_record keeps one place */
-    }
-    return ring_bell(&mail->bells[to]);
+    hand_over(&mail->boxes[from].pairs[to], &mail->boxes[to]);
+    mail->boxes[from].unpublished &= ~(UINT64_C(1) << to);
+    return ring_bell(&mail->boxes[to]);
 }
 
-/* Of the block that waits behind `n` others. */
-static uint64_t turn_ns_of(struct rb_mail *mail, uint32_t from, uint32_t to, uint32_t n)
+struct rb_mail_block *rb_mail_take(struct rb_mail *mail, uint32_t to)
 {
-    const struct rb_mail_block *block = rb_spsc_peek(&pair_of(mail, from, to)->mail, n);
-    return block->turn_ns;
+    struct rb_mail_block *oldest = NULL;
+    for (struct rb_mail_block *block = take_all(&mail->boxes[to].inbox), *next; block != NULL;
+         block = next) {
+        next = block->next;
+        block->next = oldest;
+        oldest = block;
+    }
+    return oldest;
 }
 
-static void count_blocks(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round)
+bool rb_mail_return(struct rb_mail *mail, struct rb_mail_block *block)
 {
-    for (uint32_t from = 0; from < mail->count; from++) {
-        round->left[from] = from == to ? 0 : rb_spsc_count(&pair_of(mail, from, to)->mail);
-        round->senders |= (uint64_t)(round->left[from] > 0) << from;
-    }
-}
-
-void rb_mail_begin_round(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round)
-{
-    round->senders = round->until_ns = 0;
-    count_blocks(mail, to, round);
-    for (uint64_t rest = round->senders; rest != 0; rest &= rest - 1) {
-        const uint32_t from = (uint32_t)__builtin_ctzll(rest);
-        const uint64_t turn_ns = turn_ns_of(mail, from, to, round->left[from] - 1);
-        round->until_ns = turn_ns > round->until_ns ? turn_ns : round->until_ns;
-    }
-    /* What has caused those blocks may have come after the count had passed its producer. */
-    if (round->senders != 0 && mail->count > 2) {
-        count_blocks(mail, to, round);
-    }
-}
-
-bool rb_mail_next(struct rb_mail *mail, uint32_t to, struct rb_mail_round *round,
-                  uint32_t *ret_from)
-{
-    uint64_t first_ns = UINT64_MAX;
-    uint32_t first = 0;
-    for (uint64_t rest = round->senders; rest != 0; rest &= rest - 1) {
-        const uint32_t from = (uint32_t)__builtin_ctzll(rest);
-        const uint64_t turn_ns = turn_ns_of(mail, from, to, 0);
-        if (turn_ns < first_ns) {
-            first_ns = turn_ns;
-            first = from;
-        }
-    }
-    if (first_ns > round->until_ns) {
-        return false;
-    }
-    round->senders &= ~((uint64_t)(--round->left[first] == 0) << first);
-    *ret_from = first;
-    return true;
-}
-
-struct rb_mail_block *rb_mail_take(struct rb_mail *mail, uint32_t from, uint32_t to)
-{
-    return rb_spsc_pop(&pair_of(mail, from, to)->mail);
-}
-
-bool rb_mail_return(struct rb_mail *mail, uint32_t from, uint32_t to, struct rb_mail_block *block)
-{
+    struct rb_mail_box *producer = &mail->boxes[block->from];
     rb_assert(block->attached == NULL);
-    atomic_fetch_sub(&mail->backlogs[to].record_count, block->record_count);
-    bool pushed = rb_spsc_push(&pair_of(mail, from, to)->back, block);
-    rb_assert(pushed); /* the ring has as many places as blocks can be out */
-    struct rb_mail_bell *bell = &mail->bells[from];
-    return atomic_load(&bell->wants_room) != 0 && ring_bell(bell);
+    atomic_fetch_sub(&mail->boxes[block->to].record_count, block->record_count);
+    push(&producer->returns, block);
+    return atomic_load(&producer->wants_room) != 0 && ring_bell(producer);
 }
 
 void rb_mail_want_room(struct rb_mail *mail, uint32_t from)
 {
-    atomic_store(&mail->bells[from].wants_room, 1);
+    atomic_store(&mail->boxes[from].wants_room, 1);
 }
 
 bool rb_mail_sleep(struct rb_mail *mail, uint32_t self)
 {
-    atomic_store(&mail->bells[self].sleeping, 1);
-    for (uint32_t from = 0; from < mail->count; from++) {
-        if (from != self && rb_spsc_ready(&pair_of(mail, from, self)->mail)) {
-            rb_mail_awake(mail, self);
-            return false;
-        }
+    atomic_store(&mail->boxes[self].sleeping, 1);
+    if (atomic_load(&mail->boxes[self].inbox) != NULL) {
+        rb_mail_awake(mail, self);
+        return false;
     }
     return true;
 }
 
 void rb_mail_awake(struct rb_mail *mail, uint32_t self)
 {
-    atomic_store_explicit(&mail->bells[self].sleeping, 0, memory_order_relaxed);
-    atomic_store_explicit(&mail->bells[self].wants_room, 0, memory_order_relaxed);
+    atomic_store_explicit(&mail->boxes[self].sleeping, 0, memory_order_relaxed);
+    atomic_store_explicit(&mail->boxes[self].wants_room, 0, memory_order_relaxed);
 }

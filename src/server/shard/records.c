@@ -102,9 +102,8 @@ static uint8_t *begin_record(struct rb_shard *shard, uint32_t to, struct record_
 {
     struct rb_mail *mail = shard->options.shared->mail;
     bytes = (bytes + 7) & ~(size_t)7;
-    uint8_t *out = bytes > UINT32_MAX ? NULL
-                                      : rb_mail_record(mail, shard->index, to, (uint32_t)bytes,
-                                                       shard->core.now_ns);
+    uint8_t *out =
+        bytes > UINT32_MAX ? NULL : rb_mail_record(mail, shard->index, to, (uint32_t)bytes);
     if (!rb_mail_room(mail, shard->index, to, TIGHT_BLOCKS)) {
         shard->core.mail_tight = true;
     }
@@ -554,22 +553,28 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
     return head.bytes;
 }
 
+static void wake(struct rb_shard *shard, uint32_t other)
+{
+    rb_counter_add(&shard->core.stats.mail_wakeups, 1);
+    rb_transport_wake(shard->core.transport, other);
+}
+
 bool rb_shard_take_mail(struct rb_shard *shard)
 {
     struct rb_mail *mail = shard->options.shared->mail;
-    struct rb_mail_round round;
     /* Later blocks were published after the poll: they may wait for the next turn. */
-    rb_mail_begin_round(mail, shard->index, &round);
-    const bool worked = round.senders != 0;
-    for (uint32_t from; rb_mail_next(mail, shard->index, &round, &from);) {
-        struct rb_mail_block *block = rb_mail_take(mail, from, shard->index);
-        shard->core.mail_from = from;
+    struct rb_mail_block *block = rb_mail_take(mail, shard->index);
+    const bool worked = block != NULL;
+    for (struct rb_mail_block *next; block != NULL; block = next) {
+        const uint32_t from = shard->core.mail_from = block->from;
+        next = block->next;
+        rb_counter_add(&shard->core.stats.mail_records, block->record_count);
         for (uint32_t offset = 0; offset < block->len;) {
             rb_steps_take(1);
             offset += step_record(shard, from, block, block->data + offset);
         }
-        if (rb_mail_return(mail, from, shard->index, block)) {
-            rb_transport_wake(shard->core.transport, from);
+        if (rb_mail_return(mail, block)) {
+            wake(shard, from);
         }
     }
     shard->core.mail_from = shard->index;
@@ -579,10 +584,10 @@ bool rb_shard_take_mail(struct rb_shard *shard)
 void rb_shard_publish_mail(struct rb_shard *shard)
 {
     struct rb_mail *mail = shard->options.shared->mail;
-    for (uint32_t to = 0; to < shard->count; to++) {
-        if (to != shard->index && mail->pairs[shard->index * shard->count + to].current != NULL &&
-            rb_mail_publish(mail, shard->index, to)) {
-            rb_transport_wake(shard->core.transport, to);
+    for (uint64_t rest = mail->boxes[shard->index].unpublished; rest != 0; rest &= rest - 1) {
+        const uint32_t to = (uint32_t)__builtin_ctzll(rest);
+        if (rb_mail_publish(mail, shard->index, to)) {
+            wake(shard, to);
         }
     }
 }

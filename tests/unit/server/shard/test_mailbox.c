@@ -1,5 +1,6 @@
-/* Mail between two shards: records arrive whole and in order, blocks come back, sleepers are woken. */
+/* Mail between shards: records arrive whole and in order, blocks come back, sleepers are woken. */
 #include <pthread.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -30,9 +31,26 @@ static int tear_down(void **state)
 
 static void put_number(struct rb_mail *mail, uint32_t from, uint32_t to, uint64_t number)
 {
-    uint8_t *out = rb_mail_record(mail, from, to, sizeof(number), 0);
+    uint8_t *out = rb_mail_record(mail, from, to, sizeof(number));
     assert_non_null(out);
     memcpy(out, &number, sizeof(number));
+}
+
+/* Takes the oldest block of one producer, and leaves the others in their order. */
+static struct rb_mail_block *take_one(struct rb_mail *mail, uint32_t from, uint32_t to)
+{
+    struct rb_mail_block *found = NULL, *newest = NULL;
+    for (struct rb_mail_block *block = rb_mail_take(mail, to), *next; block != NULL; block = next) {
+        next = block->next;
+        if (found == NULL && block->from == from) {
+            found = block;
+        } else {
+            block->next = newest;
+            newest = block;
+        }
+    }
+    atomic_store(&mail->boxes[to].inbox, newest);
+    return found;
 }
 
 /* Nothing is seen before publish; then all records of the turn, in order. */
@@ -41,18 +59,18 @@ static void published_records_arrive_in_order(void **state)
     struct fixture *f = *state;
     put_number(&f->mail, 0, 1, 7);
     put_number(&f->mail, 0, 1, 8);
-    assert_null(rb_mail_take(&f->mail, 0, 1));
+    assert_null(take_one(&f->mail, 0, 1));
     assert_false(rb_mail_publish(&f->mail, 0, 1));
-    struct rb_mail_block *block = rb_mail_take(&f->mail, 0, 1);
+    struct rb_mail_block *block = take_one(&f->mail, 0, 1);
     assert_non_null(block);
     assert_int_equal(block->len, 16);
     uint64_t numbers[2];
     memcpy(numbers, block->data, sizeof(numbers));
     assert_int_equal(numbers[0], 7);
     assert_int_equal(numbers[1], 8);
-    assert_false(rb_mail_return(&f->mail, 0, 1, block));
-    assert_null(rb_mail_take(&f->mail, 0, 1));
-    assert_null(rb_mail_take(&f->mail, 0, 2));
+    assert_false(rb_mail_return(&f->mail, block));
+    assert_null(take_one(&f->mail, 0, 1));
+    assert_null(take_one(&f->mail, 0, 2));
 }
 
 /* A record larger than a block gets one of its own, behind what was queued before. */
@@ -61,19 +79,19 @@ static void large_record_keeps_its_place(void **state)
     struct fixture *f = *state;
     uint32_t large = 3 * RB_MAIL_BLOCK_BYTES;
     put_number(&f->mail, 2, 0, 1);
-    uint8_t *out = rb_mail_record(&f->mail, 2, 0, large, 0);
+    uint8_t *out = rb_mail_record(&f->mail, 2, 0, large);
     assert_non_null(out);
     memset(out, 0xab, large);
     put_number(&f->mail, 2, 0, 3);
     (void)rb_mail_publish(&f->mail, 2, 0);
     const uint32_t expected[] = { 8, large, 8 };
     for (size_t i = 0; i < 3; i++) {
-        struct rb_mail_block *block = rb_mail_take(&f->mail, 2, 0);
+        struct rb_mail_block *block = take_one(&f->mail, 2, 0);
         assert_non_null(block);
         assert_int_equal(block->len, expected[i]);
-        (void)rb_mail_return(&f->mail, 2, 0, block);
+        (void)rb_mail_return(&f->mail, block);
     }
-    assert_null(rb_mail_take(&f->mail, 2, 0));
+    assert_null(take_one(&f->mail, 2, 0));
 }
 
 /* Room ends at the agreed number of blocks and comes back with the first one returned. */
@@ -87,8 +105,8 @@ static void room_ends_and_returns(void **state)
     }
     assert_false(rb_mail_room(&f->mail, 0, 1, 1));
     assert_true(rb_mail_room(&f->mail, 1, 0, 1)); /* the other direction has its own */
-    struct rb_mail_block *block = rb_mail_take(&f->mail, 0, 1);
-    (void)rb_mail_return(&f->mail, 0, 1, block);
+    struct rb_mail_block *block = take_one(&f->mail, 0, 1);
+    (void)rb_mail_return(&f->mail, block);
     assert_true(rb_mail_room(&f->mail, 0, 1, 1));
     assert_false(rb_mail_room(&f->mail, 0, 1, 2));
 }
@@ -100,7 +118,7 @@ static uint32_t flood(struct rb_mail *mail, uint32_t from)
 {
     uint32_t count = 0;
     for (; rb_mail_room(mail, from, 0, 1); count++) {
-        assert_non_null(rb_mail_record(mail, from, 0, SMALL_BYTES, 0));
+        assert_non_null(rb_mail_record(mail, from, 0, SMALL_BYTES));
     }
     (void)rb_mail_publish(mail, from, 0);
     return count;
@@ -108,8 +126,8 @@ static uint32_t flood(struct rb_mail *mail, uint32_t from)
 
 static void take_all(struct rb_mail *mail, uint32_t from)
 {
-    for (struct rb_mail_block *block; (block = rb_mail_take(mail, from, 0)) != NULL;) {
-        (void)rb_mail_return(mail, from, 0, block);
+    for (struct rb_mail_block *block; (block = take_one(mail, from, 0)) != NULL;) {
+        (void)rb_mail_return(mail, block);
     }
 }
 
@@ -153,14 +171,14 @@ static void record_refuses_without_bound(void **state)
 {
     struct fixture *f = *state;
     uint32_t accepted = 0;
-    while (rb_mail_record(&f->mail, 0, 1, RB_MAIL_BLOCK_BYTES, 0) != NULL) {
+    while (rb_mail_record(&f->mail, 0, 1, RB_MAIL_BLOCK_BYTES) != NULL) {
         accepted++;
         assert_true(accepted <= 4 * RB_MAIL_BLOCKS_MAX);
     }
     (void)rb_mail_publish(&f->mail, 0, 1);
     uint32_t taken = 0;
-    for (struct rb_mail_block *block; (block = rb_mail_take(&f->mail, 0, 1)) != NULL; taken++) {
-        (void)rb_mail_return(&f->mail, 0, 1, block);
+    for (struct rb_mail_block *block; (block = take_one(&f->mail, 0, 1)) != NULL; taken++) {
+        (void)rb_mail_return(&f->mail, block);
     }
     assert_int_equal(taken, accepted);
 }
@@ -176,58 +194,80 @@ static void bell_rings_once_per_sleep(void **state)
     assert_false(rb_mail_publish(&f->mail, 2, 1));
     assert_false(rb_mail_sleep(&f->mail, 1));
 
-    struct rb_mail_block *block = rb_mail_take(&f->mail, 0, 1);
+    struct rb_mail_block *block = take_one(&f->mail, 0, 1);
     assert_true(rb_mail_sleep(&f->mail, 0));
-    assert_false(rb_mail_return(&f->mail, 0, 1, block)); /* nobody asked for room */
-    block = rb_mail_take(&f->mail, 2, 1);
+    assert_false(rb_mail_return(&f->mail, block)); /* nobody asked for room */
+    block = take_one(&f->mail, 2, 1);
     rb_mail_want_room(&f->mail, 2);
     assert_true(rb_mail_sleep(&f->mail, 2));
-    assert_true(rb_mail_return(&f->mail, 2, 1, block));
+    assert_true(rb_mail_return(&f->mail, block));
 }
 
 enum { NUMBERS = 200000 };
 
+struct producer {
+    struct rb_mail *mail;
+    uint32_t from;
+    pthread_t thread;
+};
+
 static void *produce(void *arg)
 {
-    struct rb_mail *mail = arg;
+    const struct producer *self = arg;
     for (uint64_t i = 0; i < NUMBERS;) {
-        if (!rb_mail_room(mail, 0, 1, 1)) {
+        if (!rb_mail_room(self->mail, self->from, 2, 1)) {
+            (void)sched_yield();
             continue;
         }
         for (uint32_t k = 0; k < 37 && i < NUMBERS; k++) {
-            uint8_t *out = rb_mail_record(mail, 0, 1, sizeof(i), 0);
-            if (out == NULL) {
-                break;
-            }
-            memcpy(out, &i, sizeof(i));
-            i++;
+            put_number(self->mail, self->from, 2, i++);
         }
-        (void)rb_mail_publish(mail, 0, 1);
+        (void)rb_mail_publish(self->mail, self->from, 2);
     }
     return NULL;
 }
 
-/* Two threads: every number arrives once and in order. */
+/* Three threads: every number of each producer arrives once and in order. */
 static void numbers_cross_threads(void **state)
 {
     struct fixture *f = *state;
-    pthread_t thread;
-    assert_int_equal(pthread_create(&thread, NULL, produce, &f->mail), 0);
-    uint64_t next = 0;
-    while (next < NUMBERS) {
-        struct rb_mail_block *block = rb_mail_take(&f->mail, 0, 1);
-        if (block == NULL) {
-            continue;
-        }
-        for (uint32_t at = 0; at < block->len; at += sizeof(uint64_t)) {
-            uint64_t number;
-            memcpy(&number, block->data + at, sizeof(number));
-            assert_int_equal(number, next);
-            next++;
-        }
-        (void)rb_mail_return(&f->mail, 0, 1, block);
+    struct producer producers[2];
+    uint64_t wanted[2] = { 0, 0 };
+    for (uint32_t i = 0; i < 2; i++) {
+        producers[i] = (struct producer){ .mail = &f->mail, .from = i };
+        assert_int_equal(pthread_create(&producers[i].thread, NULL, produce, &producers[i]), 0);
     }
-    (void)pthread_join(thread, NULL);
+    while (wanted[0] < NUMBERS || wanted[1] < NUMBERS) {
+        for (struct rb_mail_block *block = rb_mail_take(&f->mail, 2), *next; block != NULL;
+             block = next) {
+            next = block->next;
+            for (uint32_t at = 0; at < block->len; at += sizeof(uint64_t)) {
+                uint64_t number;
+                memcpy(&number, block->data + at, sizeof(number));
+                assert_int_equal(number, wanted[block->from]++);
+            }
+            (void)rb_mail_return(&f->mail, block);
+        }
+        (void)sched_yield();
+    }
+    (void)pthread_join(producers[0].thread, NULL);
+    (void)pthread_join(producers[1].thread, NULL);
+}
+
+/* The order is that of publishing, whoever has written first. */
+static void blocks_arrive_as_they_were_published(void **state)
+{
+    struct fixture *f = *state;
+    put_number(&f->mail, 0, 2, 1);
+    put_number(&f->mail, 1, 2, 1);
+    (void)rb_mail_publish(&f->mail, 1, 2);
+    (void)rb_mail_publish(&f->mail, 0, 2);
+    struct rb_mail_block *first = rb_mail_take(&f->mail, 2), *second = first->next;
+    assert_int_equal(first->from, 1);
+    assert_int_equal(second->from, 0);
+    assert_null(second->next);
+    (void)rb_mail_return(&f->mail, first);
+    (void)rb_mail_return(&f->mail, second);
 }
 
 int main(void)
@@ -241,6 +281,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(record_refuses_without_bound, set_up, tear_down),
         cmocka_unit_test_setup_teardown(bell_rings_once_per_sleep, set_up, tear_down),
         cmocka_unit_test_setup_teardown(numbers_cross_threads, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(blocks_arrive_as_they_were_published, set_up, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
