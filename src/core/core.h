@@ -140,8 +140,11 @@ struct rb_core {
     struct rb_account **accounts; /* by rb_account_slot(); NULL: never used on this shard */
     uint32_t account_cap;
     struct rb_account_table *account_table; /* of the node */
-    struct rb_map account_names;            /* of those that have a policy */
-    struct rb_chore sweep;                  /* frees accounts that nothing uses */
+    struct rb_interest_user interest;
+    struct rb_withdrawal *withdrawals, *last_withdrawal; /* account/share.c */
+    uint32_t withdrawal_count;
+    struct rb_map account_names; /* of those that have a policy */
+    struct rb_chore sweep;       /* frees accounts that nothing uses */
     struct rb_timer sweep_timer;
     uint32_t sweep_at;
     /** [RB_LISTENERS_MAX] RB_LISTENER_TYPE(); 0: unused. Shared by the shards. */
@@ -166,6 +169,8 @@ struct rb_core {
     uint64_t leaf_deliveries; /* numbers them */
     struct rb_list replies;   /* account/replies.c */
     struct rb_map reply_map;
+    uint8_t *found_reply;
+    uint32_t found_reply_cap;
     struct rb_timer reply_timer;
     struct rb_wheel wheel;
     /** The owner of each kind sets its handler at the start. */
@@ -215,8 +220,6 @@ struct rb_core {
     _Atomic int64_t *conn_count;    /* same */
     int64_t conn_room;              /* a limit for that beside max_connections; 0: none */
     uint64_t now_ns;                /* of this turn */
-    /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
-    uint64_t refuses_until_ns[RB_DESTS_MAX];
     /** Functions still to be called by deliveries under way, innermost first. */
     struct rb_internal_calls *internal_calls;
     uint32_t turn; /* number of this turn */
@@ -225,7 +228,7 @@ struct rb_core {
     uint32_t postponed_count; /* sends that the last turn left for later */
     uint32_t shared_bytes;    /* bytes made for fan-outs in this turn: limits publishers, too */
     uint32_t mail_from;       /* the shard whose mail is being taken; else this one */
-    bool mail_tight;          /* a ring to another shard is nearly full: stop reading */
+    bool mail_tight;          /* nearly all blocks to another shard are out: stop reading */
     /**
      * Another shard has interest records to take: clients that change more interest wait. 0: none;
      * else a number for each such time.
@@ -254,6 +257,12 @@ bool rb_core_may_log(struct rb_core *core, struct rb_log_limit *limit);
 void rb_core_say_skipped(struct rb_core *core);
 /** Returns the type (RB_TYPE_*) of the connections of `listener`. */
 uint32_t rb_core_listener_type(const struct rb_core *core, uint32_t listener);
+/** False for a lone shard without routes and gateways: nobody would read its part of a table. */
+static inline bool rb_core_shares_interest(const struct rb_core *core)
+{
+    return core->options.shard_count > 1 || core->settings->cluster != NULL ||
+           core->settings->gateway != NULL;
+}
 /** Sets interest_behind. */
 static inline void rb_core_hold_interest(struct rb_core *core)
 {

@@ -3,11 +3,11 @@
 #pragma once
 
 #include "core/msg.h"
+#include "core/sublist/interest.h"
 #include "proto/header.h"
 
 struct rb_account;
 struct rb_event;
-struct rb_leaf_change;
 struct rb_leaf_entry;
 struct rb_replication;
 struct rb_replication_user;
@@ -46,7 +46,6 @@ enum rb_forward_to {
     RB_FORWARD_PEERS,   /* `number`: their set; `mark`: the origin (deliver/way.h) */
     RB_FORWARD_LEAFS, /* `from` and `mark`: the way and origin; `number`: hops of a trace so far */
     RB_FORWARD_GATEWAYS, /* `number` and `mark` are the gateways' own */
-    RB_FORWARD_REPLIES,  /* the message is only a mapped reply (account/replies.h) */
 };
 
 /** What another shard is to do with a message. */
@@ -57,19 +56,22 @@ struct rb_forward {
     struct rb_slice mark; /* last: mail has its bytes instead */
 };
 
+/** The weight of `dest` for a key of an account's interest table has changed (account/share.h). */
+struct rb_interest_notice {
+    struct rb_interest_key key;
+    uint8_t dest;
+    bool added; /* else it is 0 */
+    bool for_routes, for_gateways;
+};
+
 /** How the core reaches the other shards of its node. `account` is an account's id. */
 struct rb_core_shards {
     /** Sends `msg` to `shard`, with the queue groups in which the shard must choose a member. */
     void (*msg)(void *ctx, uint32_t shard, uint32_t account, const struct rb_msg *msg,
                 const struct rb_slice *queues, uint32_t queue_count);
-    /**
-     * Tells every other shard the interest of `dest`, which is this shard, or a peer or gateway whose
-     * connection it has; weight 0: none.
-     */
-    void (*interest)(void *ctx, uint32_t account, struct rb_slice subject, struct rb_slice queue,
-                     uint32_t dest, uint32_t weight);
-    /** The same for an entry of leaf nodes: of this shard, or of a peer whose route it has. */
-    void (*leaf_interest)(void *ctx, uint32_t account, const struct rb_leaf_change *change);
+    /** Sends a notice to a set of shards, which call rb_account_notice. */
+    void (*interest)(void *ctx, uint64_t shards, uint32_t account,
+                     const struct rb_interest_notice *notice);
     /** Sends `msg` to `shard`, which calls rb_deliver_forwarded. False: not sent. */
     bool (*forward)(void *ctx, uint32_t shard, const struct rb_forward *forward, uint32_t account,
                     const struct rb_msg *msg, const struct rb_slice *queues, uint32_t queue_count);
@@ -126,14 +128,10 @@ struct rb_core_cluster {
      */
     void (*lame_duck)(void *ctx);
     void (*relieve)(void *ctx);
-    /**
-     * The node's interest in `subject` may have changed, on this shard or another; NULL: this shard
-     * tells no peer.
-     */
-    void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject,
-                     struct rb_slice queue);
-    /** The weight of an entry of this node's leaf nodes has changed. */
-    void (*leaf_interest)(void *ctx, struct rb_account *account, const struct rb_leaf_entry *entry);
+    /** Returns the shards whose routes announce this node's interest in an account. */
+    uint64_t (*listeners)(void *ctx, const struct rb_account *account);
+    /** The interest of this node, or of its leaf nodes, has changed. */
+    void (*interest)(void *ctx, struct rb_account *account, const struct rb_interest_key *key);
     /**
      * Lets `user` exchange frames with other servers (core/replication.h). Call for all shards of the
      * node before its listener is bound, or for none: INFO says whether a server takes frames.
@@ -193,7 +191,13 @@ struct rb_core_gateways {
     uint64_t live;
     /** Takes a connection to the gateway port. */
     void (*accept)(void *ctx, const struct rb_event *event);
-    void (*interest)(void *ctx, struct rb_account *account, const struct rb_interest_news *news);
+    /** Returns the shards with inbound connections. */
+    uint64_t (*listeners)(void *ctx);
+    /** This cluster has got its first interest in a key, or has lost some. */
+    void (*interest)(void *ctx, struct rb_account *account,
+                     const struct rb_interest_notice *notice);
+    /** A subscription of this cluster is about to be added, by this shard. */
+    void (*subscribed)(void *ctx, const struct rb_account *account, struct rb_slice subject);
     /**
      * Sends a message that has entered the cluster here to the clusters that want it; a subject
      * with "_GR_." in front, to the cluster that it names. `way` tells which queue groups are
@@ -246,8 +250,8 @@ struct rb_core_hooks {
     void (*conn_ended)(
         void *ctx, struct rb_conn *conn); /* every connection, up or not: for /connz?state=closed */
     /**
-     * Interest in `subject` was added or removed, on this shard or another, in an account with
-     * watch_interest. The slice is valid until the next call on the account.
+     * Interest in `subject` was added or removed; it may be one that this shard watches
+     * (rb_account_watch). The slice is valid until the next call on the account.
      */
     void (*interest)(void *ctx, struct rb_account *account, struct rb_slice subject);
     void (*traced)(void *ctx, const struct rb_trace_document *document); /* to be published */

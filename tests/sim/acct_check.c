@@ -367,10 +367,7 @@ static void add_interest(void *ctx, struct rb_slice subject, struct rb_slice que
 static void collect_interest(struct interests *all, uint32_t id)
 {
     for (all->shard = 0; all->shard < all->w->plan.shard_count; all->shard++) {
-        const struct rb_sublist *sublist = rb_shard_sublist(all->w->shards[all->shard], id);
-        if (sublist != NULL) {
-            rb_sublist_each(sublist, add_interest, all);
-        }
+        sim_each_interest(all->w, all->shard, id, add_interest, all);
     }
 }
 

@@ -219,6 +219,9 @@ void sim_check_end(struct sim_session *s);
 /** After a drain; begins the next epoch. */
 void sim_check_quiet(struct sim_world *w);
 void sim_check_empty(struct sim_world *w);
+/** Visits each subject and queue that a shard knows in an account. */
+void sim_each_interest(struct sim_world *w, uint32_t shard, uint32_t account,
+                       rb_sublist_visit visit, void *ctx);
 
 /* workload.c */
 void sim_plan_draw(struct sim_world *w);

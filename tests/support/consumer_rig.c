@@ -136,7 +136,7 @@ void rig_destroy(struct rig *rig)
     rb_msgstore_home_destroy(rig->home);
     rb_sublist_destroy(rig->core_account.sublist);
     assert_int_equal(rig->account.watches.count, 0);
-    assert_false(rig->core_account.watch_interest);
+    assert_false(rig->core_account.watch_count > 0);
     rb_map_deinit(&rig->account.watches);
     assert_int_equal(rig->budget.used_bytes, 0);
     rig_forget(rig);
@@ -154,7 +154,7 @@ void rig_destroy(struct rig *rig)
 
 static void tell_interest(struct rig *rig, const char *subject)
 {
-    if (rig->core_account.watch_interest) {
+    if (rig->core_account.watch_count > 0) {
         rb_js_watches_interest(&rig->account, rb_slice_text(subject));
     }
 }

@@ -215,7 +215,19 @@ bool rb_service_wanted(struct rb_core *core, struct rb_slice subject)
 bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
                     struct rb_slice queue)
 {
-    return account->sublist != NULL && rb_sublist_has(account->sublist, subject, queue);
+    return account->sublist != NULL &&
+           rb_sublist_dest_weight(account->sublist, subject, queue, 1) > 0;
+}
+
+enum rb_err rb_account_watch(struct rb_account *account, struct rb_slice subject)
+{
+    account->watch_count++;
+    return RB_OK;
+}
+
+void rb_account_unwatch(struct rb_account *account, struct rb_slice subject)
+{
+    account->watch_count--;
 }
 
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)

@@ -53,8 +53,8 @@ static void no_msg(void *ctx, uint32_t shard, uint32_t account, const struct rb_
 {
 }
 
-static void no_interest(void *ctx, uint32_t account, struct rb_slice subject, struct rb_slice queue,
-                        uint32_t dest, uint32_t weight)
+static void no_interest(void *ctx, uint64_t shards, uint32_t account,
+                        const struct rb_interest_notice *notice)
 {
 }
 

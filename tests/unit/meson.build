@@ -116,6 +116,7 @@ unit_tests = {
     'sublist': [lib_core, files('../support/sublist_rig.c')],
     'sublist_cache': [lib_core, files('../support/sublist_rig.c')],
     'sublist_memory': [lib_core, files('../support/sublist_rig.c')],
+    'interest': [lib_core, []],
     'sublist_walk': [lib_core, []],
     'perms': [lib_core, []],
     'mapping': [lib_core, []],
@@ -254,6 +255,7 @@ unit_tests = {
   },
   'server/shard': {
     'mailbox': [lib_server, []],
+    'costs': [declare_dependency(compile_args: '-DSHARDS_MAX=64', dependencies: simulated_nodes), []],
   },
   'server/jetstream': {
     'jetstream': [lib_server, files('../support/wire_client.c')],

@@ -194,7 +194,7 @@ static void end_gateway(struct rb_link *link)
             rb_gateway_sweep(rb_gateway_slot(gateway));
         }
     } else {
-        gateways->inbound_count--;
+        rb_gateways_count_inbound(gateways, false);
         rb_gateway_stop_replay(gateway);
         rb_gateway_table_depart(gateways->table, gateway->ref);
     }

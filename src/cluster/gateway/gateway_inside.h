@@ -16,12 +16,12 @@
 #include "cluster/members/members.h"
 #include "cluster/replication/frame.h"
 #include "cluster/replication/replicator.h"
+#include "core/account/share.h"
 #include "core/account/replies.h"
 #include "core/deliver/way.h"
 #include "proto/node_hash.h"
 
-#define RB_GATEWAY_HASH_LEN 6 /* of a cluster's name or a server's id in "_GR_." */
-#define RB_GATEWAY_RECENT_SLOTS 8192
+#define RB_GATEWAY_HASH_LEN 6     /* of a cluster's name or a server's id in "_GR_." */
 #define RB_GATEWAY_REPLY_MAX 4096 /* longer reply subjects are not mapped */
 
 enum rb_gateway_state { RB_GATEWAY_AWAITS_INFO, RB_GATEWAY_LOGGING_IN, RB_GATEWAY_ESTABLISHED };
@@ -49,9 +49,9 @@ struct rb_gateway {
     /* Of an inbound one: */
     uint64_t gossiped;
     bool replaying;     /* it is being told all interest */
-    uint32_t replay_at; /* twice the account's slot; odd: at its leaf nodes */
+    uint32_t replay_at; /* the account's slot */
     struct rb_chore replay;
-    struct rb_sublist_walk walk;
+    struct rb_account_walk walk;
 };
 
 /** Another cluster, as one shard knows it. */
@@ -64,11 +64,11 @@ struct rb_gateway_slot {
     /* On the shard that dials it: */
     struct rb_link_port port;
     struct rb_gateways *gateways;
-    struct rb_dialer *dialer;   /* NULL: none was needed yet */
-    bool sweeping, sweep_again; /* its interest is being withdrawn; some had to be passed over */
+    struct rb_dialer *dialer; /* NULL: none was needed yet */
+    bool sweeping;            /* its interest is being withdrawn */
     uint32_t sweep_at;
     struct rb_chore sweep;
-    struct rb_sublist_walk walk;
+    struct rb_interest_walk walk;
 };
 
 /** A server of this cluster. */
@@ -98,8 +98,6 @@ struct rb_gateways {
     struct rb_gateway_slot slots[RB_GATEWAYS_MAX];
     struct rb_gateway_peer peers[RB_PEERS_MAX];
     /* replies.c */
-    uint64_t recent_until_ns;
-    uint32_t recent[RB_GATEWAY_RECENT_SLOTS];
     uint8_t
         reply[RB_REPLY_PREFIX_LEN + RB_GATEWAY_REPLY_MAX]; /* begins with this server's prefix */
     /* Of the message under way: the cluster chosen for each queue group, and the groups of one. */
@@ -173,7 +171,11 @@ void rb_gateway_slot_update(struct rb_gateway_slot *slot, const struct rb_gatewa
 /* interest.c */
 /** As rb_core_gateways.interest. */
 void rb_gateways_tell_interest(void *ctx, struct rb_account *account,
-                               const struct rb_interest_news *news);
+                               const struct rb_interest_notice *notice);
+/** As rb_core_gateways.listeners. */
+uint64_t rb_gateways_listeners(void *ctx);
+/** Counts an established inbound connection in or out. */
+void rb_gateways_count_inbound(struct rb_gateways *gateways, bool in);
 /** Begins to tell an inbound connection all interest. */
 void rb_gateway_replay(struct rb_gateway *gateway);
 /** Goes on with that, if it waited for the connection. */
@@ -189,9 +191,8 @@ void rb_gateway_deliver(struct rb_gateway *gateway, const struct rb_route_op *op
 
 /* replies.c */
 void rb_gateways_init_replies(struct rb_gateways *gateways);
-/** Notes a new subscription of this cluster. */
-void rb_gateways_note_recent(struct rb_gateways *gateways, const struct rb_account *account,
-                             struct rb_slice subject);
+/** As rb_core_gateways.subscribed. */
+void rb_gateways_note_recent(void *ctx, const struct rb_account *account, struct rb_slice subject);
 /** Returns the reply subject for another cluster, valid until the next call. */
 struct rb_slice rb_gateways_map_reply(struct rb_gateways *gateways,
                                       const struct rb_account *account, struct rb_slice reply);

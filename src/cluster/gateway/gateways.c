@@ -169,7 +169,9 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
     }
     rb_gateways_init_replies(gateways);
     core->gateways = (struct rb_core_gateways){ .accept = accept_link,
+                                                .listeners = rb_gateways_listeners,
                                                 .interest = rb_gateways_tell_interest,
+                                                .subscribed = rb_gateways_note_recent,
                                                 .reply = rb_gateways_take_reply,
                                                 .ctx = gateways };
     rb_gateways_hook_messages(&core->gateways);
@@ -251,7 +253,6 @@ void rb_gateways_stop(struct rb_gateways *gateways)
         }
         if (slot->sweeping) {
             rb_chore_cancel(&slot->sweep);
-            rb_sublist_walk_end(&slot->walk);
         }
     }
     rb_link_stop_all(&gateways->all);

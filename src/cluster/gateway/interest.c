@@ -1,8 +1,8 @@
-/* interest.c - tells this cluster's interest to inbound connections, and another cluster's interest
- * to all shards.
+/* interest.c - tells this cluster's interest to inbound connections, and puts another cluster's
+ * into the interest tables.
  *
  * 1. An inbound connection gets "RS+" when a subject or queue group has its first subscriber in the
- *    cluster, and "RS-" when the last one has ended. Nothing is counted for that: the sublists know.
+ *    cluster, and "RS-" when the last one has ended. Nothing is counted for that: the table knows.
  * 2. A repeated "RS+" and an unknown "RS-" are harmless, also for nats-server. So the full list may
  *    be told in slices while it changes, if every change is told meanwhile.
  * 3. Interest of another cluster in an account that this server lacks is kept, since a reload may
@@ -77,79 +77,47 @@ static void write_interest(struct rb_gateway *gateway, const struct rb_account *
                           subject, rb_queue_is_internal(queue) ? RB_S("") : queue, wanted);
 }
 
-/* False for the server's own queue names that draw no messages from other clusters. */
-static bool is_told(struct rb_slice queue)
+uint64_t rb_gateways_listeners(void *ctx)
 {
-    return !rb_slice_equal(queue, RB_LOCAL_QUEUE) && !rb_queue_is_about_leader(queue);
+    const struct rb_gateways *gateways = ctx;
+    return atomic_load(&rb_gateway_table_shared(gateways->table)->inbound_shards);
 }
 
-/* Counts the sources of interest in the cluster, as far as invariant 1 needs: none, one, or more. */
-static uint32_t count_sources(const struct rb_account *account, struct rb_slice subject,
-                              struct rb_slice queue)
+void rb_gateways_count_inbound(struct rb_gateways *gateways, bool in)
 {
-    struct rb_sublist *sublist = account->sublist;
-    uint32_t count = 0, leaf_count;
-    queue = rb_queue_is_internal(queue) ? RB_S("") : queue;
-    if (sublist != NULL) {
-        uint32_t peers = rb_sublist_peers_weight(sublist, subject, queue);
-        count =
-            rb_sublist_node_weight(sublist, subject, queue) + (queue.len == 0 ? peers : peers > 0);
+    gateways->inbound_count += in ? 1 : UINT32_MAX;
+    if (gateways->inbound_count == in) {
+        atomic_fetch_xor(&rb_gateway_table_shared(gateways->table)->inbound_shards,
+                         UINT64_C(1) << gateways->core->options.shard_index);
     }
-    if (sublist != NULL && queue.len == 0) {
-        count += rb_sublist_node_weight(sublist, subject, RB_IMPORT_QUEUE) +
-                 rb_sublist_node_weight(sublist, subject, RB_SERVER_QUEUE);
-    }
-    struct rb_sub_ref **refs = rb_leaf_interest_entries(account, subject, queue, &leaf_count);
-    for (uint32_t i = 0; i < leaf_count && count < 2; i++) {
-        const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
-        count += entry->weight > 0 && (entry->flags & RB_LEAF_SPOKE) == 0;
-    }
-    return count;
 }
 
 void rb_gateways_tell_interest(void *ctx, struct rb_account *account,
-                               const struct rb_interest_news *news)
+                               const struct rb_interest_notice *notice)
 {
     struct rb_gateways *gateways = ctx;
-    if (news->source == RB_INTEREST_GATEWAY || !is_told(news->queue)) {
-        return;
-    }
-    if (news->added) {
-        rb_gateways_note_recent(gateways, account, news->subject);
-    }
+    const struct rb_interest_key *key = &notice->key;
     if (gateways->inbound_count == 0) {
         return;
     }
-    uint32_t count = count_sources(account, news->subject, news->queue);
-    bool edge = count == 0 || (count == 1 && news->added);
+    const bool wanted = rb_account_source_count(account, key->subject, key->queue) > 0;
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
-        if (rb_gateway_listens(gateway) && (edge || gateway->replaying)) {
-            write_interest(gateway, account, news->subject, news->queue, count > 0);
+        if (rb_gateway_listens(gateway) && (notice->added || !wanted || gateway->replaying)) {
+            write_interest(gateway, account, key->subject, key->queue, wanted);
         }
     }
 }
 
-static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                       const uint32_t *remote_weight)
+static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     struct rb_gateway *gateway = ctx;
-    const struct rb_account *account = gateway->link.conn.core->accounts[gateway->replay_at / 2];
     rb_steps_take(SUBJECT_STEPS);
-    if (is_told(queue) && rb_conn_open(&gateway->link.conn) &&
-        count_sources(account, subject, queue) > 0) {
-        write_interest(gateway, account, subject, queue, true);
+    if (key->kind != RB_OF_GATEWAYS && (key->flags & RB_LEAF_SPOKE) == 0 &&
+        !rb_queue_is_about_leader(key->queue) && rb_conn_open(&gateway->link.conn)) {
+        write_interest(gateway, gateway->link.conn.core->accounts[gateway->replay_at], key->subject,
+                       key->queue, true);
     }
-}
-
-/* Returns the sublist at which a replay is; NULL: there is nothing to tell. */
-static struct rb_sublist *replayed(const struct rb_gateway *gateway)
-{
-    const struct rb_account *account = gateway->link.conn.core->accounts[gateway->replay_at / 2];
-    return account == NULL || account->name.len == 0 ? NULL
-           : gateway->replay_at % 2 == 0             ? account->sublist
-           : account->leaf_interest != NULL          ? account->leaf_interest->sublist
-                                                     : NULL;
 }
 
 static bool replay_some(struct rb_chore *chore, uint32_t steps)
@@ -159,14 +127,17 @@ static bool replay_some(struct rb_chore *chore, uint32_t steps)
     if (!rb_conn_open(conn) || rb_conn_pending(conn) > PENDING_HIGH) {
         return false; /* rb_gateway_resume_replay() resumes it */
     }
-    while (steps > 0 && gateway->replay_at / 2 < conn->core->account_cap) {
-        if (gateway->walk.sublist == NULL && replayed(gateway) != NULL) {
-            rb_sublist_walk_begin(&gateway->walk, replayed(gateway));
+    while (steps > 0 && gateway->replaying) {
+        bool more;
+        struct rb_account *account = rb_account_in_slot(conn->core, gateway->replay_at, &more);
+        steps -= account == NULL;
+        if (account == NULL ||
+            !rb_account_walk_on(account, &gateway->walk, replay_one, gateway, &steps)) {
+            rb_account_walk_end(&gateway->walk);
+            gateway->replay_at++;
+            gateway->replaying = more;
         }
-        steps -= gateway->walk.sublist == NULL;
-        gateway->replay_at += !rb_sublist_walk_on(&gateway->walk, replay_one, gateway, &steps);
     }
-    gateway->replaying = gateway->replay_at / 2 < conn->core->account_cap;
     return gateway->replaying;
 }
 
@@ -174,7 +145,7 @@ void rb_gateway_stop_replay(struct rb_gateway *gateway)
 {
     if (gateway->replaying) {
         rb_chore_cancel(&gateway->replay);
-        rb_sublist_walk_end(&gateway->walk);
+        rb_account_walk_end(&gateway->walk);
         gateway->replaying = false;
     }
 }
@@ -197,23 +168,6 @@ void rb_gateway_resume_replay(struct rb_gateway *gateway)
 }
 
 /* Another cluster's interest */
-
-static void set_interest(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                         uint32_t number, bool wanted)
-{
-    struct rb_core *core = account->core;
-    uint32_t dest = RB_DEST_GATEWAYS + number;
-    core->shards.interest(core->shards.ctx, account->id, subject, queue, dest, wanted);
-    rb_account_remote(core, account->id, subject, queue, dest, wanted);
-}
-
-static bool has_interest(const struct rb_account *account, const struct rb_route_op *op,
-                         uint32_t number)
-{
-    return account->gateway_interest != NULL &&
-           rb_sublist_dest_weight(account->gateway_interest, op->subject, op->queue,
-                                  RB_DEST_PEERS + number) > 0;
-}
 
 /* Invariant 3. NULL: no id or memory is left. */
 static struct rb_account *any_account(struct rb_gateway *gateway, const struct rb_route_op *op)
@@ -241,7 +195,11 @@ void rb_gateway_apply_interest(struct rb_gateway *gateway, const struct rb_route
     }
     struct rb_account *account = any_account(gateway, op);
     struct rb_gateway_account *entry = account == NULL ? NULL : entry_of(gateway, account);
-    if (entry == NULL || has_interest(account, op, gateway->ref.number) == wanted) {
+    const struct rb_interest_key key = { .subject = op->subject,
+                                         .queue = op->queue,
+                                         .kind = RB_OF_GATEWAYS };
+    const uint32_t dest = RB_DEST_PEERS + gateway->ref.number;
+    if (entry == NULL || rb_account_weights(account, &key, dest).of_dest == wanted) {
         return;
     }
     uint32_t step = wanted ? 1 : UINT32_MAX;
@@ -250,32 +208,19 @@ void rb_gateway_apply_interest(struct rb_gateway *gateway, const struct rb_route
     entry->queue_count += op->queue.len > 0 ? step : 0;
     gateway->sub_count += wanted ? 1 : UINT64_MAX;
     rb_gateway_note_subject(gateway, op->subject);
-    set_interest(account, op->subject, op->queue, gateway->ref.number, wanted);
+    rb_account_remote(account, &key, dest, wanted);
     rb_conn_count_change(&gateway->link.conn);
 }
 
-static void sweep_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                      const uint32_t *remote_weight)
+static void sweep_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
-    struct rb_gateway_slot *slot = ctx;
-    struct rb_core *core = slot->port.core;
-    uint32_t number = (uint32_t)(slot - slot->gateways->slots);
+    const struct rb_gateway_slot *slot = ctx;
+    const uint32_t number = (uint32_t)(slot - slot->gateways->slots);
     rb_steps_take(1);
-    if (remote_weight[RB_DEST_PEERS + number] == 0) {
-        return;
+    if (key->kind == RB_OF_GATEWAYS && (dests.peers >> number & 1) != 0) {
+        rb_account_remote(slot->port.core->accounts[slot->sweep_at], key, RB_DEST_PEERS + number,
+                          0);
     }
-    size_t len = subject.len + queue.len;
-    uint8_t *text = core->mail_tight ? NULL : rb_alloc(NULL, len); /* the originals are freed */
-    if (text == NULL) {
-        slot->sweep_again = true;
-        return;
-    }
-    subject.ptr = memcpy(text, subject.ptr, subject.len);
-    if (queue.len > 0) {
-        queue.ptr = memcpy(text + subject.len, queue.ptr, queue.len);
-    }
-    set_interest(core->accounts[slot->sweep_at], subject, queue, number, false);
-    rb_free(NULL, text, len);
 }
 
 static bool sweep_some(struct rb_chore *chore, uint32_t steps)
@@ -288,18 +233,19 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
         if (done >= steps || core->mail_tight || core->interest_behind != 0) {
             return true;
         }
-        if (slot->walk.sublist == NULL && account != NULL && account->gateway_interest != NULL) {
-            rb_sublist_walk_begin(&slot->walk, account->gateway_interest);
+        if (account == NULL || account->id == RB_ACCOUNT_NONE ||
+            !rb_interest_has_kind(&account->record->interest, RB_OF_GATEWAYS) ||
+            !rb_account_walk_table(account, &slot->walk, sweep_one, slot, &few)) {
+            slot->walk = (struct rb_interest_walk){ 0 };
+            slot->sweep_at++;
         }
-        slot->sweep_at += !rb_sublist_walk_on(&slot->walk, sweep_one, slot, &few);
     }
     slot->sweep_at = 0;
-    slot->sweeping = slot->sweep_again;
-    slot->sweep_again = false;
+    slot->sweeping = false;
     if (slot->dialer != NULL) {
         rb_dialer_dial(slot->dialer);
     }
-    return slot->sweeping;
+    return false;
 }
 
 void rb_gateway_sweep(struct rb_gateway_slot *slot)

@@ -175,12 +175,9 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
     if (rb_reply_is_mapped(msg->subject)) {
         return send_all(to, rb_gateways_named_by(gateways, msg->subject), 0, NULL, msg);
     }
-    if (account->gateway_interest == NULL) {
-        return false;
-    }
     const struct rb_match *match =
-        rb_sublist_match_hinted(account->gateway_interest, msg->subject, &gateways->hint);
-    if (match->remote.peers == 0 && match->group_count == 0) {
+        rb_account_match_gateways(account, msg->subject, &gateways->hint);
+    if (match == NULL || (match->remote.peers == 0 && match->group_count == 0)) {
         return false;
     }
     uint64_t able = account->core->gateways.live;

@@ -23,32 +23,33 @@ void rb_gateways_init_replies(struct rb_gateways *gateways)
 
 /* Requests */
 
-static uint32_t *time_of(struct rb_gateways *gateways, const struct rb_account *account,
-                         struct rb_slice subject, size_t len)
+static _Atomic uint32_t *time_of(struct rb_gateways *gateways, const struct rb_account *account,
+                                 struct rb_slice subject, size_t len)
 {
     uint64_t hash = rb_slice_hash(rb_slice_of(subject.ptr, len)) + account->id;
-    return &gateways->recent[hash % RB_GATEWAY_RECENT_SLOTS];
+    return &rb_gateway_table_shared(gateways->table)->recent[hash % RB_GATEWAY_RECENT_SLOTS];
 }
 
-void rb_gateways_note_recent(struct rb_gateways *gateways, const struct rb_account *account,
-                             struct rb_slice subject)
+void rb_gateways_note_recent(void *ctx, const struct rb_account *account, struct rb_slice subject)
 {
+    struct rb_gateways *gateways = ctx;
     size_t len = 0;
     while (len < subject.len && !((len == 0 || subject.ptr[len - 1] == '.') &&
                                   (subject.ptr[len] == '*' || subject.ptr[len] == '>'))) {
         len++;
     }
-    gateways->recent_until_ns = gateways->core->now_ns + RECENT_NS;
-    *time_of(gateways, account, subject, len) = (uint32_t)(gateways->recent_until_ns >> TICK_SHIFT);
+    atomic_store(time_of(gateways, account, subject, len),
+                 (uint32_t)((gateways->core->now_ns + RECENT_NS) >> TICK_SHIFT));
 }
 
 static bool is_recent(struct rb_gateways *gateways, const struct rb_account *account,
                       struct rb_slice reply)
 {
+    /* The turn of another shard may have begun later. */
     uint32_t now = (uint32_t)(gateways->core->now_ns >> TICK_SHIFT);
     for (size_t len = 0; len <= reply.len; len++) {
         if ((len == 0 || len == reply.len || reply.ptr[len - 1] == '.') &&
-            *time_of(gateways, account, reply, len) - now <= (RECENT_NS >> TICK_SHIFT) + 1) {
+            *time_of(gateways, account, reply, len) - now <= 2 * (RECENT_NS >> TICK_SHIFT)) {
             return true;
         }
     }
@@ -58,8 +59,8 @@ static bool is_recent(struct rb_gateways *gateways, const struct rb_account *acc
 struct rb_slice rb_gateways_map_reply(struct rb_gateways *gateways,
                                       const struct rb_account *account, struct rb_slice reply)
 {
-    if (gateways->core->now_ns >= gateways->recent_until_ns || reply.len > RB_GATEWAY_REPLY_MAX ||
-        rb_reply_is_mapped(reply) || !is_recent(gateways, account, reply)) {
+    if (reply.len > RB_GATEWAY_REPLY_MAX || rb_reply_is_mapped(reply) ||
+        !is_recent(gateways, account, reply)) {
         return reply;
     }
     memcpy(gateways->reply + RB_REPLY_PREFIX_LEN, reply.ptr, reply.len);

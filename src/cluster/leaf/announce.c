@@ -16,6 +16,7 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "core/account/share.h"
 #include "proto/node_hash.h"
 
 #define PENDING_HIGH (8u << 20) /* of output: above it the first list waits for the other side */
@@ -534,6 +535,7 @@ static void free_audience(struct rb_leaf_audience *audience)
 {
     struct rb_budget *budget = audience->account->core->budget;
     audience->account->leaf_interest->conns = NULL;
+    rb_account_unfollow(audience->account);
     rb_chore_cancel(&audience->chore);
     drop_changes(audience, log_end(audience));
     rb_free(budget, audience->log, audience->log_cap * sizeof(struct change *));
@@ -577,6 +579,10 @@ bool rb_leaf_begin_announcing(struct rb_leaf *leaf)
     struct rb_leaf_audience *audience = account->leaf_interest->conns;
     audience = audience != NULL ? audience : make_audience(leaf->leafs, account);
     if (audience == NULL) {
+        return false;
+    }
+    if (rb_account_follow(account, !leaf->end.isolated) != RB_OK) {
+        free_audience(audience); /* only its first connection needs memory for that */
         return false;
     }
     leaf->audience = audience;

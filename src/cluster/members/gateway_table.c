@@ -25,7 +25,13 @@ struct rb_gateway_table {
     bool demands_mark;
     uint64_t order;
     struct remote remotes[RB_GATEWAYS_MAX];
+    struct rb_gateway_shared shared;
 };
+
+struct rb_gateway_shared *rb_gateway_table_shared(struct rb_gateway_table *table)
+{
+    return &table->shared;
+}
 
 enum rb_err rb_gateway_table_create(const struct rb_gateway_table_options *options,
                                     struct rb_gateway_table **ret_table)

@@ -34,6 +34,15 @@ uint64_t rb_gateway_table_changes(const struct rb_gateway_table *table);
 /** Counts a change that was made elsewhere, and wakes the shards. */
 void rb_gateway_table_notify(struct rb_gateway_table *table);
 
+#define RB_GATEWAY_RECENT_SLOTS 8192
+/** What the shards share without the lock. */
+struct rb_gateway_shared {
+    _Atomic uint64_t inbound_shards; /* that have established inbound connections */
+    /* Young subscriptions (gateway/replies.c). */
+    _Atomic uint32_t recent[RB_GATEWAY_RECENT_SLOTS];
+};
+struct rb_gateway_shared *rb_gateway_table_shared(struct rb_gateway_table *table);
+
 /** Identifies a cluster for ever: another one with the same number has another generation. */
 struct rb_gateway_ref {
     uint32_t number, generation;

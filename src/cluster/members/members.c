@@ -232,6 +232,7 @@ static enum rb_join_result join_locked(struct rb_members *members, const struct 
     uint32_t serial = (members->serial += 2) + join->dialled;
     atomic_store(&member->serials[slot], serial);
     atomic_store(&member->shards[slot], (uint8_t)(join->shard + 1));
+    atomic_fetch_or(&members->routed, UINT64_C(1) << member->about.ref.peer);
     if (member->before == NULL) {
         atomic_fetch_or(&members->live, UINT64_C(1) << member->about.ref.peer);
     }
@@ -261,6 +262,7 @@ void rb_members_leave(struct rb_members *members, struct member *member)
     member->sweeping = members->options.shard_count;
     member->told = 0;
     atomic_fetch_and(&members->live, ~(UINT64_C(1) << member->about.ref.peer));
+    atomic_fetch_and(&members->routed, ~(UINT64_C(1) << member->about.ref.peer));
     atomic_fetch_add(&member->generation, 1);
     for (uint32_t i = 0; i < RB_ROUTE_SLOTS_MAX; i++) {
         atomic_store(&member->shards[i], 0);
@@ -386,6 +388,11 @@ bool rb_members_holds(const struct rb_members *members, const struct rb_joined *
 {
     return rb_members_is_there(members, joined->ref) &&
            atomic_load(&members->members[joined->ref.peer].serials[joined->slot]) == joined->serial;
+}
+
+uint64_t rb_members_routed(const struct rb_members *members)
+{
+    return atomic_load(&members->routed);
 }
 
 uint32_t rb_members_shard(const struct rb_members *members, uint32_t peer, uint32_t slot)

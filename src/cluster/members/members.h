@@ -5,7 +5,7 @@
  *    ^----------------every shard removed its interest------------------------'
  *
  * 1. A peer has a number below RB_PEERS_MAX from its first route on. When a route that accounts
- *    share is lost, all end, and the number is given out again only when no shard's sublists have
+ *    share is lost, all end, and the number is given out again only when no interest table has
  *    interest of the peer left: so that interest never counts for another peer. A server that
  *    returns earlier gets another number. The loss of an account's own route concerns that account
  *    only.
@@ -135,6 +135,8 @@ void rb_members_notify(struct rb_members *members);
 uint64_t rb_members_changes(const struct rb_members *members);
 /** Returns the peers that get messages. */
 uint64_t rb_members_live(const struct rb_members *members);
+/** Returns the peers that are told interest: those, and the ones that will replace them. */
+uint64_t rb_members_routed(const struct rb_members *members);
 bool rb_members_is_there(const struct rb_members *members, struct rb_member_ref ref);
 /** True if the route's peer is there, and no other route took its slot. */
 bool rb_members_holds(const struct rb_members *members, const struct rb_joined *joined);

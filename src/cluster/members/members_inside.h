@@ -54,6 +54,7 @@ struct rb_members {
     uint32_t serial;
     bool stopping;
     _Atomic uint64_t changes, live, reloads;
+    _Atomic uint64_t routed; /* peers with a route: the live ones, and their successors */
     struct rb_addr listener;
     _Atomic uint16_t port;
     _Atomic bool refused; /* `refuser` is news */

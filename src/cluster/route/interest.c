@@ -1,10 +1,10 @@
-/* interest.c - tells this node's interest to its peers, and a peer's interest to all shards.
+/* interest.c - tells this node's interest to its peers, and puts a peer's into the interest tables.
  *
  * 1. A peer gets "RS+" when the first of this node's shards has a subscription to a subject, "RS-"
  *    when the last one has ended, and every change of a queue group's weight. A second "RS+" of the
  *    same subject is harmless, so the full list may be told in slices while it changes.
- * 2. Each shard tells the peers whose routes it has: it knows the interest of the other shards,
- *    since it is a destination of theirs.
+ * 2. Each shard tells the peers whose routes it has. It gets a notice of each change, and tells what
+ *    the table has by then (core/account/share.h).
  * 3. A server whose clients are about to be closed (`relieved`) withdraws its part in queue groups
  *    that have members elsewhere. They stay in its own sublists: messages that peers sent before
  *    the withdrawal still find them.
@@ -28,164 +28,96 @@
 #define PENDING_HIGH (8u << 20)
 #define SUBJECT_STEPS 2
 
-/* `origin` empty: interest of this node itself. */
 static void write_interest(struct rb_route *route, const struct rb_account *account,
-                           struct rb_slice origin, struct rb_slice subject, struct rb_slice queue,
-                           uint32_t weight)
+                           const struct rb_interest_key *key, uint32_t weight)
 {
-    const struct rb_link_line line = { .origin = origin,
+    const struct rb_link_line line = { .origin = key->origin,
                                        .account =
                                            route->account != NULL ? RB_S("") : account->name };
-    if (route->peer.hands_over || !rb_queue_is_handover(queue)) {
-        rb_link_send_interest(&route->link, &line, subject, queue, weight);
+    if (route->peer.hands_over || !rb_queue_is_handover(key->queue)) {
+        rb_link_send_interest(&route->link, &line, key->subject,
+                              rb_queue_is_internal(key->queue) ? RB_S("") : key->queue, weight);
     }
 }
 
-static void tell_all(struct rb_routes *routes, const struct rb_account *account,
-                     struct rb_slice origin, struct rb_slice subject, struct rb_slice queue,
-                     uint32_t weight)
+/* Returns the weight that peers are to know for a key of this node or of its leaf nodes. */
+static uint32_t weight_to_tell(const struct rb_routes *routes, const struct rb_account *account,
+                               const struct rb_interest_key *key)
 {
-    if (weight > 0 && !rb_routes_may_import(routes, subject)) {
-        return; /* an end is told: before a reload the subject may have been permitted */
+    if (key->kind == RB_OF_CLUSTER && (key->queue.len == 0 || rb_queue_is_internal(key->queue))) {
+        return rb_account_plain_weight(account, key->subject); /* invariant 6 */
     }
-    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
-        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
-            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
-            write_interest(route, account, origin, subject, queue, weight);
-        }
-    }
-}
-
-/* Sums the weights of the entries like `entry` on the shards below `shard_count`. */
-static uint32_t siblings_weight(const struct rb_account *account, const struct rb_leaf_entry *entry,
-                                uint32_t shard_count)
-{
-    uint32_t weight = 0;
-    for (uint32_t shard = 0; shard < shard_count; shard++) {
-        const struct rb_leaf_entry *sibling = rb_leaf_interest_sibling(account, entry, shard);
-        weight += sibling == NULL ? 0 : sibling->weight;
-    }
-    return weight;
-}
-
-/* Counts the shards of this node with plain interest, of any kind. */
-static uint32_t plain_weight(struct rb_account *account, struct rb_slice subject)
-{
-    return rb_sublist_node_weight(account->sublist, subject, RB_S("")) +
-           rb_sublist_node_weight(account->sublist, subject, RB_IMPORT_QUEUE) +
-           rb_sublist_node_weight(account->sublist, subject, RB_SERVER_QUEUE);
+    const struct rb_interest_sum sum = rb_account_weights(account, key, 0);
+    return routes->relieved && key->kind == RB_OF_CLUSTER && sum.of_peers > 0 ? 0 : sum.of_shards;
 }
 
 /* Changes */
 
-void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_slice subject,
-                             struct rb_slice queue)
+uint64_t rb_routes_listeners(void *ctx, const struct rb_account *account)
 {
-    struct rb_routes *routes = ctx;
-    if (rb_list_empty(&routes->all) || rb_slice_equal(queue, RB_LATE_QUEUE)) {
-        return;
+    const struct rb_routes *routes = ctx;
+    uint64_t shards = 0;
+    for (uint64_t rest = rb_members_routed(routes->members); rest != 0; rest &= rest - 1) {
+        const uint32_t peer = (uint32_t)__builtin_ctzll(rest);
+        const uint32_t shard =
+            rb_members_shard(routes->members, peer, rb_routes_interest_slot(routes, peer, account));
+        shards |= shard == RB_NO_SHARD ? 0 : UINT64_C(1) << shard;
     }
-    bool plain = queue.len == 0 || rb_queue_is_internal(queue);
-    uint32_t weight = plain ? plain_weight(account, subject)
-                            : rb_sublist_node_weight(account->sublist, subject, queue);
-    if (plain && weight > 1) {
-        return; /* the peers were told when the first shard subscribed */
-    }
-    if (!plain && routes->relieved &&
-        rb_sublist_peers_weight(account->sublist, subject, queue) > 0) {
-        weight = 0;
-    }
-    tell_all(routes, account, RB_S(""), subject, plain ? RB_S("") : queue, weight);
+    return shards;
 }
 
-void rb_routes_send_leaf_interest(void *ctx, struct rb_account *account,
-                                  const struct rb_leaf_entry *entry)
+void rb_routes_send_interest(void *ctx, struct rb_account *account,
+                             const struct rb_interest_key *key)
 {
     struct rb_routes *routes = ctx;
     if (rb_list_empty(&routes->all)) {
         return;
     }
-    struct rb_slice queue = rb_sublist_queue(&entry->ref);
-    uint32_t others = siblings_weight(account, entry, routes->core->options.shard_count);
-    if (queue.len > 0 || others == 0) {
-        tell_all(routes, account, rb_leaf_origin_name(entry->origin),
-                 rb_sublist_subject(&entry->ref), queue, others + entry->weight);
+    const uint32_t weight = weight_to_tell(routes, account, key);
+    if (weight > 0 && !rb_routes_may_import(routes, key->subject)) {
+        return; /* an end is told: before a reload the subject may have been permitted */
+    }
+    for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
+        if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn) &&
+            rb_routes_interest_slot(routes, route->id.ref.peer, account) == route->id.slot) {
+            write_interest(route, account, key, weight);
+        }
     }
 }
 
 /* Everything */
 
-/* Tells the interest of this node: `weight` members or shards. */
-static void replay_own(struct rb_route *route, const struct rb_account *account,
-                       struct rb_slice subject, struct rb_slice queue, uint32_t weight,
-                       const uint32_t *remote_weight)
-{
-    bool own = rb_queue_is_internal(queue),
-         permitted = rb_routes_may_import(route->routes, subject);
-    if (rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_LATE_QUEUE) ||
-        (!permitted && route->replay != RB_REPLAY_REVISING)) {
-        return;
-    }
-    for (uint32_t dest = RB_DEST_PEERS;
-         route->routes->relieved && queue.len > 0 && !own && dest < RB_DESTS_MAX; dest++) {
-        weight = remote_weight[dest] > 0 ? 0 : weight; /* other servers take the group over */
-    }
-    write_interest(route, account, RB_S(""), subject, own ? RB_S("") : queue,
-                   permitted ? weight : 0);
-}
-
-/* Tells the interest of this node's leaf nodes, for each origin once. */
-static void replay_leafs(struct rb_route *route, const struct rb_account *account,
-                         struct rb_slice subject, struct rb_slice queue)
-{
-    bool permitted = rb_routes_may_import(route->routes, subject);
-    uint32_t shard_count = route->routes->core->options.shard_count, count;
-    struct rb_sub_ref **refs = rb_leaf_interest_entries(account, subject, queue, &count);
-    for (uint32_t i = 0; i < count && (permitted || route->replay == RB_REPLAY_REVISING); i++) {
-        const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
-        if (entry->dest < RB_DEST_PEERS && (entry->flags & RB_LEAF_SPOKE) == 0 &&
-            siblings_weight(account, entry, entry->dest) == 0) {
-            uint32_t weight = entry->weight + siblings_weight(account, entry, shard_count);
-            write_interest(route, account, rb_leaf_origin_name(entry->origin), subject, queue,
-                           permitted ? weight : 0);
-        }
-    }
-}
-
-static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                       const uint32_t *remote_weight)
+static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     struct rb_route *route = ctx;
     struct rb_account *account = route->routes->core->accounts[route->replay_account];
-    uint32_t weight = local;
+    const bool revises = route->replay == RB_REPLAY_REVISING;
     rb_steps_take(SUBJECT_STEPS);
-    for (uint32_t shard = 0; shard < route->link.conn.core->options.shard_count; shard++) {
-        weight += remote_weight[shard];
+    if (dests.shards != 0 && (key->flags & RB_LEAF_SPOKE) == 0 &&
+        !rb_slice_equal(key->queue, RB_LATE_QUEUE)) {
+        if (rb_routes_may_import(route->routes, key->subject)) {
+            write_interest(route, account, key, weight_to_tell(route->routes, account, key));
+        } else if (revises) {
+            write_interest(route, account, key, 0);
+        }
     }
-    if (weight > 0) {
-        replay_own(route, account, subject, queue, weight, remote_weight);
-    }
-    if (route->replay_walk.sublist != account->sublist) {
-        replay_leafs(route, account, subject, queue);
-    }
-    if (route->replay == RB_REPLAY_REVISING &&
-        remote_weight[RB_DEST_PEERS + route->id.ref.peer] > 0 &&
-        !rb_routes_may_export(route->routes, subject)) {
-        rb_routes_forget(account, subject, queue, route->id.ref.peer, route);
+    if (revises && dests.peers != 0 && !rb_routes_may_export(route->routes, key->subject) &&
+        rb_routes_forget(account, key, dests, route->id.ref.peer)) {
+        rb_conn_count_change(&route->link.conn);
     }
 }
 
-/* Returns the next account of the route with interest; NULL: there is none. */
+/* Returns the next account of the route; NULL: there is none. */
 static struct rb_account *next_account(struct rb_route *route)
 {
-    struct rb_core *core = route->link.conn.core;
-    while (route->replay_account < core->account_cap) {
-        struct rb_account *account = core->accounts[route->replay_account];
-        if (account != NULL && (account->sublist != NULL || account->leaf_interest != NULL) &&
+    for (bool more = true; more; route->replay_account++) {
+        struct rb_account *account =
+            rb_account_in_slot(route->link.conn.core, route->replay_account, &more);
+        if (account != NULL &&
             rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot) {
             return account;
         }
-        route->replay_account++;
+        rb_account_walk_end(&route->replay_walk);
         rb_steps_take(1);
     }
     return NULL;
@@ -217,7 +149,7 @@ static bool replay_some(struct rb_route *route, uint32_t steps)
             }
             return false;
         }
-        if (!rb_routes_walk(&route->replay_walk, account, replay_one, route, &steps)) {
+        if (!rb_account_walk_on(account, &route->replay_walk, replay_one, route, &steps)) {
             route->replay_account++;
         }
     }
@@ -238,7 +170,7 @@ void rb_route_replay(struct rb_route *route, enum rb_replay_state state)
     if (route->replay != RB_REPLAY_IDLE) {
         rb_chore_cancel(&route->replay_chore);
     }
-    rb_sublist_walk_end(&route->replay_walk);
+    rb_account_walk_end(&route->replay_walk);
     set_state(route, state);
     route->replay_account = 0;
     if (state != RB_REPLAY_IDLE) {
@@ -298,19 +230,10 @@ void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *o
     if (!rb_routes_may_export(route->routes, op->subject)) {
         return;
     }
-    if (op->origin.len > 0) {
-        const struct rb_leaf_change change = { .subject = op->subject,
-                                               .queue = op->queue,
-                                               .origin = op->origin,
-                                               .weight = weight < RB_LEAF_WEIGHT_MAX
-                                                             ? weight
-                                                             : RB_LEAF_WEIGHT_MAX,
-                                               .dest = (uint8_t)dest };
-        rb_leaf_interest_apply(account, &change);
-        core->shards.leaf_interest(core->shards.ctx, account->id, &change);
-    } else {
-        rb_account_remote(core, account->id, op->subject, op->queue, dest, weight);
-        core->shards.interest(core->shards.ctx, account->id, op->subject, op->queue, dest, weight);
-    }
+    const bool leafs = op->origin.len > 0;
+    const struct rb_interest_key key = { op->subject, op->queue, op->origin,
+                                         leafs ? RB_OF_LEAFS : RB_OF_CLUSTER, 0 };
+    rb_account_remote(account, &key, dest,
+                      leafs && weight > RB_LEAF_WEIGHT_MAX ? RB_LEAF_WEIGHT_MAX : weight);
     rb_conn_count_change(&route->link.conn);
 }

@@ -195,14 +195,13 @@ void rb_move_configure(struct rb_routes *routes)
 
 /* Interest that came on another route */
 
-static void forget_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                       const uint32_t *remote_weight)
+static void forget_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     struct rb_route *route = ctx;
     rb_steps_take(1);
-    if (remote_weight[RB_DEST_PEERS + route->id.ref.peer] > 0) {
-        rb_routes_forget(rb_routes_first_account(route->routes, route->forgets), subject, queue,
-                         route->id.ref.peer, route);
+    if (rb_routes_forget(rb_routes_first_account(route->routes, route->forgets), key, dests,
+                         route->id.ref.peer)) {
+        rb_conn_count_change(&route->link.conn);
     }
 }
 
@@ -245,7 +244,8 @@ static bool forget_some(struct rb_route *route, uint32_t steps)
         }
         const struct rb_account *account = rb_routes_first_account(route->routes, route->forgets);
         uint32_t part = steps < FORGET_STEPS ? steps : FORGET_STEPS, left = part;
-        if (!rb_routes_walk(&route->forget_walk, account, forget_one, route, &left)) {
+        if (account == NULL ||
+            !rb_account_walk_table(account, &route->forget_walk, forget_one, route, &left)) {
             route->forgets &= route->forgets - 1;
         }
         steps -= part - left;
@@ -270,6 +270,7 @@ static void begin_forgetting(struct rb_route *route, uint64_t accounts)
 {
     set_state(route, RB_MOVE_FORGETTING);
     route->forgets |= accounts;
+    route->forget_walk = (struct rb_interest_walk){ 0 }; /* another account may be the first now */
     rb_chores_add(&route->routes->core->chores, &route->forget_chore);
 }
 
@@ -288,7 +289,7 @@ void rb_move_end(struct rb_route *route)
     set_state(route, RB_MOVE_SETTLED);
     route->forgets = 0;
     rb_chore_cancel(&route->forget_chore);
-    rb_sublist_walk_end(&route->forget_walk);
+    route->forget_walk = (struct rb_interest_walk){ 0 };
     if (route->kept != NULL) {
         rb_buf_release(route->kept);
         route->kept = NULL;

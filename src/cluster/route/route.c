@@ -30,7 +30,7 @@ static void check_move(const struct rb_route *route)
 {
     bool forgetting = route->move == RB_MOVE_FORGETTING;
     rb_assert(forgetting == (route->forgets != 0));
-    rb_assert(forgetting || route->forget_walk.sublist == NULL);
+    rb_assert(forgetting || route->forget_walk.cursor == 0);
     rb_assert(forgetting || route->move == RB_MOVE_FENCED || route->kept == NULL);
     rb_assert(forgetting || route->move == RB_MOVE_SETTLED || route->account_bit != 0);
     rb_assert(route->account == NULL || (route->fences | route->past) == 0);

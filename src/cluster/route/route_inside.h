@@ -5,7 +5,7 @@
 #include "cluster/link/dialer.h"
 #include "cluster/members/discovery.h"
 #include "cluster/route/routes.h"
-#include "core/account/account.h"
+#include "core/account/share.h"
 
 /* `gossip_mode` of INFO: other peers are not told of the server, or are told in any case. */
 #define RB_GOSSIP_DISABLED 1u
@@ -87,14 +87,14 @@ struct rb_route {
     uint32_t final_ping; /* retire.c: the one behind the last message; 0: not sent */
     /* interest.c */
     struct rb_chore replay_chore;
-    struct rb_sublist_walk replay_walk;
+    struct rb_account_walk replay_walk;
     uint32_t replay_account;
     /* move.c; sets of accounts */
     uint64_t active;  /* with routes of their own, as this route knows them */
     uint64_t awaits;  /* of those: the peer has sent no interest here since */
     uint64_t forgets; /* while FORGETTING */
     struct rb_chore forget_chore;
-    struct rb_sublist_walk forget_walk;
+    struct rb_interest_walk forget_walk;
     struct rb_route_op kept_op; /* carried out when SETTLED; its texts lie in `kept` */
     struct rb_buf *kept;        /* NULL: none */
     /* Of a shared route: accounts whose last message was sent here, and those of them that wait for
@@ -194,18 +194,9 @@ static inline uint64_t rb_routes_dedicate(const struct rb_routes *routes,
 /* routes.c - the shard's part: changes by other shards, and peers that left */
 /** Notes that a registered route ended; the members are told with the next turn. */
 void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined);
-/**
- * Removes a peer's interest in a subject; the texts may lie in the account's list. `route`: the one
- * that has brought it, and the other shards are told; NULL: each shard does so itself.
- */
-void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                      uint32_t peer, struct rb_route *route);
-/**
- * Walks on through an account's sublist and then its leaf nodes' interest, of which `visit` is shown
- * the peers' part; or begins to. False: that is done.
- */
-bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
-                    rb_sublist_visit visit, void *ctx, uint32_t *steps);
+/** Removes a peer's weight for a key that a walk has found with `dests`. False: it has none. */
+bool rb_routes_forget(struct rb_account *account, const struct rb_interest_key *key,
+                      struct rb_dests dests, uint32_t peer);
 
 /* route.c - one route: its operations, its timer, its rules */
 /** Returns the account that an operation names, or the route's own; NULL: not on this server. */
@@ -257,11 +248,10 @@ void rb_route_replay(struct rb_route *route, enum rb_replay_state state);
 /** Continues that after output was sent, if it waited. */
 void rb_route_resume_replay(struct rb_route *route);
 /** The hook `interest`: sends a change on every route of this shard that carries the account. */
-void rb_routes_send_interest(void *ctx, struct rb_account *account, struct rb_slice subject,
-                             struct rb_slice queue);
-/** The hook `leaf_interest`: the same for this node's leaf nodes, with their origin. */
-void rb_routes_send_leaf_interest(void *ctx, struct rb_account *account,
-                                  const struct rb_leaf_entry *entry);
+void rb_routes_send_interest(void *ctx, struct rb_account *account,
+                             const struct rb_interest_key *key);
+/** The hook `listeners`. */
+uint64_t rb_routes_listeners(void *ctx, const struct rb_account *account);
 void rb_route_apply_interest(struct rb_route *route, const struct rb_route_op *op);
 
 /* permissions.c */

@@ -1,17 +1,16 @@
 /* routes.c - a shard's routes as a whole: changes made by other shards, and peers that left.
  *
  * 1. When a peer leaves, its bit is cleared in core->cluster.live at once, so it gets nothing more.
- *    Its interest is removed from the sublists in slices; then another peer may get its number
- *    (members.h).
- * 2. The end of a route is told to the other shards with the next turn: by then the mail that it
- *    caused is under way, so no shard receives a peer's interest after removing it.
+ *    The shards that have taken its interest remove that in slices; then another peer may get its
+ *    number (members.h).
+ * 2. The end of a route is told to the other shards with the next turn, when the mail that it caused
+ *    is under way.
  */
 #include "cluster/route/route_inside.h"
 
-#include "core/account/leaf_interest.h"
 #include "core/client/client.h"
 
-#define TEXT_SMALL 512
+#define SWEEP_STEPS 16u /* between two looks at the mail */
 
 struct lost {
     struct rb_list item;
@@ -31,94 +30,29 @@ void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined)
     rb_list_append(&routes->lost, &lost->item);
 }
 
-void rb_routes_forget(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                      uint32_t peer, struct rb_route *route)
+bool rb_routes_forget(struct rb_account *account, const struct rb_interest_key *key,
+                      struct rb_dests dests, uint32_t peer)
 {
-    struct rb_core *core = account->core;
-    uint8_t small[TEXT_SMALL];
-    size_t len = subject.len + queue.len;
-    uint8_t *text = len > sizeof(small) ? rb_alloc(NULL, len) : small;
-    rb_assert(text != NULL);
-    subject.ptr = memcpy(text, subject.ptr, subject.len);
-    if (queue.len > 0) {
-        queue.ptr = memcpy(text + subject.len, queue.ptr, queue.len);
+    const bool has = key->kind != RB_OF_GATEWAYS && (dests.peers >> peer & 1) != 0;
+    if (has) {
+        rb_account_remote(account, key, RB_DEST_PEERS + peer, 0);
     }
-    rb_account_remote(core, account->id, subject, queue, RB_DEST_PEERS + peer, 0);
-    const struct rb_leaf_change leafs = { .subject = subject,
-                                          .queue = queue,
-                                          .dest = (uint8_t)(RB_DEST_PEERS + peer) };
-    rb_leaf_interest_apply(account, &leafs);
-    if (route != NULL && account->leaf_interest != NULL) {
-        core->shards.leaf_interest(core->shards.ctx, account->id, &leafs);
-    }
-    if (route != NULL) {
-        core->shards.interest(core->shards.ctx, account->id, subject, queue, RB_DEST_PEERS + peer,
-                              0);
-        rb_conn_count_change(&route->link.conn);
-    }
-    if (text != small) {
-        rb_free(NULL, text, len);
-    }
+    return has;
 }
 
-struct visitor {
-    const struct rb_account *account;
-    rb_sublist_visit visit;
-    void *ctx;
-};
-
-static void visit_leafs(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                        const uint32_t *remote_weight)
+static void sweep_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
-    const struct visitor *visitor = ctx;
-    uint32_t weight[RB_DESTS_MAX] = { 0 }, count;
-    struct rb_sub_ref **refs = rb_leaf_interest_entries(visitor->account, subject, queue, &count);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct rb_leaf_entry *entry = rb_leaf_entry_of(refs[i]);
-        weight[entry->dest] += entry->dest < RB_DEST_PEERS ? 0 : entry->weight;
-    }
-    visitor->visit(visitor->ctx, subject, queue, 0, weight);
-}
-
-bool rb_routes_walk(struct rb_sublist_walk *walk, const struct rb_account *account,
-                    rb_sublist_visit visit, void *ctx, uint32_t *steps)
-{
-    if (account == NULL) {
-        return false;
-    }
-    struct rb_sublist *leafs =
-        account->leaf_interest == NULL ? NULL : account->leaf_interest->sublist;
-    if (walk->sublist == NULL && account->sublist != NULL) {
-        rb_sublist_walk_begin(walk, account->sublist);
-    }
-    if (walk->sublist == NULL || walk->sublist != leafs) {
-        if (walk->sublist != NULL && rb_sublist_walk_on(walk, visit, ctx, steps)) {
-            return true;
-        }
-        if (leafs == NULL) {
-            return false;
-        }
-        rb_sublist_walk_begin(walk, leafs);
-    }
-    return rb_sublist_walk_on(walk, visit_leafs, &(struct visitor){ account, visit, ctx }, steps);
-}
-
-static void sweep_one(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                      const uint32_t *remote_weight)
-{
-    struct rb_routes *routes = ctx;
+    const struct rb_routes *routes = ctx;
     rb_steps_take(1);
-    if (remote_weight[RB_DEST_PEERS + routes->sweep_peer] > 0) {
-        rb_routes_forget(routes->core->accounts[routes->sweep_account], subject, queue,
-                         routes->sweep_peer, NULL);
-    }
+    (void)rb_routes_forget(routes->core->accounts[routes->sweep_account], key, dests,
+                           routes->sweep_peer);
 }
 
 static bool sweep_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_routes *routes = RB_CONTAINER(chore, struct rb_routes, sweep);
     struct rb_core *core = routes->core;
-    while (steps > 0 && routes->sweeping != 0) {
+    while (steps > 0 && routes->sweeping != 0 && !core->mail_tight && core->interest_behind == 0) {
         if (routes->sweep_account >= core->account_cap) {
             uint32_t peer = routes->sweep_peer;
             routes->sweeping &= ~(UINT64_C(1) << peer);
@@ -127,11 +61,18 @@ static bool sweep_some(struct rb_chore *chore, uint32_t steps)
             rb_members_forgot(routes->members, peer);
             continue;
         }
-        struct rb_account *account = core->accounts[routes->sweep_account];
-        steps -= account == NULL || account->sublist == NULL;
-        if (!rb_routes_walk(&routes->sweep_walk, account, sweep_one, routes, &steps)) {
+        const struct rb_account *account = core->accounts[routes->sweep_account];
+        const uint32_t part = steps < SWEEP_STEPS ? steps : SWEEP_STEPS;
+        uint32_t left = part - 1;
+        if (account == NULL || !account->took_peers) {
+            routes->sweep_walk = (struct rb_interest_walk){ 0 };
             routes->sweep_account++;
+        } else {
+            left = part;
+            routes->sweep_account +=
+                !rb_account_walk_table(account, &routes->sweep_walk, sweep_one, routes, &left);
         }
+        steps -= part - left;
     }
     return routes->sweeping != 0;
 }
@@ -312,7 +253,7 @@ void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_me
     routes->terms = rb_retire_terms(routes);
     routes->login = routes->terms.login;
     core->cluster = (struct rb_core_cluster){ .interest = rb_routes_send_interest,
-                                              .leaf_interest = rb_routes_send_leaf_interest,
+                                              .listeners = rb_routes_listeners,
                                               .lame_duck = enter_lame_duck,
                                               .relieve = relieve,
                                               .ctx = routes };
@@ -321,7 +262,7 @@ void rb_routes_init(struct rb_routes *routes, struct rb_core *core, struct rb_me
 
 void rb_routes_deinit(struct rb_routes *routes)
 {
-    rb_sublist_walk_end(&routes->sweep_walk);
+    rb_chore_cancel(&routes->sweep);
     for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
         rb_free(routes->core->budget, RB_CONTAINER(item, struct lost, item), sizeof(struct lost));
     }

@@ -44,7 +44,7 @@ struct rb_routes {
     struct rb_chore sweep;
     uint64_t sweeping;
     uint32_t sweep_peer, sweep_account;
-    struct rb_sublist_walk sweep_walk;
+    struct rb_interest_walk sweep_walk;
     /* Copies of the members' names, so that a traced message takes no lock. */
     struct rb_route_name {
         uint32_t generation;

@@ -14,6 +14,7 @@
 #include "base/steps.h"
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
+#include "core/account/share.h"
 #include "jwt/account.h"
 #include "ringbus/check.h"
 
@@ -279,14 +280,15 @@ static bool try_free(struct rb_account *account)
         return false;
     }
     drop_responses(account);
-    if (is_used(account->sublist) || is_used(account->gateway_interest) ||
-        !rb_leaf_interest_is_unused(account)) {
+    rb_accounts_end_turn(account->core); /* that subscription leaves the table */
+    if (rb_account_has_keys(account->record) || is_used(account->sublist) ||
+        is_used(account->gateway_interest) || !rb_leaf_interest_is_unused(account)) {
         return false;
     }
     free_sublists(account);
     account->name = (struct rb_slice){ NULL, 0 };
     account->name_hash = 0;
-    account->watch_interest = account->wanted = false;
+    account->took_peers = account->wanted = false;
     rb_account_table_release(account->core->account_table, account->id);
     account->id = RB_ACCOUNT_NONE;
     return true;
@@ -323,6 +325,8 @@ static void fire_sweep(struct rb_core *core, struct rb_timer *timer)
 
 void rb_accounts_init(struct rb_core *core)
 {
+    rb_interest_user_init(&core->interest, &core->account_table->interest, core->budget,
+                          core->options.shard_index);
     rb_map_init(&core->account_names, core->budget, 0, name_equal, name_hash);
     rb_chore_init(&core->sweep, "freeing accounts", sweep_some);
     rb_timer_init(&core->sweep_timer, RB_TIMER_ACCOUNTS);
@@ -347,6 +351,8 @@ void rb_accounts_deinit(struct rb_core *core)
         while (!rb_imports_drop(account, &account->imports, &steps)) {
             steps = UINT32_MAX;
         }
+        rb_accounts_end_turn(core);
+        rb_account_free_copy(account);
         rb_mappings_destroy(account->mappings);
         rb_perms_release(account->default_perms);
         free_sublists(account);
@@ -355,6 +361,7 @@ void rb_accounts_deinit(struct rb_core *core)
         rb_policy_release(account->old_source);
         rb_free(core->budget, account, sizeof(*account));
     }
+    rb_interest_user_deinit(&core->interest);
     rb_map_deinit(&core->account_names);
     rb_free(core->budget, core->accounts, core->account_cap * sizeof(struct rb_account *));
     core->accounts = NULL;

@@ -53,11 +53,12 @@ struct rb_account {
     uint32_t hold_count;
     bool pinned;    /* never freed: it has had a route of its own, which other servers remember */
     void *services; /* of the core's owner, between hooks.serve_account and account_down */
-    struct rb_sublist *sublist;             /* made on first use; NULL: no subscriptions */
+    struct rb_sublist *sublist;             /* made on first use; NULL: not yet */
     struct rb_leaf_interest *leaf_interest; /* the same */
     /** The same. Of other clusters: number n stands as peer n (core/sublist/dests.h). */
     struct rb_sublist *gateway_interest;
-    struct rb_list conns; /* clients and leaf nodes */
+    struct rb_account_copy *copy; /* of the interest table (share.h); NULL: none */
+    struct rb_list conns;         /* clients and leaf nodes */
     struct rb_imports imports;
     uint32_t import_round;
     uint32_t settled_count;         /* policies whose imports and mappings it has got */
@@ -66,12 +67,13 @@ struct rb_account {
     /** "_R_.<shard>.>", once this shard called a service of the account. */
     struct rb_internal_sub *responses;
     const struct rb_passage
-        *passage;        /* innermost request under way through an export (service.c) */
-    bool watch_interest; /* hooks.interest is called */
-    bool stale;    /* `policy` is new, imports and mappings are still those of the one before */
-    bool up;       /* hooks.account_up was called */
-    bool wanted;   /* hooks.want_account was told that the store or another server knows it */
-    bool resolved; /* logins need not ask for its JWT */
+        *passage; /* innermost request under way through an export (service.c) */
+    uint32_t watch_count;
+    bool took_peers; /* this shard has put interest of peers into the table */
+    bool stale;      /* `policy` is new, imports and mappings are still those of the one before */
+    bool up;         /* hooks.account_up was called */
+    bool wanted;     /* hooks.want_account was told that the store or another server knows it */
+    bool resolved;   /* logins need not ask for its JWT */
     struct rb_settling *settling; /* NULL: imports and mappings are not being changed */
     struct rb_map shadows;        /* of this account's subscriptions, by their address */
     struct rb_map old_shadows;    /* the same, of the imports that `settling` replaces */
@@ -152,7 +154,7 @@ void rb_accounts_init(struct rb_core *core);
 void rb_accounts_deinit(struct rb_core *core);
 
 /**
- * Adds to the account's sublist, tells other shards, makes shadows where the account imports.
+ * Adds to the account's sublist and interest table, and makes shadows where the account imports.
  * RB_ERR_MEMORY: nothing was added.
  */
 RB_MUST_CHECK enum rb_err rb_account_subscribe(struct rb_account *account, struct rb_slice subject,
@@ -170,9 +172,22 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
 /** Changes the weight of a leaf node's subscription, and of its shadows. */
 void rb_account_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight);
 
-/** Sets the interest of another shard, a peer or a gateway (core/sublist/dests.h). */
-void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
-                       struct rb_slice queue, uint32_t dest, uint32_t weight);
+/**
+ * Asks for hooks.interest whenever interest in exactly this literal subject changes, anywhere.
+ * RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_account_watch(struct rb_account *account, struct rb_slice subject);
+void rb_account_unwatch(struct rb_account *account, struct rb_slice subject);
+
+const struct rb_match *rb_account_match_first(struct rb_account *account, struct rb_slice subject);
+/** Returns the receivers in the cluster, as rb_sublist_match_hinted. `hint` may be NULL. */
+static inline const struct rb_match *
+rb_account_match(struct rb_account *account, struct rb_slice subject, struct rb_match_hint *hint)
+{
+    return account->sublist == NULL ? rb_account_match_first(account, subject)
+           : hint != NULL           ? rb_sublist_match_hinted(account->sublist, subject, hint)
+                                    : rb_sublist_match(account->sublist, subject);
+}
 
 /**
  * Connections beyond the account's limit, those on other servers of the cluster included; 0 or

@@ -19,41 +19,44 @@ static uint64_t origin_hash(const void *item)
 
 /* Entries */
 
-static struct rb_leaf_change key_of(const struct rb_leaf_entry *entry)
+struct entry_key {
+    struct rb_interest_key of;
+    uint32_t dest;
+};
+
+static struct entry_key key_of(const struct rb_leaf_entry *entry)
 {
-    return (struct rb_leaf_change){ .subject = rb_sublist_subject(&entry->ref),
-                                    .queue = rb_sublist_queue(&entry->ref),
-                                    .origin = rb_leaf_origin_name(entry->origin),
-                                    .weight = entry->weight,
-                                    .dest = entry->dest,
-                                    .flags = entry->flags };
+    return (struct entry_key){ { rb_sublist_subject(&entry->ref), rb_sublist_queue(&entry->ref),
+                                 rb_leaf_origin_name(entry->origin), RB_OF_LEAFS, entry->flags },
+                               entry->dest };
 }
 
-static uint64_t hash_key(const struct rb_leaf_change *key)
+static uint64_t hash_key(const struct entry_key *key)
 {
-    uint64_t hash = rb_slice_hash(key->subject) ^ rb_slice_hash(key->origin) * 31;
-    hash ^= key->queue.len == 0 ? 0 : rb_slice_hash(key->queue) * 127;
+    uint64_t hash = rb_slice_hash(key->of.subject) ^ rb_slice_hash(key->of.origin) * 31;
+    hash ^= key->of.queue.len == 0 ? 0 : rb_slice_hash(key->of.queue) * 127;
     return hash + key->dest * UINT64_C(0x9e3779b97f4a7c15);
 }
 
 static uint64_t entry_hash(const void *item)
 {
-    struct rb_leaf_change key = key_of(item);
+    struct entry_key key = key_of(item);
     return hash_key(&key);
 }
 
-/* `bytes` are a struct rb_leaf_change. */
+/* `bytes` are a struct entry_key. */
 static bool entry_equal(const void *item, struct rb_slice bytes)
 {
-    struct rb_leaf_change own = key_of(item), key;
+    struct entry_key own = key_of(item), key;
     memcpy(&key, bytes.ptr, sizeof(key));
-    return own.dest == key.dest && own.flags == key.flags &&
-           rb_slice_equal(own.origin, key.origin) && rb_slice_equal(own.subject, key.subject) &&
-           rb_slice_equal(own.queue, key.queue);
+    return own.dest == key.dest && own.of.flags == key.of.flags &&
+           rb_slice_equal(own.of.origin, key.of.origin) &&
+           rb_slice_equal(own.of.subject, key.of.subject) &&
+           rb_slice_equal(own.of.queue, key.of.queue);
 }
 
 static struct rb_leaf_entry *find_entry(const struct rb_account *account,
-                                        const struct rb_leaf_change *key)
+                                        const struct entry_key *key)
 {
     return account->leaf_interest == NULL
                ? NULL
@@ -68,7 +71,8 @@ static struct rb_leaf_interest *need_interest(struct rb_account *account)
         return account->leaf_interest;
     }
     struct rb_leaf_interest *interest = rb_alloc(core->budget, sizeof(*interest));
-    if (interest == NULL || rb_sublist_create(core->budget, 1, &interest->sublist) != RB_OK) {
+    if (interest == NULL ||
+        rb_account_need_sublist(account, RB_OF_LEAFS, &interest->sublist) != RB_OK) {
         rb_free(core->budget, interest, sizeof(*interest));
         return NULL;
     }
@@ -114,12 +118,11 @@ void rb_leaf_origin_release(struct rb_account *account, struct rb_leaf_origin *o
 }
 
 /* Returns an entry of weight 0; NULL: memory refused. */
-static struct rb_leaf_entry *make_entry(struct rb_account *account,
-                                        const struct rb_leaf_change *key)
+static struct rb_leaf_entry *make_entry(struct rb_account *account, const struct entry_key *key)
 {
     struct rb_pool *pool = &account->core->leaf_entry_pool;
     struct rb_interest_change unused;
-    struct rb_leaf_origin *origin = rb_leaf_origin_hold(account, key->origin);
+    struct rb_leaf_origin *origin = rb_leaf_origin_hold(account, key->of.origin);
     if (origin == NULL) {
         return NULL;
     }
@@ -128,8 +131,10 @@ static struct rb_leaf_entry *make_entry(struct rb_account *account,
     if (entry == NULL) {
         goto fail_origin;
     }
-    *entry = (struct rb_leaf_entry){ .origin = origin, .dest = key->dest, .flags = key->flags };
-    if (rb_sublist_add(interest->sublist, key->subject, key->queue, &entry->ref, &unused) !=
+    *entry = (struct rb_leaf_entry){ .origin = origin,
+                                     .dest = (uint8_t)key->dest,
+                                     .flags = key->of.flags };
+    if (rb_sublist_add(interest->sublist, key->of.subject, key->of.queue, &entry->ref, &unused) !=
         RB_OK) {
         goto fail_entry;
     }
@@ -154,92 +159,74 @@ static void free_entry(struct rb_account *account, struct rb_leaf_entry *entry)
     rb_pool_release(&account->core->leaf_entry_pool, entry);
 }
 
-/* Announces the new weight, and frees an entry that has none. */
-static void set_weight(struct rb_account *account, struct rb_leaf_entry *entry, uint32_t weight)
+/* Announces the new weight, and frees an entry that has none. Errors: as rb_account_share. */
+static enum rb_err set_weight(struct rb_account *account, struct rb_leaf_entry *entry,
+                              uint32_t weight)
 {
-    struct rb_core *core = account->core;
-    uint32_t before = entry->weight;
+    const struct entry_key key = key_of(entry);
+    const bool plain = key.of.queue.len == 0;
+    if (plain ? (weight > 0) == (entry->weight > 0) : weight == entry->weight) {
+        entry->weight = weight;
+        return RB_OK;
+    }
+    if (entry->dest == account->core->options.shard_index &&
+        rb_account_share(account, &key.of, key.dest, plain ? weight > 0 : weight) != RB_OK) {
+        free_entry(account, entry);
+        return RB_ERR_MEMORY;
+    }
     entry->weight = weight;
-    struct rb_leaf_change change = key_of(entry);
-    if (change.queue.len > 0 ? weight == before : (weight > 0) == (before > 0)) {
-        return;
-    }
-    const struct rb_interest_news news = { .subject = change.subject,
-                                           .queue = change.queue,
-                                           .source = RB_INTEREST_LEAF,
-                                           .added = weight > 0,
-                                           .entry = entry };
-    if (entry->dest == core->options.shard_index) {
-        core->shards.leaf_interest(core->shards.ctx, account->id, &change);
-    }
-    if (entry->dest < RB_DEST_PEERS && (entry->flags & RB_LEAF_SPOKE) == 0 &&
-        core->cluster.leaf_interest != NULL) {
-        core->cluster.leaf_interest(core->cluster.ctx, account, entry);
-    }
-    rb_account_announce(account, &news);
+    rb_account_announce(account, &(struct rb_interest_news){ .subject = key.of.subject,
+                                                             .queue = key.of.queue,
+                                                             .source = RB_INTEREST_LEAF,
+                                                             .added = weight > 0,
+                                                             .entry = entry });
     if (weight == 0) {
         free_entry(account, entry); /* the subject stays readable until the next change */
     }
-    rb_account_watch(account, change.subject);
+    rb_account_tell_watches(account, key.of.subject);
+    return RB_OK;
 }
 
-/* Changes by other shards and servers */
+/* The copy */
 
-static void forget_dest(struct rb_account *account, const struct rb_leaf_change *change)
+enum rb_err rb_leaf_interest_copy(struct rb_account *account, const struct rb_interest_key *key,
+                                  uint32_t dest, uint32_t weight)
 {
-    uint32_t count;
-    (void)rb_leaf_interest_entries(account, change->subject, change->queue, &count);
-    for (uint32_t at = count; at-- > 0;) { /* a removal moves the last entry into the gap */
-        struct rb_leaf_entry *entry = rb_leaf_entry_of(
-            rb_leaf_interest_entries(account, change->subject, change->queue, &count)[at]);
-        if (entry->dest == change->dest) {
-            set_weight(account, entry, 0);
-        }
+    const struct entry_key whole = { *key, dest };
+    struct rb_leaf_entry *entry = find_entry(account, &whole);
+    if (entry == NULL && weight > 0) {
+        entry = make_entry(account, &whole);
     }
+    return entry != NULL ? set_weight(account, entry, weight) : weight > 0 ? RB_ERR_MEMORY : RB_OK;
 }
 
-void rb_leaf_interest_apply(struct rb_account *account, const struct rb_leaf_change *change)
+void rb_leaf_interest_set_whole(struct rb_account *account, bool whole)
 {
-    struct rb_core *core = account->core;
-    if (change->origin.len == 0) {
-        forget_dest(account, change);
-        return;
-    }
-    struct rb_leaf_entry *entry = find_entry(account, change);
-    if (entry == NULL && change->weight > 0) {
-        entry = make_entry(account, change);
-    }
-    if (entry != NULL) {
-        set_weight(account, entry, change->weight);
-    } else if (change->weight > 0) {
-        rb_counter_add(&core->stats.mail_dropped, 1);
-        rb_log_err(core->log,
-                   "memory budget spent: interest of a leaf node in \"%.*s\" is not known here",
-                   RB_S_ARG(change->subject));
-    }
+    struct rb_leaf_interest *interest = account->leaf_interest;
+    interest->whole = whole;
+    rb_sublist_use_own_groups(interest->sublist, whole);
 }
 
 /* Subscriptions of this shard */
 
-static struct rb_leaf_change key_for(const struct rb_account *account, const struct rb_sub *sub,
-                                     struct rb_slice subject, struct rb_slice queue)
+static struct entry_key key_for(const struct rb_account *account, const struct rb_sub *sub,
+                                struct rb_slice subject, struct rb_slice queue)
 {
     const struct rb_leaf_end *end = sub->end;
     bool shadow = (sub->flags & RB_SUB_SHADOW) != 0;
-    return (struct rb_leaf_change){
-        .subject = subject,
-        .queue = queue,
-        .origin = shadow ? end->shadow_origin : rb_leaf_origin_name(end->origin),
-        .dest = (uint8_t)account->core->options.shard_index,
-        .flags = (uint8_t)((end->spoke ? RB_LEAF_SPOKE : 0) | (shadow ? RB_LEAF_IMPORTED : 0) |
-                           (end->isolated ? RB_LEAF_ISOLATED : 0)),
-    };
+    const uint8_t flags =
+        (uint8_t)((end->spoke ? RB_LEAF_SPOKE : 0) | (shadow ? RB_LEAF_IMPORTED : 0) |
+                  (end->isolated ? RB_LEAF_ISOLATED : 0));
+    return (struct entry_key){ { subject, queue,
+                                 shadow ? end->shadow_origin : rb_leaf_origin_name(end->origin),
+                                 RB_OF_LEAFS, flags },
+                               account->core->options.shard_index };
 }
 
 enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice subject,
                                  struct rb_slice queue, struct rb_sub *sub)
 {
-    const struct rb_leaf_change key = key_for(account, sub, subject, queue);
+    const struct entry_key key = key_for(account, sub, subject, queue);
     struct rb_leaf_entry *entry = find_entry(account, &key);
     entry = entry != NULL ? entry : make_entry(account, &key);
     if (entry == NULL) {
@@ -248,13 +235,12 @@ enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice sub
     sub->leaf.node = entry->ref.node;
     sub->next_member = entry->members;
     entry->members = sub;
-    set_weight(account, entry, entry->weight + sub->leaf.weight);
-    return RB_OK;
+    return set_weight(account, entry, entry->weight + sub->leaf.weight);
 }
 
 void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight)
 {
-    const struct rb_leaf_change key =
+    const struct entry_key key =
         key_for(account, sub, rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
     struct rb_leaf_entry *entry = find_entry(account, &key);
     rb_assert(entry != NULL);
@@ -267,7 +253,8 @@ void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint
         }
         *at = sub->next_member;
     }
-    set_weight(account, entry, others + weight);
+    const enum rb_err err = set_weight(account, entry, others + weight);
+    rb_assert(err == RB_OK);
 }
 
 /* Queries, and the end */
@@ -282,13 +269,19 @@ struct rb_sub_ref **rb_leaf_interest_entries(const struct rb_account *account,
                : rb_sublist_refs(account->leaf_interest->sublist, subject, queue, ret_count);
 }
 
-const struct rb_leaf_entry *rb_leaf_interest_sibling(const struct rb_account *account,
-                                                     const struct rb_leaf_entry *entry,
-                                                     uint32_t dest)
+const struct rb_match *rb_leaf_interest_match(struct rb_account *account, struct rb_slice subject)
 {
-    struct rb_leaf_change key = key_of(entry);
-    key.dest = (uint8_t)dest;
-    return dest == entry->dest ? NULL : find_entry(account, &key);
+    struct rb_leaf_interest *interest = account->leaf_interest;
+    if ((interest == NULL || interest->entries.count == 0) &&
+        !rb_interest_has_kind(&account->record->interest, RB_OF_LEAFS)) {
+        return NULL;
+    }
+    interest = need_interest(account);
+    if (interest == NULL) {
+        rb_counter_add(&account->core->stats.mail_dropped, 1);
+        return NULL;
+    }
+    return rb_sublist_match_hinted(interest->sublist, subject, &interest->hint);
 }
 
 bool rb_leaf_interest_is_unused(const struct rb_account *account)

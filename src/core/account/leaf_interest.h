@@ -3,8 +3,9 @@
  *
  *   sublist: (subject, queue) --> entry (origin, destination) --> subscriptions, if on this shard
  *
- * 1. Every shard has every entry. So the shard on which a message enters knows all that decides who
- *    may get it, and the shard of a connection all that the other side must be told.
+ * 1. The interest table has all entries (share.h). A shard has its own, and a copy of the others while
+ *    it has leaf nodes of the account. Its queue groups are matched in a whole copy, since a match
+ *    copies what it takes from the table, and a hub's groups may have thousands of entries.
  * 2. An origin is the cluster of a leaf node. Nothing from an origin returns to it, neither
  *    messages nor interest. A leaf node without a cluster is an origin of its own.
  * 3. A shadow in an exporting account has an origin that no connection there has.
@@ -40,6 +41,7 @@ struct rb_leaf_interest {
     struct rb_sublist *sublist;
     struct rb_map entries, origins;
     struct rb_match_hint hint;
+    bool whole;  /* invariant 1 */
     void *conns; /* this shard's, in the leaf nodes' own form; NULL: none */
 };
 
@@ -56,13 +58,10 @@ struct rb_leaf_end {
     const struct rb_stream_import *import;
 };
 
-/** The new weight of an entry of another shard or a peer. */
-struct rb_leaf_change {
-    struct rb_slice subject, queue;
-    struct rb_slice origin; /* empty, with weight 0: every origin of `dest` */
-    uint32_t weight;
-    uint8_t dest, flags;
-};
+static inline bool rb_leaf_key_is_plain(const struct rb_interest_key *key)
+{
+    return key->kind == RB_OF_LEAFS && key->queue.len == 0;
+}
 
 /** Takes a count on an origin of the account. NULL: memory refused. */
 struct rb_leaf_origin *rb_leaf_origin_hold(struct rb_account *account, struct rb_slice name);
@@ -78,16 +77,37 @@ static inline struct rb_leaf_entry *rb_leaf_entry_of(struct rb_sub_ref *ref)
     return RB_CONTAINER(ref, struct rb_leaf_entry, ref);
 }
 
-/** Applies a change on this shard. */
-void rb_leaf_interest_apply(struct rb_account *account, const struct rb_leaf_change *change);
-/** Returns the entries of exactly this subject and queue; valid until the next change. */
+/**
+ * Matches among all leaf nodes; NULL: none has interest in the account. The references are read by
+ * rb_leaf_seen.
+ */
+const struct rb_match *rb_leaf_interest_match(struct rb_account *account, struct rb_slice subject);
+
+/** An entry of a match. */
+struct rb_leaf_seen {
+    struct rb_slice origin;
+    struct rb_sub *members;
+    uint32_t weight; /* 0: it is a copy, for which the match has the table's entry */
+    uint8_t dest, flags;
+};
+
+static inline struct rb_leaf_seen rb_leaf_seen(const struct rb_account *account,
+                                               struct rb_sub_ref *ref, bool in_group)
+{
+    if (ref->node == NULL) {
+        const struct rb_far_ref *far = RB_CONTAINER(ref, const struct rb_far_ref, ref);
+        return (struct rb_leaf_seen){ far->origin, NULL, far->weight, far->dest, far->flags };
+    }
+    const struct rb_leaf_entry *entry = rb_leaf_entry_of(ref);
+    const bool counts = entry->members != NULL || (in_group && account->leaf_interest->whole);
+    return (struct rb_leaf_seen){ rb_leaf_origin_name(entry->origin), entry->members,
+                                  counts ? entry->weight : 0, entry->dest, entry->flags };
+}
+
+/** Returns this shard's entries and copies of exactly this subject and queue; valid until the next change. */
 struct rb_sub_ref **rb_leaf_interest_entries(const struct rb_account *account,
                                              struct rb_slice subject, struct rb_slice queue,
                                              uint32_t *ret_count);
-/** Returns the entry of another destination that is like `entry` in all else; NULL: none. */
-const struct rb_leaf_entry *rb_leaf_interest_sibling(const struct rb_account *account,
-                                                     const struct rb_leaf_entry *entry,
-                                                     uint32_t dest);
 
 /* For the files of this room */
 
@@ -96,6 +116,11 @@ RB_MUST_CHECK enum rb_err rb_leaf_interest_add(struct rb_account *account, struc
                                                struct rb_slice queue, struct rb_sub *sub);
 /** Gives it another weight; 0 removes it. */
 void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight);
+/** Sets the weight of a copy. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_leaf_interest_copy(struct rb_account *account,
+                                                const struct rb_interest_key *key, uint32_t dest,
+                                                uint32_t weight);
+void rb_leaf_interest_set_whole(struct rb_account *account, bool whole);
 /** True if there is no entry, origin or walk. */
 bool rb_leaf_interest_is_unused(const struct rb_account *account);
 void rb_leaf_interest_free(struct rb_account *account);

@@ -22,6 +22,11 @@ static struct rb_account_record *record_at(struct rb_account_table *table, uint3
     return block == NULL ? NULL : &block[slot % RB_ACCOUNT_BLOCK];
 }
 
+struct rb_account_record *rb_account_table_at(struct rb_account_table *table, uint32_t slot)
+{
+    return slot < table->slot_count ? record_at(table, slot) : NULL;
+}
+
 void rb_account_table_init(struct rb_account_table *table)
 {
     *table = (struct rb_account_table){ .lock = PTHREAD_MUTEX_INITIALIZER };
@@ -32,6 +37,7 @@ void rb_account_table_deinit(struct rb_account_table *table)
 {
     for (uint32_t slot = 0; slot < table->slot_count; slot++) {
         rb_slice_free(&table->budget, &record_at(table, slot)->name);
+        rb_interest_deinit(&record_at(table, slot)->interest);
     }
     for (uint32_t i = 0; i < RB_ACCOUNTS_MAX / RB_ACCOUNT_BLOCK; i++) {
         rb_free(&table->budget, atomic_load(&table->blocks[i]),
@@ -72,7 +78,9 @@ static struct rb_account_record *add_slot(struct rb_account_table *table)
     }
     struct rb_account_record *record = record_at(table, slot);
     if (record != NULL) {
-        atomic_store(&record->state, (uint64_t)table->slot_count++ << 32 | 1);
+        rb_interest_init(&record->interest, slot * 2654435761u >> 16);
+        atomic_store(&record->state, (uint64_t)slot << 32 | 1);
+        table->slot_count++;
     }
     return record;
 }

@@ -14,6 +14,7 @@
 
 #include "auth/policy.h"
 #include "base/map.h"
+#include "core/sublist/interest.h"
 
 #define RB_ACCOUNTS_MAX 65536 /* at one time; beyond it a configuration is refused */
 #define RB_ACCOUNT_BLOCK 256
@@ -30,6 +31,7 @@ struct rb_account_record {
     _Atomic bool changed; /* shard 0 was asked to tell other servers of `conns` */
     /** Parts of the shards; they belong to the slot, so the list only grows (rb_account_sum). */
     _Atomic(struct rb_account *) parts;
+    struct rb_interest_table interest; /* empty without a count */
 };
 
 /** All calls: any thread. */
@@ -40,7 +42,13 @@ struct rb_account_table {
     pthread_mutex_t lock;  /* for the rest, and for giving a slot to a name */
     struct rb_budget budget;
     struct rb_map names;
-    uint32_t slot_count, search_at;
+    _Atomic uint32_t slot_count;
+    uint32_t search_at;
+    /* Of all accounts' interest, without the lock: */
+    struct rb_interest_common interest;
+    _Atomic bool beyond_cluster; /* as in each core, from its next turn on */
+    /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
+    _Atomic uint64_t refuses_until_ns[RB_DESTS_MAX];
 };
 
 /** The index of an account in tables. */
@@ -57,6 +65,8 @@ void rb_account_table_deinit(struct rb_account_table *table);
  */
 RB_MUST_CHECK enum rb_err rb_account_table_add(struct rb_account_table *table, struct rb_slice name,
                                                uint32_t slots_max, uint32_t *ret_id);
+/** Takes no count. NULL: the slot was never used, nor any later one. */
+struct rb_account_record *rb_account_table_at(struct rb_account_table *table, uint32_t slot);
 /** Takes a count by id. NULL: no account has that id. */
 struct rb_account_record *rb_account_table_hold(struct rb_account_table *table, uint32_t id);
 void rb_account_table_release(struct rb_account_table *table, uint32_t id);

@@ -1,9 +1,12 @@
-/* replies.c - see replies.h. All entries live equally long, so the list is in order of expiry. */
+/* replies.c - see replies.h. The shard that gets a mapped reply puts it into the account's interest
+ * table, and keeps an entry until it takes it out again. All entries live equally long, so the list is
+ * in order of expiry. */
 #include "core/account/replies.h"
 
 #include <string.h>
 
 #include "base/steps.h"
+#include "core/account/account_inside.h"
 
 #define LIFE_NS UINT64_C(2000000000)
 #define REPLIES_MAX (1u << 20)
@@ -47,8 +50,25 @@ static struct reply *find(const struct rb_account *account, struct rb_slice plai
                        rb_slice_of(&key, sizeof(key)));
 }
 
+/* False: memory refused. */
+static bool share(struct rb_core *core, const struct reply *reply, uint32_t weight)
+{
+    struct rb_interest_table *table =
+        &rb_account_table_at(core->account_table, rb_account_slot(reply->account))->interest;
+    const struct rb_interest_key key = { .subject = plain_of(reply),
+                                         .origin = rb_slice_of(reply->mapped, RB_REPLY_PREFIX_LEN),
+                                         .kind = RB_OF_REPLIES };
+    struct rb_interest_sum before;
+    pthread_mutex_lock(&table->lock);
+    const enum rb_err err =
+        rb_interest_set(&core->interest, table, &key, core->options.shard_index, weight, &before);
+    pthread_mutex_unlock(&table->lock);
+    return err == RB_OK;
+}
+
 static void free_reply(struct rb_core *core, struct reply *reply)
 {
+    (void)share(core, reply, 0);
     (void)rb_map_remove(&core->reply_map, reply_hash(reply), reply);
     rb_list_remove(&reply->item);
     rb_free(core->budget, reply, sizeof(*reply) + reply->len);
@@ -82,12 +102,18 @@ void rb_replies_deinit(struct rb_core *core)
         free_reply(core, RB_CONTAINER(core->replies.next, struct reply, item));
     }
     rb_map_deinit(&core->reply_map);
+    rb_free(core->budget, core->found_reply, core->found_reply_cap);
 }
 
 void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
 {
     struct rb_core *core = account->core;
     struct reply *reply = find(account, rb_reply_plain(mapped));
+    rb_accounts_reach_beyond(core);
+    if (reply != NULL && memcmp(reply->mapped, mapped.ptr, RB_REPLY_PREFIX_LEN) != 0) {
+        free_reply(core, reply); /* the requestor has moved */
+        reply = NULL;
+    }
     if (reply == NULL) {
         reply = rb_alloc(core->budget, sizeof(*reply) + mapped.len);
         if (reply == NULL) {
@@ -97,23 +123,32 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
         reply->len = (uint32_t)mapped.len;
         memcpy(reply->mapped, mapped.ptr, mapped.len);
         rb_list_init(&reply->item);
-        if (rb_map_insert(&core->reply_map, reply_hash(reply), reply) != RB_OK) {
-            rb_free(core->budget, reply, sizeof(*reply) + mapped.len);
+        if (rb_map_insert(&core->reply_map, reply_hash(reply), reply) != RB_OK ||
+            !share(core, reply, 1)) {
+            free_reply(core, reply);
             return;
         }
     }
-    memcpy(reply->mapped, mapped.ptr, RB_REPLY_PREFIX_LEN); /* the requestor may have moved */
     reply->expires_ns = core->now_ns + LIFE_NS;
     rb_list_remove(&reply->item);
     rb_list_append(&core->replies, &reply->item);
     if (!rb_timer_armed(&core->reply_timer)) {
         rb_wheel_arm(&core->wheel, &core->reply_timer, reply->expires_ns);
     }
-    core->beyond_cluster = true;
 }
 
 struct rb_slice rb_replies_find(const struct rb_account *account, struct rb_slice plain)
 {
-    const struct reply *reply = account->core->reply_map.count == 0 ? NULL : find(account, plain);
-    return reply == NULL ? RB_S("") : rb_slice_of(reply->mapped, reply->len);
+    struct rb_core *core = account->core;
+    const struct rb_interest_table *table = &account->record->interest;
+    const size_t len = RB_REPLY_PREFIX_LEN + plain.len;
+    uint8_t prefix[RB_REPLY_PREFIX_LEN];
+    if (!rb_interest_has_kind(table, RB_OF_REPLIES) ||
+        !rb_interest_reply_prefix(&core->interest, table, plain, prefix, sizeof(prefix)) ||
+        !RB_GROW_TO(core->budget, core->found_reply, core->found_reply_cap, 128, (uint32_t)len)) {
+        return RB_S("");
+    }
+    memcpy(core->found_reply, prefix, sizeof(prefix));
+    memcpy(core->found_reply + sizeof(prefix), plain.ptr, plain.len);
+    return rb_slice_of(core->found_reply, len);
 }

@@ -26,5 +26,5 @@ void rb_replies_init(struct rb_core *core);
 void rb_replies_deinit(struct rb_core *core);
 /** Without memory the answer relies on interest. */
 void rb_replies_add(const struct rb_account *account, struct rb_slice mapped);
-/** Returns the mapped subject, valid during this turn; empty: there is none. */
+/** Returns the mapped subject, valid until the next call; empty: there is none. */
 struct rb_slice rb_replies_find(const struct rb_account *account, struct rb_slice plain);

@@ -11,7 +11,7 @@
 #include "core/account/account_inside.h"
 
 #include "core/account/leaf_interest.h"
-#include "core/account/replies.h"
+#include "core/account/share.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
@@ -32,71 +32,47 @@ uint64_t rb_account_shadow_hash(const void *item)
 
 /* Subscriptions */
 
-static enum rb_err need_sublist(const struct rb_core *core, struct rb_sublist **sublist)
-{
-    return *sublist != NULL ? RB_OK
-                            : rb_sublist_create(core->budget, core->options.shard_count, sublist);
-}
-
 void rb_account_announce(struct rb_account *account, const struct rb_interest_news *news)
 {
     const struct rb_core *core = account->core;
     if (core->leafs.interest != NULL) {
         core->leafs.interest(core->leafs.ctx, account, news);
     }
-    if (core->gateways.interest != NULL) {
-        core->gateways.interest(core->gateways.ctx, account, news);
+}
+
+/* Invariant 1. False for the queue names that each shard has, and so the table has not. */
+static bool is_shared(struct rb_slice queue)
+{
+    return !rb_slice_equal(queue, RB_LOCAL_QUEUE) && !rb_slice_equal(queue, RB_SERVER_QUEUE);
+}
+
+/* Tells those on this shard that do not hear of it from the table. */
+static void tell_here(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                      bool added)
+{
+    const struct rb_core *core = account->core;
+    rb_account_announce(
+        account, &(struct rb_interest_news){ .subject = subject, .queue = queue, .added = added });
+    if (is_shared(queue)) {
+        rb_account_tell_watches(account, subject);
+    } else if (rb_slice_equal(queue, RB_SERVER_QUEUE)) {
+        rb_account_notice(
+            account, &(struct rb_interest_notice){ .key = { .subject = subject, .queue = queue },
+                                                   .dest = (uint8_t)core->options.shard_index,
+                                                   .added = added,
+                                                   .for_routes = core->cluster.interest != NULL,
+                                                   .for_gateways = true });
     }
 }
 
-void rb_account_watch(struct rb_account *account, struct rb_slice subject)
+/* Puts the shard's weight, which is not 0, into the table. Shadows of plain subscriptions count 1. */
+static enum rb_err share(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                         uint32_t weight)
 {
-    const struct rb_core_hooks *hooks = &account->core->hooks;
-    if (account->watch_interest && hooks->interest != NULL) {
-        hooks->interest(hooks->ctx, account, subject);
-    }
-}
-
-/* Tells peers whose routes are on this shard the interest of the whole node. */
-static void tell_cluster(struct rb_account *account, struct rb_slice subject, struct rb_slice queue)
-{
-    const struct rb_core_cluster *cluster = &account->core->cluster;
-    if (cluster->interest != NULL) {
-        cluster->interest(cluster->ctx, account, subject, queue);
-    }
-}
-
-static void tell(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                 const struct rb_interest_change *change)
-{
-    struct rb_core *core = account->core;
-    if (change->tell) {
-        core->shards.interest(core->shards.ctx, account->id, subject, queue,
-                              core->options.shard_index, change->weight);
-        rb_account_watch(account, subject);
-        tell_cluster(account, subject, queue);
-    }
-}
-
-/* Invariant 1. `edge`: the number of members at which other shards must be told of the change. */
-static void tell_change(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
-                        struct rb_interest_change *change, uint32_t edge)
-{
-    if (change->tell && account->core->beyond_cluster) {
-        rb_account_announce(account, &(struct rb_interest_news){
-                                         .subject = subject, .queue = queue, .added = edge > 0 });
-    }
-    if (rb_slice_equal(queue, RB_LOCAL_QUEUE)) {
-        return;
-    }
-    if (rb_slice_equal(queue, RB_SERVER_QUEUE)) {
-        tell_cluster(account, subject, queue);
-        return;
-    }
-    if (rb_slice_equal(queue, RB_IMPORT_QUEUE)) {
-        change->tell = change->weight == edge;
-    }
-    tell(account, subject, queue, change);
+    const struct rb_interest_key key = { .subject = subject, .queue = queue };
+    return !is_shared(queue) || (weight > 1 && rb_slice_equal(queue, RB_IMPORT_QUEUE))
+               ? RB_OK
+               : rb_account_share(account, &key, account->core->options.shard_index, weight);
 }
 
 static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
@@ -106,14 +82,20 @@ static enum rb_err add_sub(struct rb_account *account, struct rb_slice subject,
     if ((sub->flags & RB_SUB_LEAF) != 0) {
         return rb_leaf_interest_add(account, subject, queue, sub);
     }
-    enum rb_err err = need_sublist(account->core, &account->sublist);
+    enum rb_err err = rb_account_need_sublist(account, RB_OF_CLUSTER, &account->sublist);
     if (err == RB_OK) {
         err = rb_sublist_add(account->sublist, subject, queue, &sub->ref, &change);
     }
-    if (err == RB_OK) {
-        tell_change(account, subject, queue, &change, 1);
+    if (err != RB_OK || !change.tell) {
+        return err;
     }
-    return err;
+    err = share(account, subject, queue, change.weight);
+    if (err != RB_OK) {
+        rb_sublist_remove(account->sublist, &sub->ref, &change);
+        return err;
+    }
+    tell_here(account, subject, queue, true);
+    return RB_OK;
 }
 
 static void remove_sub(struct rb_account *account, struct rb_sub *sub)
@@ -126,7 +108,17 @@ static void remove_sub(struct rb_account *account, struct rb_sub *sub)
     struct rb_slice subject = rb_sublist_subject(&sub->ref);
     struct rb_slice queue = rb_sublist_queue(&sub->ref);
     rb_sublist_remove(account->sublist, &sub->ref, &change);
-    tell_change(account, subject, queue, &change, 0);
+    if (!change.tell) {
+        return;
+    }
+    if (change.weight > 0) {
+        const enum rb_err err = share(account, subject, queue, change.weight);
+        rb_assert(err == RB_OK);
+    } else if (is_shared(queue)) {
+        rb_account_withdraw(account, subject, queue,
+                            (sub->flags & (RB_SUB_INTERNAL | RB_SUB_SHADOW)) == 0);
+    }
+    tell_here(account, subject, queue, false);
 }
 
 /* Shadows */
@@ -395,90 +387,4 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
     if (counts(account, internal)) {
         rb_counter_sub(&account->sub_count, 1);
     }
-}
-
-/* Interest of other shards and servers */
-
-static enum rb_err set_remote(struct rb_account *account, struct rb_slice subject,
-                              struct rb_slice queue, uint32_t dest, uint32_t weight)
-{
-    const struct rb_core *core = account->core;
-    struct rb_interest_news news = { .subject = subject, .queue = queue, .added = weight > 0 };
-    struct rb_sublist **sublist = &account->sublist;
-    if (dest >= RB_DEST_GATEWAYS) {
-        news.source = RB_INTEREST_GATEWAY;
-        sublist = &account->gateway_interest;
-        dest += RB_DEST_PEERS - RB_DEST_GATEWAYS;
-    } else if (dest >= RB_DEST_PEERS) {
-        news.source = RB_INTEREST_PEER;
-    }
-    enum rb_err err = need_sublist(core, sublist);
-    if (err != RB_OK) {
-        return err;
-    }
-    bool changes =
-        core->beyond_cluster && rb_sublist_dest_weight(*sublist, subject, queue, dest) != weight;
-    err = rb_sublist_remote(*sublist, subject, queue, dest, weight);
-    if (err == RB_OK && changes) {
-        rb_account_announce(account, &news);
-    }
-    return err;
-}
-
-void rb_account_remote(struct rb_core *core, uint32_t id, struct rb_slice subject,
-                       struct rb_slice queue, uint32_t dest, uint32_t weight)
-{
-    struct rb_account *account = rb_account_get(core, id);
-    if (account != NULL && set_remote(account, subject, queue, dest, weight) == RB_OK) {
-        if (weight > 0 && dest < RB_DESTS_MAX && rb_slice_equal(queue, RB_REFUSING_QUEUE)) {
-            core->refuses_until_ns[dest] = core->now_ns + RB_REFUSING_NS;
-        }
-        rb_account_watch(account, subject);
-        if (dest < RB_DEST_PEERS) {
-            tell_cluster(account, subject, queue);
-        }
-        return;
-    }
-    rb_counter_add(&core->stats.mail_dropped, 1);
-    rb_log_err(core->log, "memory budget spent: interest of %s %u in \"%.*s\" is not known here",
-               dest < RB_DEST_PEERS      ? "shard"
-               : dest < RB_DEST_GATEWAYS ? "peer"
-                                         : "gateway",
-               dest % RB_DEST_PEERS, RB_S_ARG(subject));
-}
-
-static bool matches(struct rb_sublist *sublist, struct rb_slice subject)
-{
-    if (sublist == NULL) {
-        return false;
-    }
-    const struct rb_match *match = rb_sublist_match(sublist, subject);
-    return match->plain_count + match->group_count > 0 || rb_dests_any(match->remote);
-}
-
-static struct rb_sublist *leaf_sublist(const struct rb_account *account)
-{
-    return account->leaf_interest == NULL ? NULL : account->leaf_interest->sublist;
-}
-
-bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
-{
-    return matches(account->sublist, subject) ||
-           (account->core->beyond_cluster && (matches(leaf_sublist(account), subject) ||
-                                              matches(account->gateway_interest, subject) ||
-                                              rb_replies_find(account, subject).len > 0));
-}
-
-static bool has(const struct rb_sublist *sublist, struct rb_slice subject, struct rb_slice queue)
-{
-    return sublist != NULL && rb_sublist_has(sublist, subject, queue);
-}
-
-bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
-                    struct rb_slice queue)
-{
-    return has(account->sublist, subject, queue) ||
-           (queue.len == 0 && has(account->sublist, subject, RB_IMPORT_QUEUE)) ||
-           has(leaf_sublist(account), subject, queue) ||
-           has(account->gateway_interest, subject, queue);
 }

@@ -3,7 +3,7 @@
  * 1. Match results stay valid for a whole delivery: any change of the sublist (a maximum reached, a
  *    connection that must end) is noted and carried out afterwards.
  * 2. The publishing shard chooses once per queue group, by weight: a local member counts 1, another
- *    shard as many as it announced. If a chosen shard has no member that takes the message, it
+ *    shard as many as it has. If a chosen shard has no member that takes the message, it
  *    passes the message on, once around.
  * 3. Functions of the server (internal subscriptions, service imports among them) publish themselves, which would
  *    break invariant 1: they are noted and run after the receivers have the message. A stream's
@@ -419,13 +419,9 @@ deliver_many_groups(struct rb_delivery *d, const struct rb_match *match, bool tr
 /* True if the message may name more groups than QUEUES_FEW to other shards and servers. */
 static bool has_many_groups(const struct rb_delivery *d, const struct rb_match *match)
 {
-    struct rb_leaf_interest *leafs = d->account->leaf_interest;
-    return match->group_count > QUEUES_FEW ||
-           (leafs != NULL && d->peers != 0 &&
-            leafs->entries.count + match->group_count > QUEUES_FEW &&
-            rb_sublist_match_hinted(leafs->sublist, d->msg->subject, &leafs->hint)->group_count +
-                    match->group_count >
-                QUEUES_FEW);
+    const struct rb_match *leafs =
+        d->peers == 0 ? NULL : rb_leaf_interest_match(d->account, d->msg->subject);
+    return match->group_count + (leafs == NULL ? 0 : leafs->group_count) > QUEUES_FEW;
 }
 
 INLINE bool deliver_groups(struct rb_delivery *d, const struct rb_match *match, struct rb_way *way,
@@ -453,17 +449,6 @@ share_widely(struct rb_core *core, const struct rb_msg *msg, struct rb_msg *ret_
     return buf;
 }
 
-static const struct rb_match nobody;
-
-/* `hint` may be NULL. */
-static inline const struct rb_match *match_in(struct rb_account *account, struct rb_slice subject,
-                                              struct rb_match_hint *hint)
-{
-    return account->sublist == NULL ? &nobody
-           : hint != NULL           ? rb_sublist_match_hinted(account->sublist, subject, hint)
-                                    : rb_sublist_match(account->sublist, subject);
-}
-
 static inline struct rb_match_hint *hint_of(const struct rb_account *account,
                                             const struct rb_msg *msg)
 {
@@ -475,7 +460,7 @@ INLINE bool publish_in(struct rb_account *account, const struct rb_msg *msg, str
 {
     struct rb_core *core = account->core;
     const struct rb_match *match =
-        match_in(account, msg->subject, way == NULL ? hint_of(account, msg) : way->hint);
+        rb_account_match(account, msg->subject, way == NULL ? hint_of(account, msg) : way->hint);
     if (way == NULL && match->plain_count == 0 && match->group_count == 0 &&
         !rb_dests_any(match->remote)) {
         return false;
@@ -570,7 +555,8 @@ static inline void note_measured(struct rb_account *account, const struct rb_msg
 INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
                     const struct rb_slice *queues, uint32_t queue_count, bool traced)
 {
-    const struct rb_match *match = match_in(account, msg->subject, &account->core->mail_hint);
+    const struct rb_match *match =
+        rb_account_match(account, msg->subject, &account->core->mail_hint);
     struct rb_delivery d;
     begin_delivery(&d, account, msg, match);
     if (rb_msg_is_remote(msg)) {
@@ -688,7 +674,7 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
                         const struct rb_slice *queues, uint32_t queue_count,
                         struct rb_match_hint *hint, struct rb_way *way, bool traced)
 {
-    const struct rb_match *match = match_in(account, msg->subject, hint);
+    const struct rb_match *match = rb_account_match(account, msg->subject, hint);
     struct rb_delivery d;
     struct rb_msg wide;
     struct rb_buf *common = NULL;

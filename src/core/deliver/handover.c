@@ -62,7 +62,8 @@ static bool is_refusing(const struct rb_core *core, const struct rb_match *match
     const struct rb_match_group *group = find_group(match, RB_REFUSING_QUEUE);
     bool found = group != NULL && group->sub_count > 0;
     for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
-        found |= core->now_ns < core->refuses_until_ns[group->remotes[i].dest];
+        found |= core->now_ns <
+                 atomic_load(&core->account_table->refuses_until_ns[group->remotes[i].dest]);
     }
     return found;
 }

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "core/account/leaf_interest.h"
+#include "core/account/share.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
 
@@ -34,16 +35,17 @@ struct pass {
     bool to_hubs, sent;
 };
 
-static bool is_eligible(const struct pass *pass, const struct rb_leaf_entry *entry)
+static bool is_eligible(const struct pass *pass, const struct rb_leaf_seen *entry)
 {
     const struct rb_delivery *d = pass->d;
     struct rb_dests dest = rb_dests_one(entry->dest);
-    return (entry->members != NULL || (dest.shards & pass->shards) != 0 ||
+    return entry->weight > 0 &&
+           (entry->members != NULL || (dest.shards & pass->shards) != 0 ||
             (dest.peers & pass->peers) != 0) &&
            (pass->to_hubs || (entry->flags & RB_LEAF_SPOKE) == 0) &&
            (d->msg->import_count == 0 || (entry->flags & RB_LEAF_IMPORTED) == 0) &&
            (d->way->origin.len == 0 || (entry->flags & RB_LEAF_ISOLATED) == 0) &&
-           !rb_slice_equal(rb_leaf_origin_name(entry->origin), d->way->origin);
+           !rb_slice_equal(entry->origin, d->way->origin);
 }
 
 static const struct rb_shadow *shadow_of(const struct rb_sub *sub)
@@ -175,17 +177,17 @@ static bool choose(struct pass *pass, const struct rb_match_group *group)
     uint32_t sum = 0, seen = 0, dest = DEST_NONE;
     struct rb_sub *member = NULL;
     for (uint32_t i = 0; i < group->sub_count && seen < WINDOW; i++) {
-        const struct rb_leaf_entry *entry =
-            rb_leaf_entry_of(group->subs[(start + i) % group->sub_count]);
+        const struct rb_leaf_seen entry =
+            rb_leaf_seen(pass->d->account, group->subs[(start + i) % group->sub_count], true);
         uint32_t before = sum;
-        if (!is_eligible(pass, entry)) {
+        if (!is_eligible(pass, &entry)) {
             continue;
         }
-        if (entry->members == NULL && draw(pass, &sum, entry->weight)) {
-            dest = entry->dest;
+        if (entry.members == NULL && draw(pass, &sum, entry.weight)) {
+            dest = entry.dest;
             member = NULL;
         }
-        for (struct rb_sub *sub = entry->members; sub != NULL; sub = sub->next_member) {
+        for (struct rb_sub *sub = entry.members; sub != NULL; sub = sub->next_member) {
             member =
                 takes(pass, sub, group->queue) && draw(pass, &sum, sub->leaf.weight) ? sub : member;
         }
@@ -240,15 +242,15 @@ static void serve_with(struct pass *pass, const struct rb_match *match, struct r
     }
     write_picks(pass);
     for (uint32_t i = 0; i < match->plain_count; i++) {
-        const struct rb_leaf_entry *entry = rb_leaf_entry_of(match->plain[i]);
-        if (!is_eligible(pass, entry)) {
+        const struct rb_leaf_seen entry = rb_leaf_seen(pass->d->account, match->plain[i], false);
+        if (!is_eligible(pass, &entry)) {
             continue;
         }
-        if (entry->members == NULL) {
-            plain = rb_dests_both(plain, rb_dests_one(entry->dest));
-            pass->hop_count += entry->dest < RB_DEST_PEERS;
+        if (entry.members == NULL) {
+            plain = rb_dests_both(plain, rb_dests_one(entry.dest));
+            pass->hop_count += entry.dest < RB_DEST_PEERS;
         }
-        for (struct rb_sub *sub = entry->members; sub != NULL; sub = sub->next_member) {
+        for (struct rb_sub *sub = entry.members; sub != NULL; sub = sub->next_member) {
             write_once(pass, sub, NULL, 0);
         }
     }
@@ -278,13 +280,8 @@ serve_many(struct pass *pass, const struct rb_match *match, struct rb_served *se
 static bool serve(struct rb_delivery *d, uint64_t shards, struct rb_served *served,
                   struct routed *to_peers)
 {
-    struct rb_leaf_interest *interest = d->account->leaf_interest;
-    if (interest == NULL || interest->entries.count == 0) {
-        return false;
-    }
-    const struct rb_match *match =
-        rb_sublist_match_hinted(interest->sublist, d->msg->subject, &interest->hint);
-    if (match->plain_count + match->group_count == 0) {
+    const struct rb_match *match = rb_leaf_interest_match(d->account, d->msg->subject);
+    if (match == NULL || match->plain_count + match->group_count == 0) {
         return false;
     }
     struct pass pass; /* `copy` stays unset */
@@ -331,15 +328,11 @@ void rb_delivery_mail_to_leafs(struct rb_account *account, const struct rb_msg *
 /* True if a peer with a lower id has a link to the same hub, and so gets the message, too. */
 static bool peer_imports(const struct rb_delivery *d)
 {
-    const struct rb_slice subject = d->way->link_subject;
-    uint64_t peers = subject.len == 0 ? 0 : d->core->cluster.lower & d->core->cluster.live;
-    for (; peers != 0; peers &= peers - 1) {
-        if (rb_sublist_dest_weight(d->account->sublist, subject, RB_LEADING_QUEUE,
-                                   RB_DEST_PEERS + (uint32_t)__builtin_ctzll(peers)) > 0) {
-            return true;
-        }
-    }
-    return false;
+    const struct rb_interest_key key = { .subject = d->way->link_subject,
+                                         .queue = RB_LEADING_QUEUE };
+    const uint64_t peers =
+        key.subject.len == 0 ? 0 : d->core->cluster.lower & d->core->cluster.live;
+    return peers != 0 && (rb_account_weights(d->account, &key, 0).dests.peers & peers) != 0;
 }
 
 void rb_delivery_note_from_hub(struct rb_delivery *d, const struct rb_match_group *group)

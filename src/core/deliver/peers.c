@@ -121,13 +121,10 @@ bool rb_delivery_to_gateways(struct rb_delivery *d)
 /* Returns the peers with leaf nodes that have plain interest in the message. */
 static uint64_t peers_with_leafs(const struct rb_delivery *d)
 {
-    struct rb_leaf_interest *interest = d->account->leaf_interest;
+    const struct rb_match *match = rb_leaf_interest_match(d->account, d->msg->subject);
     uint64_t peers = 0;
-    if (interest != NULL) {
-        const struct rb_match *match = rb_sublist_match(interest->sublist, d->msg->subject);
-        for (uint32_t i = 0; i < match->plain_count; i++) {
-            peers |= rb_dests_one(rb_leaf_entry_of(match->plain[i])->dest).peers;
-        }
+    for (uint32_t i = 0; match != NULL && i < match->plain_count; i++) {
+        peers |= rb_dests_one(rb_leaf_seen(d->account, match->plain[i], false).dest).peers;
     }
     return peers;
 }

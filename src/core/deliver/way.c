@@ -58,22 +58,6 @@ bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, str
     return rb_delivery_match_on_way(account, msg, way);
 }
 
-/* Any shard may answer: a client's, or the home of a stream. */
-__attribute__((noinline)) static void keep_mapped_reply(struct rb_account *account,
-                                                        struct rb_slice mapped)
-{
-    const struct rb_core *core = account->core;
-    const struct rb_forward forward = { .to = RB_FORWARD_REPLIES };
-    const struct rb_msg msg = { .reply = mapped };
-    rb_replies_add(account, mapped);
-    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
-        if (shard != core->options.shard_index) {
-            (void)core->shards.forward(core->shards.ctx, shard, &forward, account->id, &msg, NULL,
-                                       0);
-        }
-    }
-}
-
 /* Takes the reply apart. That of a JetStream delivery carries the subject for the client:
  * "$JS.ACK...@subject". */
 __attribute__((noinline)) static void read_reply(struct rb_account *account, struct rb_msg *msg,
@@ -93,7 +77,7 @@ __attribute__((noinline)) static void read_reply(struct rb_account *account, str
     }
     if (plain.len < whole.len) {
         way->mapped_reply = rb_slice_of(whole.ptr, RB_REPLY_PREFIX_LEN + msg->reply.len);
-        keep_mapped_reply(account, way->mapped_reply);
+        rb_replies_add(account, way->mapped_reply);
     }
 }
 
@@ -186,9 +170,6 @@ void rb_deliver_forwarded(struct rb_account *account, const struct rb_forward *f
         break;
     case RB_FORWARD_GATEWAYS:
         core->gateways.mailed(core->gateways.ctx, forward, account, msg, queues, queue_count);
-        break;
-    case RB_FORWARD_REPLIES:
-        rb_replies_add(account, msg->reply);
         break;
     }
     if (msg->trace != NULL) {

@@ -12,10 +12,7 @@
 #include "ringbus/bounds.h"
 
 #define RB_DEST_PEERS 64u
-#define RB_DESTS_MAX                                                                               \
-    (RB_DEST_PEERS +                                                                               \
-     RB_PEERS_MAX) /** Numbers of other clusters in mail. In their own sublist they stand in the place of peers. */
-#define RB_DEST_GATEWAYS RB_DESTS_MAX
+#define RB_DESTS_MAX (RB_DEST_PEERS + RB_PEERS_MAX)
 
 _Static_assert(RB_SHARDS_MAX <= RB_DEST_PEERS && RB_PEERS_MAX <= 64, "a set is two words");
 

@@ -1,15 +1,7 @@
-/* match.c - finds the receivers of a message, and caches the results (sublist.c, invariants
- * 4 to 6). */
+/* match.c - caches the results of matches (sublist.c, invariants 4 to 6). */
 #include "core/sublist/sublist_inside.h"
 
-#include <stdlib.h>
-
 #include "proto/line.h"
-
-struct found_group {
-    const struct group *group;
-    size_t order; /* equal names stay in the order they were found */
-};
 
 /* ---- the cache: validity (invariant 4) ---- */
 
@@ -53,6 +45,9 @@ static uint64_t stamp_of(const struct cache *cache, const struct entry *entry)
 
 static inline bool entry_valid(const struct cache *cache, struct entry *entry)
 {
+    if (cache->common != NULL && stamps_sum(cache->common, entry->stamps.at) != entry->stamps.sum) {
+        return false;
+    }
     if (__builtin_expect(entry->epoch == cache->epoch, 1)) {
         return true;
     }
@@ -247,7 +242,9 @@ static bool resize_cache(struct rb_sublist *sublist, uint32_t set_count)
         return false;
     }
     size_t skew = (uintptr_t)block % sizeof(struct cache_set);
-    *cache = (struct cache){ .block = block, .set_count = set_count, .epoch = old.epoch };
+    *cache = (struct cache){
+        .block = block, .set_count = set_count, .epoch = old.epoch, .common = old.common
+    };
     cache->sets = (void *)(block + (skew == 0 ? 0 : sizeof(struct cache_set) - skew));
     cache->first = (void *)(cache->sets + set_count);
     cache->second = cache->first + set_count * STAMPS_PER_SET;
@@ -268,243 +265,7 @@ static bool need_cache(struct rb_sublist *sublist)
     return true;
 }
 
-/* ---- matching: collect the nodes, then build the result ---- */
-
-struct finder {
-    struct rb_sub_node **nodes; /* in sublist->found */
-    size_t node_count, group_count;
-    uint32_t plain_count, plain_nodes, group_nodes;
-    struct rb_dests remote;
-};
-
-static void note_node(struct rb_sublist *sublist, struct finder *finder, struct rb_sub_node *node)
-{
-    size_t bytes = finder->node_count * sizeof(node);
-    if (bytes + sizeof(node) > sublist->found.bytes) {
-        finder->nodes =
-            rb_sublist_reserve(sublist, &sublist->found, 2 * bytes + sizeof(node), bytes);
-    }
-    finder->nodes[finder->node_count++] = node;
-    uint32_t plain_count;
-    node_plain(node, &plain_count);
-    finder->plain_count += plain_count;
-    finder->plain_nodes += plain_count > 0;
-    finder->remote = rb_dests_both(finder->remote, node_remote(node));
-    finder->group_nodes += node_groups(node) != NULL;
-    for (const struct group *group = node_groups(node); group != NULL; group = group->next) {
-        finder->group_count++;
-    }
-}
-
-static void find_wildcards(struct rb_sublist *sublist, struct finder *finder,
-                           struct rb_slice subject)
-{
-    const struct trie *trie = sublist->trie;
-    if (trie == NULL || trie->stack_cap == 0) {
-        return; /* there was no wildcard yet */
-    }
-    struct visit *stack = trie->stack;
-    size_t depth = 0;
-    stack[depth++] = (struct visit){ &trie->root, 0 };
-    while (depth > 0) {
-        struct visit at = stack[--depth];
-        if (at.offset > subject.len) {
-            if (at.level->end != NULL) {
-                note_node(sublist, finder, at.level->end);
-            }
-            continue;
-        }
-        if (at.level->full != NULL) {
-            note_node(sublist, finder, at.level->full);
-        }
-        struct rb_slice token = token_at(subject, at.offset);
-        size_t next = at.offset + token.len + 1;
-        if (at.level->star != NULL) {
-            stack[depth++] = (struct visit){ at.level->star, next };
-        }
-        if (at.level->child_count > 0) {
-            struct level *child = rb_sublist_find_child(sublist, at.level, token,
-                                                        rb_sublist_edge_hash(at.level->id, token));
-            if (child != NULL) {
-                stack[depth++] = (struct visit){ child, next };
-            }
-        }
-        rb_assert_slow(depth <= trie->stack_cap);
-    }
-}
-
-static void find_nodes(struct rb_sublist *sublist, struct rb_slice subject, uint64_t hash,
-                       struct finder *finder)
-{
-    *finder = (struct finder){ .nodes = rb_sublist_reserve(sublist, &sublist->found, 1, 0) };
-    if (rb_sublist_has_empty_token(subject)) {
-        return;
-    }
-    struct rb_sub_node *literal = rb_map_find(&sublist->literals, hash, subject);
-    if (literal != NULL) {
-        note_node(sublist, finder, literal);
-    }
-    find_wildcards(sublist, finder, subject);
-}
-
-static int compare_found(const void *a, const void *b)
-{
-    const struct found_group *x = a, *y = b;
-    uint32_t x_len = x->group->queue_len, y_len = y->group->queue_len;
-    if (x_len != y_len) {
-        return x_len < y_len ? -1 : 1;
-    }
-    int order = memcmp(x->group->queue, y->group->queue, x_len);
-    return order != 0 ? order : x->order < y->order ? -1 : 1;
-}
-
-/** Collects the groups of all nodes, with equal names side by side. */
-static struct found_group *collect_groups(struct rb_sublist *sublist, const struct finder *finder)
-{
-    struct found_group *groups = rb_sublist_reserve(sublist, &sublist->found_groups,
-                                                    (finder->group_count + 1) * sizeof(*groups), 0);
-    size_t count = 0;
-    for (size_t i = 0; i < finder->node_count; i++) {
-        const struct group *group = node_groups(finder->nodes[i]);
-        for (; group != NULL; group = group->next, count++) {
-            groups[count] = (struct found_group){ group, count };
-        }
-    }
-    rb_assert(count == finder->group_count);
-    if (finder->group_nodes > 1) {
-        qsort(groups, count, sizeof(*groups), compare_found);
-    }
-    return groups;
-}
-
-/** Counts the groups from `at` on that have the same name, one group for the receiver. */
-static size_t run_at(const struct found_group *groups, size_t count, size_t at)
-{
-    size_t end = at + 1;
-    struct rb_slice queue = group_queue(groups[at].group);
-    while (end < count && rb_slice_equal(queue, group_queue(groups[end].group))) {
-        end++;
-    }
-    return end - at;
-}
-
-/** Memory that an entry needs beyond its header and subject. */
-struct layout {
-    size_t groups, subs, remotes; /* numbers of elements */
-};
-
-static struct layout measure(const struct finder *finder, const struct found_group *groups)
-{
-    struct layout layout = { .subs = finder->plain_nodes > 1 ? finder->plain_count : 0 };
-    for (size_t at = 0; at < finder->group_count;) {
-        size_t run = run_at(groups, finder->group_count, at);
-        for (size_t i = at; run > 1 && i < at + run; i++) {
-            layout.subs += groups[i].group->refs.count;
-            layout.remotes += groups[i].group->remote_count;
-        }
-        layout.groups++;
-        at += run;
-    }
-    return layout;
-}
-
-static size_t arrays_offset(size_t subject_len)
-{
-    return (offsetof(struct entry, subject) + subject_len + 7) / 8 * 8;
-}
-
-static size_t entry_bytes(struct rb_slice subject, const struct layout *layout)
-{
-    size_t bytes = arrays_offset(subject.len) + layout->groups * sizeof(struct rb_match_group) +
-                   layout->subs * sizeof(struct rb_sub_ref *) +
-                   layout->remotes * sizeof(struct rb_remote_weight);
-    return bytes < sizeof(struct entry) ? sizeof(struct entry) : bytes;
-}
-
-/** Free space of an entry under construction. */
-struct room {
-    struct rb_match_group *groups;
-    struct rb_sub_ref **subs;
-    struct rb_remote_weight *remotes;
-};
-
-/** Fills in plain receivers; copies only where several nodes contribute (invariant 5). */
-static void fill_plain(struct rb_match *match, const struct finder *finder, struct room *room)
-{
-    match->remote = finder->remote;
-    match->plain_count = finder->plain_count;
-    match->plain = finder->plain_nodes > 1 ? room->subs : NULL;
-    for (size_t i = 0; i < finder->node_count; i++) {
-        uint32_t count;
-        struct rb_sub_ref **plain = node_plain(finder->nodes[i], &count);
-        if (count > 0 && finder->plain_nodes == 1) {
-            match->plain = plain;
-        } else if (count > 0) {
-            memcpy(room->subs, plain, count * sizeof(*plain));
-            room->subs += count;
-        }
-    }
-}
-
-static void merge_groups(struct rb_match_group *out, const struct found_group *groups, size_t run,
-                         struct room *room)
-{
-    uint32_t weight[RB_DESTS_MAX] = { 0 };
-    out->subs = room->subs;
-    out->remotes = room->remotes;
-    for (size_t i = 0; i < run; i++) {
-        const struct group *group = groups[i].group;
-        memcpy(room->subs, refs_array(&group->refs), refs_bytes(group->refs.count));
-        room->subs += group->refs.count;
-        out->sub_count += group->refs.count;
-        const struct rb_remote_weight *remotes = group_remotes(group);
-        for (uint32_t j = 0; j < group->remote_count; j++) {
-            weight[remotes[j].dest] += remotes[j].weight;
-        }
-    }
-    for (uint32_t dest = 0; dest < RB_DESTS_MAX; dest++) {
-        if (weight[dest] > 0) {
-            out->remotes[out->remote_count++] = (struct rb_remote_weight){ dest, weight[dest] };
-        }
-    }
-    room->remotes += out->remote_count;
-}
-
-static void fill_group(struct rb_match_group *out, const struct found_group *groups, size_t run,
-                       struct room *room)
-{
-    const struct group *group = groups[0].group;
-    *out = (struct rb_match_group){ .queue = group_queue(group) };
-    if (run > 1) {
-        merge_groups(out, groups, run, room);
-    } else {
-        out->subs = group->refs.count == 0 ? NULL : refs_array(&group->refs);
-        out->sub_count = group->refs.count;
-        out->remotes = group_remotes(group);
-        out->remote_count = group->remote_count;
-    }
-    out->weight = out->sub_count;
-    for (uint32_t i = 0; i < out->remote_count; i++) {
-        out->weight += out->remotes[i].weight;
-    }
-}
-
-static void fill_entry(struct entry *entry, struct rb_slice subject, const struct finder *finder,
-                       const struct found_group *groups, const struct layout *layout)
-{
-    struct room room = { .groups = (void *)((uint8_t *)entry + arrays_offset(subject.len)) };
-    room.subs = (void *)(room.groups + layout->groups);
-    room.remotes = (void *)(room.subs + layout->subs);
-    entry->match = (struct rb_match){ .group_count = (uint32_t)layout->groups };
-    entry->match.groups = room.groups;
-    fill_plain(&entry->match, finder, &room);
-    struct rb_match_group *out = room.groups;
-    for (size_t at = 0; at < finder->group_count;) {
-        size_t run = run_at(groups, finder->group_count, at);
-        fill_group(out++, &groups[at], run, &room);
-        at += run;
-    }
-}
+/* ---- matching ---- */
 
 /** Puts a filled entry of `bytes` into the cache; returns its slot. */
 static uint32_t keep_entry(struct rb_sublist *sublist, struct entry *entry, size_t bytes,
@@ -525,10 +286,7 @@ static const struct rb_match *match_slow(struct rb_sublist *sublist, struct rb_s
 {
     bool welcome = need_cache(sublist) && admit(sublist, hash, subject);
     struct finder finder;
-    find_nodes(sublist, subject, hash, &finder);
-    struct found_group *groups = finder.group_count == 0 ? NULL : collect_groups(sublist, &finder);
-    struct layout layout = measure(&finder, groups);
-    size_t bytes = entry_bytes(subject, &layout);
+    size_t bytes = rb_sublist_find(sublist, subject, hash, &finder);
     struct entry *entry = NULL;
     if (welcome && bytes <= ENTRY_BYTES_MAX) {
         make_room(sublist, bytes);
@@ -538,7 +296,7 @@ static const struct rb_match *match_slow(struct rb_sublist *sublist, struct rb_s
     if (!kept) {
         entry = rb_sublist_reserve(sublist, &sublist->result, bytes, 0);
     }
-    fill_entry(entry, subject, &finder, groups, &layout);
+    rb_sublist_fill(&finder, subject, entry);
     if (kept) {
         *ret_slot = keep_entry(sublist, entry, bytes, subject, hash);
     }

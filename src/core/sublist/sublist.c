@@ -251,21 +251,6 @@ enum rb_err rb_sublist_remote(struct rb_sublist *sublist, struct rb_slice subjec
     return done ? RB_OK : RB_ERR_MEMORY;
 }
 
-bool rb_sublist_has(const struct rb_sublist *sublist, struct rb_slice subject,
-                    struct rb_slice queue)
-{
-    if (queue.len > 0) {
-        return rb_sublist_find_group(sublist, subject, queue) != NULL;
-    }
-    const struct rb_sub_node *node =
-        rb_map_find(&sublist->literals, rb_slice_hash(subject), subject);
-    uint32_t count = 0;
-    if (node != NULL) {
-        (void)node_plain(node, &count);
-    }
-    return count > 0 || (node != NULL && rb_dests_any(node_remote(node)));
-}
-
 uint32_t rb_sublist_dest_weight(struct rb_sublist *sublist, struct rb_slice subject,
                                 struct rb_slice queue, uint32_t dest)
 {
@@ -357,6 +342,22 @@ enum rb_err rb_sublist_create(struct rb_budget *budget, uint32_t shard_count,
     rb_map_init(&sublist->groups, budget, 0, rb_sublist_group_equal, rb_sublist_group_hash);
     *ret_sublist = sublist;
     return RB_OK;
+}
+
+void rb_sublist_use_table(struct rb_sublist *sublist, struct rb_interest_user *user,
+                          const struct rb_interest_table *table, enum rb_interest_kind kind)
+{
+    rb_assert(sublist->cache.count == 0);
+    sublist->table = table;
+    sublist->user = user;
+    sublist->kind = (uint8_t)kind;
+    sublist->cache.common = user->common;
+}
+
+void rb_sublist_use_own_groups(struct rb_sublist *sublist, bool own)
+{
+    rb_sublist_flush_cache(sublist);
+    sublist->own_groups = own;
 }
 
 /** Frees a node and its content; the caller removes it from maps and links. */

@@ -1,5 +1,5 @@
-/* sublist.h - finds the receivers of a subject on one shard: own subscriptions, the interest of
- * other shards and of peers.
+/* sublist.h - finds the receivers of a subject on one shard: its own subscriptions, and the interest
+ * of others, which lies in the account's interest table or is copied into the list.
  *
  * Literal subjects are in a hash map, wildcards in a token trie; match results are cached and
  * invalidated per affected subject (docs/internals/shards.md, "Match cache").
@@ -12,6 +12,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "core/sublist/dests.h"
+#include "core/sublist/interest.h"
 #include "ringbus/mem.h"
 #include "ringbus/slice.h"
 
@@ -29,8 +30,16 @@ struct rb_remote_weight {
     uint32_t dest, weight;
 };
 
+/** Stands in a match for leaf nodes that only the table knows. Its `ref.node` is NULL. */
+struct rb_far_ref {
+    struct rb_sub_ref ref;
+    struct rb_slice origin;
+    uint32_t weight;
+    uint8_t dest, flags;
+};
+
 struct rb_match_group {
-    struct rb_slice queue;    /* borrowed from the sublist */
+    struct rb_slice queue;    /* valid as long as the match */
     struct rb_sub_ref **subs; /* local members */
     uint32_t sub_count;
     struct rb_remote_weight *remotes;
@@ -56,6 +65,14 @@ struct rb_interest_change {
 RB_MUST_CHECK enum rb_err rb_sublist_create(struct rb_budget *budget, uint32_t shard_count,
                                             struct rb_sublist **ret_sublist);
 void rb_sublist_destroy(struct rb_sublist *sublist);
+/**
+ * Matches take other destinations from the keys of that kind in `table`, and not from
+ * rb_sublist_remote. Call before the first match. No other call looks at the table.
+ */
+void rb_sublist_use_table(struct rb_sublist *sublist, struct rb_interest_user *user,
+                          const struct rb_interest_table *table, enum rb_interest_kind kind);
+/** While `own`, matches take no queue groups from the table. */
+void rb_sublist_use_own_groups(struct rb_sublist *sublist, bool own);
 
 /**
  * Adds a subscription. `subject` must be valid (rb_subject_valid_sub); `queue` is empty for a plain
@@ -73,12 +90,6 @@ struct rb_slice rb_sublist_queue(const struct rb_sub_ref *ref);
  */
 void rb_sublist_remove(struct rb_sublist *sublist, struct rb_sub_ref *ref,
                        struct rb_interest_change *ret_change);
-/**
- * True if this node has a subscription to exactly this subject: in queue group `queue`, or a plain
- * one if that is empty.
- */
-bool rb_sublist_has(const struct rb_sublist *sublist, struct rb_slice subject,
-                    struct rb_slice queue);
 /**
  * Sets the interest of destination `dest`: weight 0 withdraws. Plain interest has weight 1.
  * RB_ERR_MEMORY.

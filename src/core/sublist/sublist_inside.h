@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
+#include "core/sublist/interest_inside.h"
 #include "core/sublist/sublist.h"
 #include "proto/subject.h"
 #include "ringbus/bounds.h"
@@ -88,8 +89,9 @@ struct group_key {
 
 struct entry {
     struct rb_match match;
-    uint64_t epoch; /* of the wildcards when it was last found valid */
-    uint64_t stamp; /* sum of its counters */
+    uint64_t epoch;       /* of the wildcards when it was last found valid */
+    uint64_t stamp;       /* sum of its counters */
+    struct stamps stamps; /* of the interest table */
     uint32_t bytes, subject_len;
     uint16_t first, second; /* which counters */
     uint8_t used;           /* since the clock hand passed */
@@ -105,8 +107,9 @@ struct cache_set {
 _Static_assert(sizeof(struct cache_set) == 64, "a set is a cache line");
 
 struct cache {
-    uint64_t epoch; /* changes of wildcards */
-    uint64_t all;   /* changes of those with a wildcard as first token */
+    const struct rb_interest_common *common; /* NULL: the list has no table */
+    uint64_t epoch;                          /* changes of wildcards */
+    uint64_t all;                            /* changes of those with a wildcard as first token */
     /** Others: by the literal token 1, by tokens 1 and 2; STAMPS_PER_SET times set_count. */
     uint64_t *first, *second;
     uint64_t bytes, count;
@@ -160,6 +163,10 @@ struct rb_sublist {
     struct trie *trie;             /* NULL: there was no wildcard yet */
     struct rb_sub_node *dead_node; /* invariant 8 */
     struct group *dead_group;
+    const struct rb_interest_table *table; /* NULL: none */
+    struct rb_interest_user *user;
+    uint8_t kind;
+    bool own_groups;
     struct scratch found, found_groups, result;
     struct rb_sublist_stats stats;
     struct heap heap;
@@ -341,6 +348,27 @@ void rb_sublist_unlink_group(struct rb_sublist *sublist, struct group *group);
 void rb_sublist_drop_group_if_empty(struct rb_sublist *sublist, struct group *group);
 bool rb_sublist_set_group_remote(struct rb_sublist *sublist, struct group *group, uint32_t dest,
                                  uint32_t weight);
+
+/* ---- result.c ---- */
+
+struct finder {
+    struct rb_sublist *sublist;
+    struct rb_sub_node **nodes; /* with plain subscriptions; in sublist->found */
+    struct part *parts;         /* in sublist->found_groups */
+    size_t node_count, part_count;
+    uint32_t plain_count, part_sources;
+    struct rb_dests remote;
+    struct stamps stamps;
+    bool reads; /* in the table */
+    /** Numbers of elements that an entry needs beyond its header and subject. */
+    struct layout {
+        size_t groups, far_refs, subs, remotes, text;
+    } layout;
+};
+/** Finds the receivers, and returns the bytes of their entry. rb_sublist_fill must follow. */
+size_t rb_sublist_find(struct rb_sublist *sublist, struct rb_slice subject, uint64_t hash,
+                       struct finder *finder);
+void rb_sublist_fill(const struct finder *finder, struct rb_slice subject, struct entry *entry);
 
 /* ---- match.c: the cache ---- */
 

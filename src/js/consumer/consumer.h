@@ -196,7 +196,7 @@ void rb_js_consumer_ready(struct rb_js_consumer *consumer);
 /**
  * Makes consumers with deliver subject `subject` check whether somebody listens. Costs one look-up
  * for any number of consumers; the account calls it only while there are push consumers
- * (watch_interest).
+ * (rb_account_watch).
  */
 void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subject);
 void rb_js_watches_init(struct rb_js_account *account);

@@ -55,6 +55,13 @@ void rb_js_watches_init(struct rb_js_account *account)
     rb_map_init(&account->watches, account->js->budget, 0, watch_equal, watch_hash);
 }
 
+static void free_watch(struct rb_js_account *account, struct rb_js_watch *watch)
+{
+    bool removed = rb_map_remove(&account->watches, watch_hash(watch), watch);
+    rb_assert(removed);
+    rb_free(account->js->budget, watch, sizeof(*watch) + watch->len);
+}
+
 static struct rb_js_watch *need_watch(struct rb_js_account *account, struct rb_slice subject)
 {
     struct rb_budget *budget = account->js->budget;
@@ -73,7 +80,10 @@ static struct rb_js_watch *need_watch(struct rb_js_account *account, struct rb_s
         rb_free(budget, watch, sizeof(*watch) + watch->len);
         return NULL;
     }
-    account->account->watch_interest = true;
+    if (rb_account_watch(account->account, subject) != RB_OK) {
+        free_watch(account, watch);
+        return NULL;
+    }
     return watch;
 }
 
@@ -102,10 +112,8 @@ void rb_js_consumer_unwatch(struct rb_js_consumer *consumer)
     in->watch = NULL;
     rb_list_remove(&in->of_watch);
     if (rb_list_empty(&watch->consumers)) {
-        bool removed = rb_map_remove(&account->watches, watch_hash(watch), watch);
-        rb_assert(removed);
-        rb_free(account->js->budget, watch, sizeof(*watch) + watch->len);
-        account->account->watch_interest = account->watches.count > 0;
+        rb_account_unwatch(account->account, rb_slice_of(watch->subject, watch->len));
+        free_watch(account, watch);
     }
 }
 

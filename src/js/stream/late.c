@@ -70,7 +70,7 @@ static bool take_late(struct rb_account *account, void *ctx, const struct rb_msg
                      status.term > stream->inside->led_term + 1;
     bool listens = stream->inside->capture_count > 0; /* again, after an update */
     if (!listens && msg->reply.len > 0 &&
-        (!succeeded || !has_others(rb_sublist_match(account->sublist, msg->subject), msg))) {
+        (!succeeded || !has_others(rb_account_match(account, msg->subject, NULL), msg))) {
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("503"), RB_S(""));
     }
     return true;

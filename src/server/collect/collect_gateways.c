@@ -4,6 +4,7 @@
 
 #include "base/steps.h"
 #include "cluster/gateway/report.h"
+#include "core/account/share.h"
 #include "server/collect/report.h"
 #include "server/shard/shard.h"
 
@@ -14,7 +15,7 @@ struct rb_gateway_collect {
     bool in_accounts;    /* its interest is being copied: */
     uint32_t account_at; /* slot of the next account */
     bool in_subs;        /* the subjects of the report's last interest are being copied */
-    struct rb_sublist_walk walk;
+    struct rb_interest_walk walk;
 };
 
 /* False: there is no further connection. */
@@ -53,8 +54,7 @@ static void copy_interest(const struct rb_gateways *gateways, const struct rb_ac
     int64_t only = report->request.sub_account;
     struct rb_gateway_report figures;
     struct rb_gateway_interest interest;
-    if (account == NULL || account->gateway_interest == NULL ||
-        (only >= 0 && only != account->id)) {
+    if (account == NULL || account->id == RB_ACCOUNT_NONE || (only >= 0 && only != account->id)) {
         return;
     }
     /* The connection may have ended since the last slice. */
@@ -74,21 +74,20 @@ static void copy_interest(const struct rb_gateways *gateways, const struct rb_ac
                                         .first_sub = report->sub_count };
     if (report->request.gateway_subs) {
         collect->in_subs = true;
-        rb_sublist_walk_begin(&collect->walk, account->gateway_interest);
     }
 }
 
-static void copy_sub(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                     const uint32_t *remote_weight)
+static void copy_sub(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     const struct rb_gateway_collect *collect = ctx;
     struct rb_report *report = collect->report;
-    (void)local;
     struct rb_report_sub *out =
-        remote_weight[RB_DEST_PEERS + collect->number] == 0 ? NULL : rb_report_add_sub(report);
+        key->kind != RB_OF_GATEWAYS || (dests.peers >> collect->number & 1) == 0
+            ? NULL
+            : rb_report_add_sub(report);
     if (out != NULL) {
-        out->subject = rb_report_text(report, subject);
-        out->queue = rb_report_text(report, queue);
+        out->subject = rb_report_text(report, key->subject);
+        out->queue = rb_report_text(report, key->queue);
         out->cid = collect->cid;
         report->interests[report->interest_count - 1].listed_count++;
     }
@@ -111,7 +110,8 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
     while (!report->incomplete && *steps > 0) {
         uint32_t before = *steps;
         if (collect->in_subs) {
-            collect->in_subs = rb_sublist_walk_on(&collect->walk, copy_sub, collect, steps);
+            collect->in_subs = rb_account_walk_table(core->accounts[collect->account_at - 1],
+                                                     &collect->walk, copy_sub, collect, steps);
         } else if (collect->in_accounts && collect->account_at < core->account_cap) {
             copy_interest(gateways, core->accounts[collect->account_at++], collect);
             (*steps)--;
@@ -127,8 +127,5 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
 
 void rb_shard_report_gateways_end(struct rb_gateway_collect *collect)
 {
-    if (collect != NULL) {
-        rb_sublist_walk_end(&collect->walk);
-        free(collect);
-    }
+    free(collect);
 }

@@ -1,14 +1,14 @@
 /* collect_routes.c - copies the routes of one shard, and the interest of their peers, into a
  * report.
  *
- * Interest belongs to a peer in the sublists, not to a route: it is counted on the route that the
+ * Interest belongs to a peer in the interest tables, not to a route: it is counted on the route that the
  * account's messages take.
  */
 #include <stdlib.h>
 
 #include "base/steps.h"
 #include "cluster/cluster.h"
-#include "core/account/account.h"
+#include "core/account/share.h"
 #include "core/conn/conn.h"
 #include "server/collect/report.h"
 #include "server/shard/closed.h"
@@ -23,7 +23,7 @@ struct rb_route_collect {
     bool listed;           /* all routes are copied: the interest of their peers follows */
     uint32_t account_at;   /* id of the next account */
     struct rb_account *in; /* the account whose subjects are being walked through */
-    struct rb_sublist_walk walk;
+    struct rb_interest_walk walk;
 };
 
 /* False: there is no further route. */
@@ -146,20 +146,17 @@ static void add_sub(const struct visit *visit, struct rb_report_route *route,
     };
 }
 
-static void visit_interest(void *ctx, struct rb_slice subject, struct rb_slice queue,
-                           uint32_t local, const uint32_t *remote_weight)
+static void visit_interest(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     const struct visit *visit = ctx;
     struct rb_report *report = visit->report;
-    (void)local;
-    for (uint64_t rest = visit->collect->in->core->cluster.live; rest != 0; rest &= rest - 1) {
+    const uint64_t live = key->kind == RB_OF_CLUSTER ? visit->collect->in->core->cluster.live : 0;
+    for (uint64_t rest = dests.peers & live; rest != 0; rest &= rest - 1) {
         uint32_t peer = (uint32_t)__builtin_ctzll(rest);
-        uint64_t cid = remote_weight[RB_DEST_PEERS + peer] == 0
-                           ? 0
-                           : rb_routes_cid(&visit->cluster->routes, peer, visit->collect->in);
+        uint64_t cid = rb_routes_cid(&visit->cluster->routes, peer, visit->collect->in);
         for (uint32_t i = visit->collect->first; cid != 0 && i < report->route_count; i++) {
             if (report->routes[i].conn.cid == cid) {
-                add_sub(visit, &report->routes[i], subject, queue);
+                add_sub(visit, &report->routes[i], key->subject, key->queue);
             }
         }
     }
@@ -170,9 +167,8 @@ static bool next_account(const struct rb_core *core, struct rb_route_collect *co
 {
     while (collect->account_at < core->account_cap) {
         struct rb_account *account = core->accounts[collect->account_at++];
-        if (account != NULL && account->sublist != NULL && account->name.len > 0) {
+        if (account != NULL && account->took_peers) {
             collect->in = account;
-            rb_sublist_walk_begin(&collect->walk, account->sublist);
             return true;
         }
     }
@@ -203,7 +199,8 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
             (*steps)--;
         } else if (collect->in != NULL) {
             struct visit visit = { cluster, report, collect };
-            if (!rb_sublist_walk_on(&collect->walk, visit_interest, &visit, steps)) {
+            if (!rb_account_walk_table(collect->in, &collect->walk, visit_interest, &visit,
+                                       steps)) {
                 collect->in = NULL;
             }
         } else if (collect->first == report->route_count ||
@@ -217,8 +214,5 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
 
 void rb_shard_report_routes_end(struct rb_route_collect *collect)
 {
-    if (collect != NULL) {
-        rb_sublist_walk_end(&collect->walk);
-        free(collect);
-    }
+    free(collect);
 }

@@ -66,6 +66,7 @@ struct rb_top_subject {
 struct rb_monitor_shard {
     uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     uint64_t slow_consumers, stale_conns, stalled, queue_dropped, mail_dropped;
+    uint64_t mail_records, mail_wakeups;
     uint64_t mapping_dropped, responses_dropped, auth_failed, tls_failed;
     struct rb_traffic_sum
         links; /* of routes, leaf nodes and gateways, apart from the clients' above */

@@ -119,6 +119,8 @@ void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monit
         .stale_conns = rb_counter_get(&stats->stale_conns),
         .stalled = rb_counter_get(&stats->stalled),
         .queue_dropped = rb_counter_get(&stats->queue_dropped),
+        .mail_records = rb_counter_get(&stats->mail_records),
+        .mail_wakeups = rb_counter_get(&stats->mail_wakeups),
         .mail_dropped = rb_counter_get(&stats->mail_dropped),
         .mapping_dropped = rb_counter_get(&stats->mapping_dropped),
         .responses_dropped = rb_counter_get(&stats->responses_dropped),

@@ -3,8 +3,7 @@
  *   MSG       a message: to plain subscribers, and to one member of each queue group that it names
  *   MORE      a MSG of the same sender as the one before it: only subject, reply and payload
  *   FORWARD   a message with a struct rb_forward: traced, or for links that this shard has
- *   INTEREST  what a destination wants: the shard itself, or a peer or gateway whose link it has
- *   LEAF      the same for leaf nodes (core/account/leaf_interest.h)
+ *   INTEREST  a notice: a key of an interest table has changed (core/account/share.h)
  *   REPORT    what became of a traced message
  *   FRAME     of another server, for this shard (core/replication.h)
  *
@@ -15,10 +14,9 @@
 #include <time.h>
 
 #include "base/steps.h"
-#include "core/account/account.h"
+#include "core/account/share.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
-#include "core/account/leaf_interest.h"
 #include "core/deliver/trace.h"
 #include "core/deliver/way.h"
 #include "proto/line.h"
@@ -37,7 +35,6 @@ enum record_type {
     RECORD_MORE,
     RECORD_FORWARD,
     RECORD_INTEREST,
-    RECORD_LEAF,
     RECORD_REPORT,
     RECORD_FRAME
 };
@@ -64,12 +61,13 @@ struct more_record {
     uint16_t subject_len, reply_len, header_len, payload_len;
 };
 
-/* INTEREST and LEAF. Then queue name, subject and origin. */
+/* Then queue name, subject and origin. */
 struct interest_record {
     struct record_head head;
-    uint16_t queue_len, origin_len;
-    uint8_t flags;
-    uint32_t account, subject_len, dest, weight;
+    uint32_t account, subject_len, queue_len;
+    uint16_t origin_len;
+    uint8_t kind, flags, dest;
+    bool added, for_routes, for_gateways;
 };
 
 /* Then the events, unless they are attached. */
@@ -300,22 +298,26 @@ static uint32_t interest_room(const struct rb_shard *shard)
     return RB_MAIL_BLOCKS_MAX - (blocks == 0 ? INTEREST_BLOCKS : blocks);
 }
 
-static void tell_all(struct rb_shard *shard, enum record_type type, uint32_t account,
-                     const struct rb_leaf_change *change)
+static void send_interest(void *ctx, uint64_t shards, uint32_t account,
+                          const struct rb_interest_notice *notice)
 {
-    struct interest_record record = { .head = { .type = (uint8_t)type },
-                                      .queue_len = (uint16_t)change->queue.len,
-                                      .origin_len = (uint16_t)change->origin.len,
-                                      .flags = change->flags,
+    struct rb_shard *shard = ctx;
+    const struct rb_interest_key *key = &notice->key;
+    struct interest_record record = { .head = { .type = RECORD_INTEREST },
                                       .account = account,
-                                      .subject_len = (uint32_t)change->subject.len,
-                                      .dest = change->dest,
-                                      .weight = change->weight };
-    size_t bytes = sizeof(record) + change->queue.len + change->subject.len + change->origin.len;
-    for (uint32_t to = 0; to < shard->count; to++) {
-        if (to == shard->index) {
-            continue;
-        }
+                                      .subject_len = (uint32_t)key->subject.len,
+                                      .queue_len = (uint32_t)key->queue.len,
+                                      .origin_len = (uint16_t)key->origin.len,
+                                      .kind = key->kind,
+                                      .flags = key->flags,
+                                      .dest = notice->dest,
+                                      .added = notice->added,
+                                      .for_routes = notice->for_routes,
+                                      .for_gateways = notice->for_gateways };
+    size_t bytes = sizeof(record) + key->queue.len + key->subject.len + key->origin.len;
+    shard->noticed |= shards;
+    for (; shards != 0; shards &= shards - 1) {
+        const uint32_t to = (uint32_t)__builtin_ctzll(shards);
         uint8_t *at = begin_record(shard, to, &record.head, bytes);
         while (at == NULL && shard->applying) { /* invariant 4 of shard.c */
             wait_for_room(shard, to);
@@ -323,32 +325,18 @@ static void tell_all(struct rb_shard *shard, enum record_type type, uint32_t acc
         }
         /* Invariant 3 of shard.c keeps room; lost interest would lose messages. */
         rb_assert(at != NULL);
-        at = put(put(at, rb_slice_of(&record, sizeof(record))), change->queue);
-        (void)put(put(at, change->subject), change->origin);
+        at = put(put(at, rb_slice_of(&record, sizeof(record))), key->queue);
+        (void)put(put(at, key->subject), key->origin);
         if (!rb_mail_room(shard->options.shared->mail, shard->index, to, interest_room(shard))) {
             rb_core_hold_interest(&shard->core);
         }
     }
 }
 
-static void send_interest(void *ctx, uint32_t account, struct rb_slice subject,
-                          struct rb_slice queue, uint32_t dest, uint32_t weight)
-{
-    tell_all(ctx, RECORD_INTEREST, account,
-             &(struct rb_leaf_change){
-                 .subject = subject, .queue = queue, .weight = weight, .dest = (uint8_t)dest });
-}
-
-static void send_leaf_interest(void *ctx, uint32_t account, const struct rb_leaf_change *change)
-{
-    tell_all(ctx, RECORD_LEAF, account, change);
-}
-
 void rb_shard_connect_mail(struct rb_shard *shard)
 {
     shard->core.shards = (struct rb_core_shards){ .msg = send_msg,
                                                   .interest = send_interest,
-                                                  .leaf_interest = send_leaf_interest,
                                                   .forward = send_forward,
                                                   .report = send_report,
                                                   .frame = send_frame,
@@ -468,22 +456,19 @@ static void step_interest(struct rb_shard *shard, const uint8_t *at)
     struct interest_record record;
     memcpy(&record, at, sizeof(record));
     at += sizeof(record);
-    struct rb_leaf_change change = { .weight = record.weight,
-                                     .dest = (uint8_t)record.dest,
-                                     .flags = record.flags };
-    change.queue = take(&at, record.queue_len);
-    change.subject = take(&at, record.subject_len);
-    change.origin = take(&at, record.origin_len);
-    if (record.head.type == RECORD_INTEREST) {
-        rb_account_remote(&shard->core, record.account, change.subject, change.queue, record.dest,
-                          record.weight);
-        return;
-    }
+    struct rb_interest_notice notice = { .key = { .kind = record.kind, .flags = record.flags },
+                                         .dest = record.dest,
+                                         .added = record.added,
+                                         .for_routes = record.for_routes,
+                                         .for_gateways = record.for_gateways };
+    notice.key.queue = take(&at, record.queue_len);
+    notice.key.subject = take(&at, record.subject_len);
+    notice.key.origin = take(&at, record.origin_len);
     struct rb_account *account = rb_account_get(&shard->core, record.account);
     if (account == NULL) {
         rb_counter_add(&shard->core.stats.mail_dropped, 1);
     } else {
-        rb_leaf_interest_apply(account, &change);
+        rb_account_notice(account, &notice);
     }
 }
 
@@ -538,7 +523,6 @@ static uint32_t step_record(struct rb_shard *shard, uint32_t from, struct rb_mai
         step_msg(shard, from, block, at);
         break;
     case RECORD_INTEREST:
-    case RECORD_LEAF:
         step_interest(shard, at);
         break;
     case RECORD_REPORT:
@@ -565,6 +549,7 @@ bool rb_shard_take_mail(struct rb_shard *shard)
     /* Later blocks were published after the poll: they may wait for the next turn. */
     struct rb_mail_block *block = rb_mail_take(mail, shard->index);
     const bool worked = block != NULL;
+    rb_accounts_begin_turn(&shard->core);
     for (struct rb_mail_block *next; block != NULL; block = next) {
         const uint32_t from = shard->core.mail_from = block->from;
         next = block->next;
@@ -581,15 +566,24 @@ bool rb_shard_take_mail(struct rb_shard *shard)
     return worked;
 }
 
-void rb_shard_publish_mail(struct rb_shard *shard)
+static void publish(struct rb_shard *shard, uint64_t shards)
 {
     struct rb_mail *mail = shard->options.shared->mail;
-    for (uint64_t rest = mail->boxes[shard->index].unpublished; rest != 0; rest &= rest - 1) {
-        const uint32_t to = (uint32_t)__builtin_ctzll(rest);
+    for (shards &= mail->boxes[shard->index].unpublished; shards != 0; shards &= shards - 1) {
+        const uint32_t to = (uint32_t)__builtin_ctzll(shards);
         if (rb_mail_publish(mail, shard->index, to)) {
             wake(shard, to);
         }
     }
+}
+
+void rb_shard_publish_mail(struct rb_shard *shard)
+{
+    rb_accounts_end_turn(&shard->core);
+    /* Notices first: a request that a third shard passes to a link must not overtake its inbox. */
+    publish(shard, shard->noticed);
+    publish(shard, UINT64_MAX);
+    shard->noticed = 0;
 }
 
 static bool has_room(struct rb_shard *shard, uint32_t blocks)

@@ -8,16 +8,16 @@
  *    the client's next request.
  * 2. Mail is published before the sends of the same turn are requested: some drivers send at once.
  *    It is also published before the shard answers a question or reports the end of a reload.
- * 3. While a ring is nearly full (core.mail_tight) no operation that could need it is begun: input
+ * 3. While nearly all blocks to some shard are out (core.mail_tight) no operation that could need it is begun: input
  *    is held, subscriptions of ended connections stay until there is room again. Interest under way
  *    is bounded more tightly (core.interest_behind), because a shard takes all mail before it looks
  *    at its clients: clients that subscribe or unsubscribe much wait, and so do the subscriptions
  *    of ended connections.
- * 4. New settings may change more interest at once than the rings hold. The node lets one shard at
+ * 4. New settings may change more interest at once than the mail holds. The node lets one shard at
  *    a time apply them, so that this one can wait for the others to take their mail.
  * 5. JetStream takes its turn when all events are stepped, so that one write of its log holds all
  *    their commands, and before the sends of the turn, so that its acknowledgements leave with
- *    them. While a ring is nearly full it waits: its answers need rings, too.
+ *    them. While the mail is tight it waits: its answers need blocks, too.
  * 6. Shards that stop close JetStream first, while the connections of all of them live: publishes
  *    that wait for the disk are still acknowledged, to clients of other shards, too. Connections
  *    end a turn after the last part was closed, when its mail has been taken. Only MQTT clients end
@@ -760,14 +760,6 @@ struct rb_leafs *rb_shard_leafs(const struct rb_shard *shard)
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard)
 {
     return &shard->core.stats;
-}
-
-const struct rb_sublist *rb_shard_sublist(const struct rb_shard *shard, uint32_t account)
-{
-    const struct rb_core *core = &shard->core;
-    uint32_t slot = rb_account_slot(account);
-    return slot < core->account_cap && core->accounts[slot] != NULL ? core->accounts[slot]->sublist
-                                                                    : NULL;
 }
 
 struct rb_core *rb_shard_core(struct rb_shard *shard)

@@ -166,8 +166,6 @@ const struct rb_cluster *rb_shard_cluster(const struct rb_shard *shard);   /* NU
 const struct rb_gateways *rb_shard_gateways(const struct rb_shard *shard); /* the same */
 struct rb_leafs *rb_shard_leafs(const struct rb_shard *shard); /* NULL: there are none */
 const struct rb_core_stats *rb_shard_stats(const struct rb_shard *shard);
-/** Subscriptions of an account, for checkers in the same thread; NULL: there are none. */
-const struct rb_sublist *rb_shard_sublist(const struct rb_shard *shard, uint32_t account);
 /** For checkers in the same thread, and for tasks. */
 struct rb_core *rb_shard_core(struct rb_shard *shard);
 /** The last connections that ended. */

@@ -42,6 +42,7 @@ struct rb_shard {
     uint64_t mqtt_by_ns;          /* deadline for its sessions, once the shard stops */
     bool mqtt_stopped;
     _Atomic bool tasks_wait;
+    uint64_t noticed; /* shards whose unpublished mail has notices of interest */
     /** Of the last MSG record to and from each shard; both ends begin with zeroes. */
     struct rb_shard_sender told[RB_SHARDS_MAX], heard[RB_SHARDS_MAX];
 };

@@ -38,7 +38,7 @@ listener(struct rb_events *events, char subject[SUBJECT_MAX], struct rb_slice *r
          const char *format, ...)
 {
     struct rb_account *system = rb_account_system(events->core);
-    if (system == NULL || system->sublist == NULL || stopping(events)) {
+    if (system == NULL || stopping(events)) {
         return NULL;
     }
     va_list args;

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cluster/members/members.h"
-#include "core/account/account.h"
+#include "core/account/share.h"
 #include "world.h"
 
 /** What a node wants. */
@@ -76,7 +76,7 @@ static void sum_up(struct wishes *wishes)
 
 struct look {
     struct world *w;
-    struct rb_slice account;
+    const struct rb_account *account;
     uint32_t node;
     uint32_t nodes[RB_PEERS_MAX]; /* by number of the peer; PLAIN: nobody */
     struct wishes *own, *known;
@@ -86,25 +86,36 @@ static void see(void *ctx, struct rb_slice subject, struct rb_slice queue, uint3
                 const uint32_t *remote_weight)
 {
     struct look *look = ctx;
-    add_wish(look->own, look->account, subject, queue, look->node, local);
-    for (uint32_t peer = 0; peer < RB_PEERS_MAX; peer++) {
-        uint32_t weight = remote_weight[RB_DEST_PEERS + peer];
-        if (weight > 0 && look->nodes[peer] == PLAIN) {
+    add_wish(look->own, look->account->name, subject, queue, look->node, local);
+}
+
+static void see_peers(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
+{
+    struct look *look = ctx;
+    for (uint64_t rest = dests.peers; rest != 0; rest &= rest - 1) {
+        uint32_t peer = (uint32_t)__builtin_ctzll(rest);
+        if (look->nodes[peer] == PLAIN) {
             seed_fail(&look->w->seed, "n%u has interest in %.*s of peer %u, which is gone",
-                      look->node, RB_S_ARG(subject), peer);
+                      look->node, RB_S_ARG(key->subject), peer);
         }
-        add_wish(look->known, look->account, subject, queue, look->nodes[peer], weight);
+        add_wish(look->known, look->account->name, key->subject, key->queue, look->nodes[peer],
+                 rb_account_weights(look->account, key, RB_DEST_PEERS + peer).of_dest);
     }
 }
 
 static void look_at_shard(struct look *look, uint32_t shard)
 {
     struct rb_core *core = rb_shard_core(look->w->nodes[look->node].shards[shard]);
-    for (uint32_t i = 0; i < core->account_cap; i++) {
-        const struct rb_account *account = core->accounts[i];
-        if (account != NULL && account->sublist != NULL) {
-            look->account = account->name;
-            rb_sublist_each(account->sublist, see, look);
+    bool more = true;
+    for (uint32_t slot = 0; more; slot++) {
+        struct rb_interest_walk walk = { 0 };
+        uint32_t steps = UINT32_MAX;
+        look->account = rb_account_in_slot(core, slot, &more);
+        if (look->account != NULL && look->account->sublist != NULL) {
+            rb_sublist_each(look->account->sublist, see, look);
+        }
+        if (look->account != NULL) {
+            (void)rb_account_walk_table(look->account, &walk, see_peers, look, &steps);
         }
     }
 }

@@ -45,7 +45,9 @@ static bool load_config(struct node *node, const char *text, struct rb_config *c
 
 static void wake(void *ctx, uint32_t shard)
 {
-    ((struct node *)ctx)->woken = true;
+    struct node *node = ctx;
+    node->woken = true;
+    node->woken_shards |= UINT64_C(1) << shard;
 }
 
 static bool share_links(struct node *node)
@@ -149,7 +151,7 @@ static bool start_jetstream(struct node *node)
 
 static enum rb_err open_disk(void *node, const char *path, struct rb_disk **ret_disk, char why[128])
 {
-    *ret_disk = ((struct node *)node)->disks[strrchr(path, '/')[1] - '0'];
+    *ret_disk = ((struct node *)node)->disks[strtoul(strrchr(path, '/') + 1, NULL, 10)];
     return RB_OK;
 }
 
@@ -208,7 +210,8 @@ static bool start_shard(struct node *node, uint32_t index)
 static void listen_if(struct node *node, bool wanted, uint16_t port, uint32_t type)
 {
     struct rb_addr addr = { .port = port }, bound;
-    if (wanted && rb_shard_listen(node->shards[0], &addr, NULL, type, &bound) != RB_OK) {
+    if (wanted &&
+        rb_shard_listen(node->shards[node->listen_shard], &addr, NULL, type, &bound) != RB_OK) {
         seed_fail(node->seed, "n%u does not listen on %u", node->index, port);
     }
 }
@@ -317,7 +320,7 @@ void node_crash(struct node *node, bool lost_power)
 {
     struct rb_msgstore_home *stores[SHARDS_MAX];
     uint32_t count = 0;
-    for (uint32_t i = 0; i < SHARDS_MAX && node->parts[0] != NULL; i++) {
+    for (uint32_t i = 0; i < SHARDS_MAX && node->disks[i] != NULL && node->parts[0] != NULL; i++) {
         (lost_power ? rb_sim_disk_cut : rb_sim_disk_kill)(node->disks[i]);
     }
     for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {

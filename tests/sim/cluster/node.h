@@ -14,7 +14,9 @@
 #include "server/shard/shard.h"
 #include "transport/sim/sim.h"
 
+#ifndef SHARDS_MAX
 #define SHARDS_MAX 4
+#endif
 #define CONFIG_BYTES 4096
 #define CLIENT_PORT 4222
 #define ROUTE_PORT 6222
@@ -34,6 +36,7 @@ struct node {
     struct rb_sim_net *net;
     uint64_t seed_number;
     uint32_t index, shard_count;
+    uint32_t listen_shard; /* it accepts all connections */
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
@@ -44,8 +47,9 @@ struct node {
 
     uint32_t start_count;
     enum node_state state;
-    bool listens; /* with JetStream: from when its streams are recovered */
-    bool woken;   /* a shard has work for another one; the simulator may clear it */
+    bool listens;          /* with JetStream: from when its streams are recovered */
+    bool woken;            /* a shard has work for another one; the simulator may clear it */
+    uint64_t woken_shards; /* which, as bits; likewise */
     struct rb_config config;
     /* A reload: the shards apply the settings one after the other. */
     struct rb_core_settings *reload; /* NULL: there is none */

@@ -1,9 +1,11 @@
-/* interest.c - at a quiet point, every shard knows exactly what the clients beyond each leaf node
- * link of its site want, and no connection is left over.
+/* interest.c - at a quiet point, every server knows exactly what the clients beyond each leaf node
+ * link of its site want, so does each shard with such a link, and no connection is left over.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "core/account/leaf_interest.h"
+#include "core/account/share.h"
 #include "sites.h"
 
 /** A subject that clients subscribe to: a pattern, or from PATTERNS on one of those in bulk. */
@@ -52,37 +54,68 @@ static uint32_t neighbours_towards(const struct plan *plan, uint32_t own, uint32
     return neighbours;
 }
 
-/** Returns the sites of the shard's entries. An origin is a letter and a node's number. */
-static uint32_t neighbours_known(const struct node *node, uint32_t shard, const struct wish *wish)
+/** What the interest table of a node has: the sites for each subject and queue. */
+struct table {
+    const struct node *node;
+    uint32_t (*sites)[QUEUES + 1];
+};
+
+/** An origin is a letter and a node's number. */
+static uint32_t site_bit(const struct node *node, struct rb_slice origin)
 {
-    const char name[] = { 'A', (char)('0' + wish->account), '\0' };
-    const struct rb_account *account =
-        rb_account_find(rb_shard_core(node->shards[shard]), rb_slice_text(name));
-    uint32_t count = 0, neighbours = 0;
-    if (account == NULL || account->leaf_interest == NULL) {
-        return 0;
-    }
-    struct rb_sub_ref **refs = rb_leaf_interest_entries(
-        account, rb_slice_text(wish->text),
-        rb_slice_text(wish->queue == PLAIN ? "" : queues[wish->queue]), &count);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct rb_leaf_origin *origin = rb_leaf_entry_of(refs[i])->origin;
-        neighbours |= 1u << site_of(&node->world->plan, (uint32_t)(origin->name[1] - '0'));
-    }
-    return neighbours;
+    return 1u << site_of(&node->world->plan, (uint32_t)(origin.ptr[1] - '0'));
 }
 
-static void check_wish(struct world *w, const struct wish *wish)
+static void note_key(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
+    const struct table *table = ctx;
+    char text[64];
+    uint32_t subject = 0, queue = 0;
+    (void)snprintf(text, sizeof(text), "%.*s", RB_S_ARG(key->subject));
+    while (subject < PATTERNS && strcmp(text, patterns[subject]) != 0) {
+        subject++;
+    }
+    while (queue < QUEUES && !rb_slice_equal(key->queue, rb_slice_text(queues[queue]))) {
+        queue++;
+    }
+    bool bulk = strncmp(text, "bulk.", 5) == 0;
+    if (key->kind == RB_OF_LEAFS && (subject < PATTERNS || bulk)) {
+        table->sites[bulk ? PATTERNS + strtoul(text + 5, NULL, 10) : subject][queue] |=
+            site_bit(table->node, key->origin);
+    }
+}
+
+static const struct rb_account *account_of(const struct node *node, uint32_t shard, uint32_t number)
+{
+    const char name[] = { 'A', (char)('0' + number), '\0' };
+    return rb_account_find(rb_shard_core(node->shards[shard]), rb_slice_text(name));
+}
+
+static void check_wish(struct world *w, const struct table *tables, const struct wish *wish)
+{
+    const char *queue = wish->queue == PLAIN ? "" : queues[wish->queue];
     uint32_t sites = sites_that_want(w, wish);
     for (uint32_t i = 0; i < w->plan.node_count; i++) {
         uint32_t expected = neighbours_towards(&w->plan, site_of(&w->plan, i), sites);
+        uint32_t known =
+            tables[i].sites[wish->subject][wish->queue == PLAIN ? QUEUES : wish->queue];
+        if (known != expected && rb_core_shares_interest(rb_shard_core(w->nodes[i].shards[0]))) {
+            seed_fail(&w->seed, "n%u would send '%s' '%s' of A%u to the sites %#x, not %#x", i,
+                      wish->text, queue, wish->account, known, expected);
+        }
         for (uint32_t shard = 0; shard < w->nodes[i].shard_count && !w->seed.failed; shard++) {
-            uint32_t known = neighbours_known(&w->nodes[i], shard, wish);
-            if (known != expected) {
-                seed_fail(&w->seed, "n%u.%u would send '%s' '%s' of A%u to the sites %#x, not %#x",
-                          i, shard, wish->text, wish->queue == PLAIN ? "" : queues[wish->queue],
-                          wish->account, known, expected);
+            const struct rb_account *account = account_of(&w->nodes[i], shard, wish->account);
+            bool linked = account->leaf_interest != NULL && account->leaf_interest->conns != NULL;
+            uint32_t count, copied = 0;
+            struct rb_sub_ref **refs = rb_leaf_interest_entries(account, rb_slice_text(wish->text),
+                                                                rb_slice_text(queue), &count);
+            while (count > 0) {
+                copied |= site_bit(&w->nodes[i],
+                                   rb_leaf_origin_name(rb_leaf_entry_of(refs[--count])->origin));
+            }
+            if (copied != (linked ? expected : 0)) {
+                seed_fail(&w->seed, "n%u.%u has copied '%s' '%s' of A%u for the sites %#x of %#x",
+                          i, shard, wish->text, queue, wish->account, copied, expected);
             }
         }
     }
@@ -90,6 +123,15 @@ static void check_wish(struct world *w, const struct wish *wish)
 
 static void check_interest(struct world *w, uint32_t account)
 {
+    struct table tables[NODES_MAX];
+    for (uint32_t i = 0; i < w->plan.node_count; i++) {
+        struct rb_interest_walk walk = { 0 };
+        uint32_t steps = UINT32_MAX;
+        tables[i] = (struct table){ &w->nodes[i],
+                                    calloc(PATTERNS + w->plan.bulk_max, sizeof(*tables[i].sites)) };
+        (void)rb_account_walk_table(account_of(&w->nodes[i], 0, account), &walk, note_key,
+                                    &tables[i], &steps);
+    }
     for (uint32_t subject = 0; subject < PATTERNS + w->plan.bulk_max; subject++) {
         struct wish wish = { .account = account, .subject = subject, .queue = PLAIN };
         if (subject < PATTERNS) {
@@ -97,10 +139,13 @@ static void check_interest(struct world *w, uint32_t account)
         } else {
             (void)snprintf(wish.text, sizeof(wish.text), "bulk.%u", subject - PATTERNS);
         }
-        check_wish(w, &wish);
+        check_wish(w, tables, &wish);
         for (wish.queue = 0; subject < PATTERNS && wish.queue < QUEUES; wish.queue++) {
-            check_wish(w, &wish);
+            check_wish(w, tables, &wish);
         }
+    }
+    for (uint32_t i = 0; i < w->plan.node_count; i++) {
+        free(tables[i].sites);
     }
 }
 

@@ -1,4 +1,5 @@
 /* Accounts come, change and go one at a time, and their ids are used again. */
+#include "core/account/share.h"
 #include "shards_rig.h"
 
 #include "core/deliver/deliver.h"
@@ -104,7 +105,8 @@ static void an_account_in_use_keeps_its_id(void **state)
     struct rb_core *core = rb_shard_core(f->shards[1]);
     uint32_t held = put(f, "held", ""), wanted = put(f, "wanted", "");
     struct rb_account *account = rb_account_hold(find(f, 1, "held"));
-    rb_account_remote(core, wanted, RB_S("x"), RB_S(""), RB_DEST_PEERS, 1);
+    rb_account_remote(rb_account_get(core, wanted),
+                      &(struct rb_interest_key){ .subject = RB_S("x") }, RB_DEST_PEERS, 1);
     remove_account(f, "held");
     remove_account(f, "wanted");
     uint32_t slot_count = f->accounts.slot_count;
@@ -115,7 +117,8 @@ static void an_account_in_use_keeps_its_id(void **state)
     remove_account(f, "wanted");
 
     rb_account_release(account);
-    rb_account_remote(core, wanted, RB_S("x"), RB_S(""), RB_DEST_PEERS, 0);
+    rb_account_remote(rb_account_get(core, wanted),
+                      &(struct rb_interest_key){ .subject = RB_S("x") }, RB_DEST_PEERS, 0);
     pass(f, 6 * SECOND_NS);
     (void)put(f, "C", "");
     (void)put(f, "D", "");

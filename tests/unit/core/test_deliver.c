@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "core/account/account.h"
+#include "core/account/share.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/service.h"
 #include "limit.h"
@@ -335,7 +335,12 @@ static void watch_here(void *shard, void *arg)
 {
     struct rb_core *core = rb_shard_core(shard);
     core->hooks.interest = saw;
-    rb_account_find(core, RB_S("A"))->watch_interest = *(bool *)arg;
+    struct rb_account *account = rb_account_find(core, RB_S("A"));
+    if (*(bool *)arg) {
+        assert_int_equal(rb_account_watch(account, RB_S("watched.it")), RB_OK);
+    } else {
+        rb_account_unwatch(account, RB_S("watched.it"));
+    }
 }
 
 static void interest_is_watched(void **state)
@@ -631,6 +636,13 @@ static bool send_far(void *ctx, uint64_t peers, struct rb_account *account,
     return true;
 }
 
+static void set_remote(struct rb_account *account, struct rb_slice subject, struct rb_slice queue,
+                       uint32_t dest, uint32_t weight)
+{
+    rb_account_remote(account, &(struct rb_interest_key){ .subject = subject, .queue = queue },
+                      dest, weight);
+}
+
 static void deliver_far(void *shard, void *arg)
 {
     static char payload[20001];
@@ -638,9 +650,9 @@ static void deliver_far(void *shard, void *arg)
     struct rb_account *account = rb_account_find(core, RB_S("A"));
     memset(payload, 'p', sizeof(payload) - 1);
     for (uint32_t peer = 0; peer < 4; peer++) {
-        rb_account_remote(core, account->id, RB_S("far"), RB_S(""), RB_DEST_PEERS + peer, 1);
+        set_remote(account, RB_S("far"), RB_S(""), RB_DEST_PEERS + peer, 1);
     }
-    rb_account_remote(core, account->id, RB_S("far"), RB_S("workers"), RB_DEST_PEERS + 1, 1);
+    set_remote(account, RB_S("far"), RB_S("workers"), RB_DEST_PEERS + 1, 1);
     core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = arg };
     assert_true(
         rb_account_deliver(account, RB_S("far"), RB_S(""), RB_S(""), 0, rb_slice_text(payload)));
@@ -669,12 +681,11 @@ static void request_during_handover(void *shard, void *arg)
     struct far *far = arg;
     struct rb_core *core = rb_shard_core(shard);
     struct rb_account *account = rb_account_find(core, RB_S("A"));
-    rb_account_remote(core, account->id, RB_S("s"), RB_REFUSING_QUEUE, RB_DEST_PEERS + 1, 1);
+    set_remote(account, RB_S("s"), RB_REFUSING_QUEUE, RB_DEST_PEERS + 1, 1);
     for (uint32_t step = 0; step < 4; step++) {
         uint64_t later_ns = step == 3 ? RB_REFUSING_NS : 0;
-        rb_account_remote(core, account->id, RB_S("s"), RB_S(""), RB_DEST_PEERS, step > 0);
-        rb_account_remote(core, account->id, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 2,
-                          step == 2);
+        set_remote(account, RB_S("s"), RB_S(""), RB_DEST_PEERS, step > 0);
+        set_remote(account, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 2, step == 2);
         core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = &far[step] };
         core->now_ns += later_ns;
         (void)rb_account_publish(account, RB_S("s"), RB_S("inbox"), 0, RB_S(""));

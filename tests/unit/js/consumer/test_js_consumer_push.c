@@ -357,13 +357,13 @@ static void interest_is_told_to_whom_it_concerns(void **state)
     static const char *const subjects[] = { "d", "d", "e" };
     char text[128];
     assert_non_null(rig_consumer(rig, "{\"durable_name\":\"PULL\"}"));
-    assert_false(rig->core_account.watch_interest);
+    assert_false(rig->core_account.watch_count > 0);
     for (uint32_t i = 0; i < 3; i++) {
         (void)snprintf(text, sizeof(text), "{\"durable_name\":\"P%u\",\"deliver_subject\":\"%s\"}",
                        i, subjects[i]);
         assert_non_null(rig_consumer(rig, text));
     }
-    assert_true(rig->core_account.watch_interest);
+    assert_true(rig->core_account.watch_count > 0);
     assert_int_equal(rig->account.watches.count, 2);
     rb_js_watches_interest(&rig->account, RB_S("d"));
     assert_true(looks(rig, "P0") && looks(rig, "P1"));

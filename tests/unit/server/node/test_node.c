@@ -145,9 +145,8 @@ static void unlisten(void *shard, void *arg)
 
 static void weigh(void *shard, void *arg)
 {
-    struct rb_sublist *sublist = rb_account_of_policy(rb_shard_core(shard), 0)->sublist;
     *(uint32_t *)arg =
-        sublist == NULL ? 0 : rb_sublist_node_weight(sublist, RB_S("word"), RB_S(""));
+        rb_account_wanted(rb_account_of_policy(rb_shard_core(shard), 0), RB_S("word"));
 }
 
 static void expect_known_to_shard_0(struct rb_node *node, struct held *held)

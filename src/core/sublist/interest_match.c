@@ -1,0 +1,97 @@
+/* interest_match.c - finds the subjects of the interest table that match a message, and keeps the
+ * stamps by which a shard knows that they are still the same.
+ *
+ * A wildcard's node has the hash of all its tokens, and a level that of each shorter run of leading
+ * tokens. A search follows the levels as in a trie. Levels have no text: one that is there for other
+ * tokens with the same hash costs a step, since the subject is compared at the end.
+ */
+#include "core/sublist/interest_inside.h"
+
+#include "core/sublist/sublist_inside.h"
+
+uint64_t rb_interest_hash_on(uint64_t hash, struct rb_slice token)
+{
+    const uint64_t own = is_star(token) ? 1 : is_full(token) ? 2 : rb_slice_hash(token);
+    return ((hash << 23 | hash >> 41) + own) * UINT64_C(0x9e3779b97f4a7c15);
+}
+
+static uint16_t literal_stamp(const struct rb_interest_table *table, uint64_t hash)
+{
+    return (uint16_t)((hash + table->salt) % RB_LITERAL_STAMPS);
+}
+
+static uint16_t wildcard_stamp(const struct rb_interest_table *table, uint64_t hash)
+{
+    return (uint16_t)(RB_LITERAL_STAMPS + ((hash >> 32) + table->salt) % RB_WILDCARD_STAMPS);
+}
+
+struct stamps rb_interest_stamps(const struct rb_interest_common *common,
+                                 const struct rb_interest_table *table, struct rb_slice subject,
+                                 uint64_t hash)
+{
+    const struct rb_slice token = token_at(subject, 0);
+    const uint64_t first = rb_interest_hash_on(ROOT_HASH, token);
+    const uint64_t second = rb_interest_hash_on(first, token_at(subject, token.len + 1));
+    struct stamps stamps = { .at = { literal_stamp(table, hash), wildcard_stamp(table, ROOT_HASH),
+                                     wildcard_stamp(table, first),
+                                     wildcard_stamp(table, second) } };
+    stamps.sum = stamps_sum(common, stamps.at);
+    return stamps;
+}
+
+void rb_interest_stamp(struct rb_interest_common *common, const struct rb_interest_table *table,
+                       struct rb_slice subject, bool wildcard, uint64_t hash)
+{
+    uint64_t leading = ROOT_HASH;
+    for (size_t count = 0, offset = 0; wildcard && count < 2; count++) {
+        const struct rb_slice token = token_at(subject, offset);
+        if (is_star(token) || is_full(token)) {
+            break;
+        }
+        leading = rb_interest_hash_on(leading, token);
+        offset += token.len + 1;
+    }
+    const uint16_t at = wildcard ? wildcard_stamp(table, leading) : literal_stamp(table, hash);
+    atomic_fetch_add(&common->stamps[at], 1);
+}
+
+static void find_subjects(const struct interest_search *search, bool wildcard, uint64_t hash)
+{
+    struct probe probe = rb_interest_probe(search->table, wildcard, (uint32_t)(hash >> 32));
+    for (const struct shared_node *node; (node = rb_interest_probe_next(&probe)) != NULL;) {
+        if (node->part <= search->last_part && node->kind == search->kind &&
+            (wildcard ? rb_subject_match(shared_subject(node), search->subject)
+                      : rb_slice_equal(shared_subject(node), search->subject))) {
+            search->found(search->ctx, node);
+        }
+    }
+}
+
+static bool has_level(const struct rb_interest_table *table, uint64_t hash)
+{
+    struct probe probe = rb_interest_probe(table, true, (uint32_t)(hash >> 32));
+    return rb_interest_probe_next(&probe) != NULL; /* another node there costs a step, too */
+}
+
+void rb_interest_search(const struct interest_search *search)
+{
+    size_t depth = 0;
+    find_subjects(search, false, search->hash);
+    if (atomic_load(&search->table->slots[true]) != NULL) {
+        search->stack[depth++] = (struct branch){ ROOT_HASH, 0 };
+    }
+    while (depth > 0) {
+        const struct branch at = search->stack[--depth];
+        const struct rb_slice tokens[] = { RB_S("*"), token_at(search->subject, at.offset) };
+        const size_t next = at.offset + tokens[1].len + 1;
+        find_subjects(search, true, rb_interest_hash_on(at.hash, RB_S(">")));
+        for (uint32_t i = 0; i < (is_star(tokens[1]) || is_full(tokens[1]) ? 1u : 2u); i++) {
+            const uint64_t hash = rb_interest_hash_on(at.hash, tokens[i]);
+            if (next > search->subject.len) {
+                find_subjects(search, true, hash);
+            } else if (has_level(search->table, hash)) {
+                search->stack[depth++] = (struct branch){ hash, next };
+            }
+        }
+    }
+}
