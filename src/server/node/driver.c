@@ -28,7 +28,11 @@
 #include "transport/pipe/pipe.h"
 #include "transport/uring/uring.h"
 
-#define RING_ENTRIES 4096
+/* The kernel keeps a ring resident, 130 bytes for each entry. Many shards have fewer connections each,
+ * and a full ring costs a system call, so their rings are smaller. */
+#define RING_ENTRIES_MAX 4096u
+#define RING_ENTRIES_MIN 512u
+#define NODE_RING_ENTRIES 16384u
 #define PROBE_ENTRIES 8
 #define PROBE_BUFFERS 2
 /* Kinds of completions that are left for disks; further ones have helper threads. */
@@ -264,7 +268,11 @@ static enum rb_err open_base(struct home *home, struct rb_budget *budget,
                                             .linger_fd_limit = driver->linger_fd_limit };
         return rb_epoll_transport_create(&options, ret_transport);
     }
-    struct rb_ring_options ring_options = { .entries = RING_ENTRIES };
+    struct rb_ring_options ring_options = { .entries = RING_ENTRIES_MAX };
+    while (ring_options.entries > RING_ENTRIES_MIN &&
+           ring_options.entries * driver->count > NODE_RING_ENTRIES) {
+        ring_options.entries /= 2;
+    }
     enum rb_err err = rb_ring_create(&ring_options, &home->ring, why);
     if (err != RB_OK) {
         return err;
