@@ -136,7 +136,23 @@ function link_target(scenario, key) {
     return key == "cpu_ns_per_msg" ? 0.3333 : 1.0
 }
 
-# The upper bound of the ratio of ringbus to the server `beside`, which print_row sets, or the lower one for a rate; 0: none.
+# As ratio_target, of applications. With more threads than cores, time says little.
+function app_target(scenario, key) {
+    if (beside == baseline) {
+        return key == "time_ms" ? 1.1 : key == "cpu_ms" ? 0.75 : 0
+    }
+    return key == "time_ms" ? 0 : scenario == "app_subscribe" ? 0.5 : key == "cpu_ms" ? 1.0 : 0
+}
+
+# Returns what `server` is compared with: in place of nats-server as it comes, one with as many threads, if that ran.
+function rival_of(server, other,    rival) {
+    rival = server
+    sub(/^ringbus/, baseline, rival)
+    sub(/:.*/, "", rival)
+    return other == baseline && (rival in server_seen) ? rival : other
+}
+
+# The upper bound of the ratio of ringbus to the server `beside`, which the row sets, or the lower one for a rate; 0: none.
 function ratio_target(full, key,    scenario) {
     scenario = full
     if (key == "longest_wait_us") {
@@ -147,6 +163,9 @@ function ratio_target(full, key,    scenario) {
     }
     if (scenario ~ /^jwt_/) {
         return 0.25
+    }
+    if (scenario ~ /app_/) {
+        return app_target(scenario, key)
     }
     if (scenario ~ /^mqtt_/) {
         return beside == "mosquitto" ? 1.0 : key == "bytes_per_session" ? 0.2 : 0.3333
@@ -268,13 +287,13 @@ function ratio_of(ours, theirs) {
 }
 
 # A row of the page: all numbers of shards side by side, a missed target in bold.
-function print_cells(other, scenario, key, unit, kind,    s, ours, theirs, ratio, cell) {
-    theirs = median(other, scenario, key)
-    printf "| `%s` | %s | %s |", scenario, unit, number(theirs)
+function print_cells(other, scenario, key, unit, kind,    s, ours, ratio, cell) {
+    printf "| `%s` | %s | %s |", scenario, unit, number(median(other, scenario, key))
     for (s = 1; s <= servers[0]; s++) {
         if (servers[s] ~ /^ringbus/) {
             ours = median(servers[s], scenario, key)
-            ratio = ratio_of(ours, theirs)
+            beside = rival_of(servers[s], other)
+            ratio = ratio_of(ours, median(beside, scenario, key))
             target_of(servers[s], scenario, key, kind, ours, ratio)
             cell = failed[servers[s], scenario] > 0 ? "failed" : number(ours) " (" ratio_text(ratio) ")"
             printf (met == "no" || (other == "relay" && ratio > RELAY_TARGET) ? " **%s** |" : " %s |"), cell
@@ -286,7 +305,7 @@ function print_cells(other, scenario, key, unit, kind,    s, ours, theirs, ratio
 # `kind`: "" has a target; PLAIN has none; CONTEXT has none, and is not for the page.
 # `other` is what ringbus is compared with; "": nats-server as it comes.
 function print_row(server, scenario, key, unit, kind, other,    ours, theirs, ratio, target) {
-    beside = other = other == "" ? baseline : other
+    other = other == "" ? baseline : other
     if (failed[server, scenario] == 0 && rounds[server, scenario] == 0) {
         return
     }
@@ -296,8 +315,9 @@ function print_row(server, scenario, key, unit, kind, other,    ours, theirs, ra
         }
         return
     }
+    beside = rival_of(server, other)
     ours = median(server, scenario, key)
-    theirs = median(other, scenario, key)
+    theirs = median(beside, scenario, key)
     ratio = ratio_of(ours, theirs)
     target = target_of(server, scenario, key, kind, ours, ratio)
     if (failed[server, scenario] > 0) {
@@ -338,7 +358,12 @@ function print_mqtt(server, scenario, key, unit) {
 }
 
 function print_rows(server, scenario) {
-    if (scenario ~ /^mqtt_mem/) {
+    if (scenario ~ /app_/) {
+        print_row(server, scenario, "cpu_ms", "CPU, ms")
+        print_row(server, scenario, "time_ms", "time, ms")
+        print_row(server, scenario, "rss_mib", "RSS afterwards, MiB")
+        print_row(server, scenario, "read_mib", "read from the disk, MiB", scenario ~ /entity|object|_kv_/ ? PLAIN : CONTEXT)
+    } else if (scenario ~ /^mqtt_mem/) {
         print_mqtt(server, scenario, "bytes_per_session", "RSS per idle session, B")
         print_row(server, scenario, "open_s", "all connected and subscribed, s", CONTEXT)
     } else if (scenario ~ /^mqtt_/) {

@@ -8,7 +8,7 @@ rounds=5
 seconds=1.0
 warmup=0.3
 quick=
-shards=1,2
+shards=1,2,32
 name=
 record=
 threads=1
@@ -37,7 +37,9 @@ leaf_1to1_16 leaf_1to1_128 leaf_1to1_16k leaf_latency
 gateway_1to1_16 gateway_1to1_128 gateway_1to1_16k gateway_latency"
 operator="jwt_directory jwt_preload login_jwt"
 mqtt="mqtt_qos0_128 mqtt_qos1_128 mqtt_mem_clean_qos0 mqtt_mem_kept_qos1"
-scenarios="core jetstream waits cluster links operator users heavy mqtt"
+apps="app_subscribe app_service app_inboxes app_js_sync app_js_jobs app_js_entity app_js_object app_kv_get app_kv_keys
+cluster_app_js_sync cluster_app_js_jobs"
+scenarios="core jetstream waits cluster links operator users heavy mqtt apps"
 count=
 store=
 beside=
@@ -47,21 +49,23 @@ usage() {
 usage: bench/run.sh [options]
   -s, --scenarios LIST  names, separated by commas or blanks (default: all);
                         "core", "jetstream", "waits", "cluster", "links", "operator", "users", "heavy",
-                        "mqtt": all of these; only when named: cluster_js_idle, cluster_js_scale
+                        "mqtt", "apps": all of these; only when named: cluster_js_idle, cluster_js_scale
   -r, --rounds N        rounds; the servers take turns in each (default $rounds)
   -d, --seconds S       how long each flow is measured (default $seconds)
   -t, --threads N       receiving threads of the generator (default $threads)
-      --shards LIST     shards of ringbus; several are measured side by side (default $shards)
+      --shards LIST     shards of ringbus; several are measured side by side (default $shards).
+                        Beside more shards than cores, nats-server gets as many threads
       --beside DIR      also measures each program in DIR, such as other builds of ringbus
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
-                        paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios
+                        paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios;
+                        the size of app_ scenarios in percent
                         (default: each its own)
       --store DIR       where the servers store (default: the build folder; must be a real disk)
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
       --record          also writes the project's figures, bench/results/README.md
       --append          adds them to that page as the section NAME instead, or replaces that section
-environment: RINGBUS, RINGBUS_LOAD, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs, when not in
+environment: RINGBUS, RINGBUS_LOAD, RINGBUS_APPS, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs, when not in
   build/, PATH, build-tools/bin, ~/go/bin or /usr/sbin
 END
 }
@@ -111,6 +115,7 @@ scenarios=$(for one in $scenarios; do
     users) echo "$users" ;;
     heavy) echo "$heavy" ;;
     mqtt) echo "$mqtt" ;;
+    apps) echo "$apps" ;;
     *) echo "$one" ;;
     esac
 done)
@@ -141,6 +146,7 @@ load=${RINGBUS_LOAD:-$root/build/bench/ringbus_load}
 PATH=$PATH:$root/build-tools/bin:$HOME/go/bin:/usr/sbin
 nats=${NATS_SERVER:-$(command -v nats-server)}
 tool=${NATS_TOOL:-$(command -v nats)}
+apps_tool=${RINGBUS_APPS:-$(command -v ringbus_apps)}
 mosquitto=${MOSQUITTO:-$(command -v mosquitto)}
 [ -x "$ringbus" ] || fail "no $ringbus: build it first (meson setup build && ninja -C build)"
 [ -x "$load" ] || fail "no $load: build it first (meson setup build && ninja -C build)"
@@ -184,15 +190,19 @@ trap clean_up EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
-# Runs ringbus_load in the background: a shell handles signals only between foreground commands.
 run_load() {
-    "$load" "$@" >"$work/line" 2>"$work/load.err" &
+    run_generator "$load" "$@"
+}
+
+# Runs it in the background: a shell handles signals only between foreground commands.
+run_generator() {
+    "$@" >"$work/line" 2>"$work/load.err" &
     load_pid=$!
     wait "$load_pid"
     load_code=$?
     load_pid=
     if ! grep -q '^{' "$work/line"; then
-        printf '{"server":"%s","scenario":"%s","ok":false,"error":"ringbus_load ended with %s"}\n' \
+        printf '{"server":"%s","scenario":"%s","ok":false,"error":"the generator ended with %s"}\n' \
             "$label" "$scenario" "$load_code" >"$work/line"
     fi
     cat "$work/line" >>"$work/results"
@@ -313,7 +323,7 @@ make_cluster() {
     first_route=$route_ports
     numbers=2
     case $scenario in
-    cluster_fan*|cluster_js_*|cluster_cli_*|cluster_paced_*) numbers="2 3" ;;
+    cluster_fan*|cluster_js_*|cluster_cli_*|cluster_paced_*|cluster_app_*) numbers="2 3" ;;
     esac
     for number in $numbers; do
         peer_ports="$peer_ports $("$load" free-port)"
@@ -349,7 +359,9 @@ run_one() {
     printf 'host: "127.0.0.1"\nport: %s\n' "$listen_port" >"$work/server.conf"
     scenario_conf "$scenario" >>"$work/server.conf"
     program=$nats
+    unset GOMAXPROCS
     case $label in
+    nats-server/*) export GOMAXPROCS="${label#*/}" ;;
     ringbus/*)
         program=$ringbus
         shard_count=${label#ringbus/}
@@ -406,8 +418,14 @@ run_one() {
             peers="$peers -N $peer_port:$!"
         done ;;
     esac
+    unset GOMAXPROCS
     # shellcheck disable=SC2086 # several words
     case $scenario in
+    *app_*)
+        run_generator "$apps_tool" -N "$port:$server_pid" $peers -l "$label" ${count:+-n "$count"} "$scenario"
+        stop_server
+        drop_store
+        return ;;
     *cli_*) set -- "$scenario" -- "$tool" ;;
     hub_all) set -- $hub_all ;;
     *) set -- "$scenario" ;;
@@ -451,6 +469,7 @@ for one in $(echo "$shards" | tr ',' ' '); do
     *[!0-9]*) fail "shards: not a number: $one" ;;
     esac
     labels="$labels ringbus/$one"
+    [ "$one" -le "$(nproc)" ] || labels="$labels nats-server/$one"
     [ -z "$beside" ] || for other in "$beside"/*; do
         [ -x "$other" ] || fail "beside: not a program: $other"
         labels="$labels ringbus/$one:${other##*/}"
@@ -467,11 +486,12 @@ while [ $round -lt "$rounds" ]; do
         echo "round $round of $rounds: $scenario" >&2
         case $scenario in
         *cli_*) ! lacks "$tool" "needs the nats tool (go install github.com/nats-io/natscli/nats@v0.5.0)" || continue ;;
+        *app_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
         esac
         for label in $labels; do
             case "$label $scenario $round" in
-            "nats-server hub_wait_join "*) ;;
-            "nats-server jwt_"*) [ $round -gt 1 ] || run_one "$label" "$scenario" ;; # it takes minutes
+            nats-server*" hub_wait_join "*) ;;
+            nats-server*" jwt_"*) [ $round -gt 1 ] || run_one "$label" "$scenario" ;; # it takes minutes
             *) run_one "$label" "$scenario" ;;
             esac
         done
