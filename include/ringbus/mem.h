@@ -45,9 +45,18 @@ static inline bool rb_mem_usable(const void *ptr)
 #endif
 }
 
+struct rb_budget_pool;
+
 /** Bytes that a shard may hold. Not thread-safe: one per shard. limit_bytes 0 means no limit. */
 struct rb_budget {
     uint64_t limit_bytes, used_bytes, refused_count;
+    /* The rest belongs to budget.h. */
+    struct rb_budget_pool *pool; /* lends what is beyond the limit; NULL: none */
+    uint32_t shard, open_count;
+    uint64_t reserve_bytes, borrowed_bytes, cache_bytes;
+    uint64_t spare_bytes;           /* what the pool could lend, when the shard last looked */
+    uint64_t reach_bytes;           /* the floor and the whole pool */
+    uint64_t shed_bytes, shed_rank; /* the cache is to evict so much, up to that rank */
 };
 
 /** Counts `bytes`; false (and one more refusal) when the budget is spent. `budget` may be NULL. */
@@ -59,12 +68,15 @@ void rb_budget_force(struct rb_budget *budget, uint64_t bytes);
 /** Bytes that may still be counted; `budget` has a limit. */
 static inline uint64_t rb_budget_left(const struct rb_budget *budget)
 {
-    return budget->used_bytes < budget->limit_bytes ? budget->limit_bytes - budget->used_bytes : 0;
+    const uint64_t most = budget->limit_bytes + budget->spare_bytes;
+    return budget->used_bytes < most ? most - budget->used_bytes : 0;
 }
 /** True if less than one of so many `parts` is left. `budget` may be NULL. */
 static inline bool rb_budget_is_short(const struct rb_budget *budget, uint32_t parts)
 {
-    return budget != NULL && rb_budget_left(budget) < budget->limit_bytes / parts;
+    return budget != NULL &&
+           rb_budget_left(budget) <
+               (budget->pool == NULL ? budget->limit_bytes : budget->reach_bytes) / parts;
 }
 
 /** Zeroed heap memory counted against `budget` (may be NULL). NULL when refused. */

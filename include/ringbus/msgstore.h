@@ -73,7 +73,7 @@ struct rb_msgstore_home_options {
     uint64_t
         behind_bytes; /* unwritten bytes of all stores from which on pressure() holds; 0: 256 MiB */
     /**
-     * Memory for the indexes of all stores. Beyond it, pages that are on disk leave memory and are
+     * Memory for the indexes of all stores, with those of the budget's other shards. Beyond it, pages that are on disk leave memory and are
      * read when they are needed; pages with changes that no checkpoint has stay. 0: a quarter of
      * the budget, no limit without one.
      */

@@ -94,8 +94,7 @@ void rb_bufpool_trim(struct rb_bufpool *pool, uint64_t keep_bytes)
 static bool take_budget(struct rb_bufpool *pool, uint64_t bytes)
 {
     struct rb_budget *budget = pool->budget;
-    if (budget != NULL && budget->limit_bytes != 0 &&
-        budget->used_bytes + bytes > budget->limit_bytes) {
+    if (budget != NULL && budget->limit_bytes != 0 && bytes > rb_budget_left(budget)) {
         rb_bufpool_trim(pool, 0);
     }
     return rb_budget_take(budget, bytes);

@@ -15,6 +15,8 @@
 
 /* One shard holds all streams of an account, and a receiver that falls behind may take 64 MiB. */
 #define SHARD_BYTES_MIN (UINT64_C(256) << 20)
+#define FREE_PARTS 10u
+#define SPARE_ZERO (UINT64_C(1) << 60)
 
 /* The number in a file, behind `skip` others; UINT64_MAX: no such file, "max" or -1. */
 static uint64_t read_limit(const char *directory, const char *name, uint32_t skip)
@@ -40,6 +42,29 @@ static uint64_t lowest(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
+/* The sum of the numbers behind two keys that begin lines; UINT64_MAX: neither is there. */
+static uint64_t read_keys(const char *directory, const char *name, const char *key,
+                          const char *other)
+{
+    char path[PATH_MAX + 64], line[128];
+    (void)snprintf(path, sizeof(path), "%s/%s", directory, name);
+    FILE *file = fopen(path, "re");
+    uint64_t sum = UINT64_MAX;
+    while (file != NULL && fgets(line, sizeof(line), file) != NULL) {
+        char *number = line + strcspn(line, " ");
+        if (*number != '\0') {
+            *number++ = '\0';
+        }
+        if (strcmp(line, key) == 0 || (other != NULL && strcmp(line, other) == 0)) {
+            sum = (sum == UINT64_MAX ? 0 : sum) + strtoull(number, NULL, 10);
+        }
+    }
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    return sum;
+}
+
 /* Returns the limit of one cgroup; UINT64_MAX: none. */
 typedef uint64_t limit_reader(const char *directory, bool unified);
 
@@ -48,6 +73,23 @@ static uint64_t read_memory(const char *directory, bool unified)
     return unified ? lowest(read_limit(directory, "memory.max", 0),
                             read_limit(directory, "memory.high", 0))
                    : read_limit(directory, "memory.limit_in_bytes", 0);
+}
+
+/* Returns SPARE_ZERO + what rb_machine_spare() says of this cgroup, so that the lowest one counts. */
+static uint64_t read_spare(const char *directory, bool unified)
+{
+    const uint64_t limit = read_memory(directory, unified);
+    if (limit >= SPARE_ZERO) {
+        return UINT64_MAX;
+    }
+    const uint64_t used =
+        read_limit(directory, unified ? "memory.current" : "memory.usage_in_bytes", 0);
+    const uint64_t files =
+        read_keys(directory, "memory.stat", unified ? "active_file" : "total_active_file",
+                  unified ? "inactive_file" : "total_inactive_file");
+    return used >= SPARE_ZERO
+               ? UINT64_MAX
+               : SPARE_ZERO + limit - limit / FREE_PARTS - used + (files > used ? 0 : files);
 }
 
 static uint64_t read_cores(const char *directory, bool unified)
@@ -134,6 +176,17 @@ uint64_t rb_machine_memory(const char *root)
 {
     uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     return lowest(memory, cgroup_limit(root, "memory", read_memory));
+}
+
+int64_t rb_machine_spare(const char *root)
+{
+    uint64_t spare = cgroup_limit(root, "memory", read_spare);
+    const uint64_t all_kib = read_keys(root, "proc/meminfo", "MemTotal:", NULL);
+    const uint64_t available_kib = read_keys(root, "proc/meminfo", "MemAvailable:", NULL);
+    if (all_kib != UINT64_MAX && available_kib != UINT64_MAX) {
+        spare = lowest(spare, SPARE_ZERO + (available_kib - all_kib / FREE_PARTS) * 1024);
+    }
+    return (int64_t)(lowest(spare, 2 * SPARE_ZERO) - SPARE_ZERO);
 }
 
 uint32_t rb_machine_shards(const char *root, uint32_t cores, uint64_t budget_bytes)

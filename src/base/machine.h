@@ -9,6 +9,11 @@
  */
 uint64_t rb_machine_memory(const char *root);
 /**
+ * How much more memory is available than a tenth of all, on the machine or in the
+ * tightest of the process's cgroups; negative: so much less. The page cache counts as available.
+ */
+int64_t rb_machine_spare(const char *root);
+/**
  * The default number of shards: one for each of `cores`, but no more than the CPU quota of the
  * process's cgroups, rounded up, and no more than get 256 MiB of the budget each. At least one.
  */

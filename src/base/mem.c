@@ -17,6 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/budget.h"
+
 #define ALIGN 16
 
 static size_t round_up(size_t bytes)
@@ -31,7 +33,8 @@ bool rb_budget_take(struct rb_budget *budget, uint64_t bytes)
         return true;
     }
     uint64_t limit = budget->limit_bytes == 0 ? UINT64_MAX : budget->limit_bytes;
-    if (budget->used_bytes > limit || bytes > limit - budget->used_bytes) {
+    if ((budget->used_bytes > limit || bytes > limit - budget->used_bytes) &&
+        !rb_budget_borrow(budget, bytes)) {
         budget->refused_count++;
         return false;
     }

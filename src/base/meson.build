@@ -1,6 +1,7 @@
 lib_base_static = static_library('rbbase',
   'addr.c',
   'block.c',
+  'budget.c',
   'buf.c',
   'check.c',
   'chore.c',

@@ -93,7 +93,7 @@ struct rb_js_settings {
     uint32_t requests_max, queries_max; /* in progress per account; 0: 10,000 */
     struct rb_slice server_name, server_id, version;
     uint64_t cache_bytes;          /* 0: 64 MiB */
-    uint64_t index_bytes;          /* 0: a quarter of the memory budget */
+    uint64_t index_bytes;          /* of all shards; 0: a quarter of the memory budget */
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
     /* These three are for simulators, whose streams are small. */
     uint32_t segment_bytes;       /* 0: 32 MiB */

@@ -15,30 +15,37 @@
  * there is room.
  *
  * Memory: a durable command must be applied, and a stream that cannot apply one goes offline. So a
- * part of the shard's budget is reserved for applying, and publishes are refused before the rest is
- * spent:
+ * part of the shard's floor and of the pool (budget.h) is reserved for applying, and publishes are
+ * refused before the rest is spent:
  *
  *   | messages ... 7/8 | connections, requests, deliveries | limit | applying | what was configured
  */
 #include "js/room.h"
 
 #include "js/js.h"
+#include "ringbus/budget.h"
 
 #define RESERVE_MAX (UINT64_C(32) << 20)
 #define RESERVE_PARTS 8u /* on small disks: part of the space that JetStream uses and could use */
 /* part of the space left to publishes, which all homes together may take before they ask again */
 #define OLD_PARTS 4u
 
-#define MEMORY_PARTS 8u
-#define MEMORY_MAX (UINT64_C(64) << 20)
+/* parts of the pool that streams leave free, so that those in files outlast those in memory */
+#define MEMORY_STREAM_PARTS 8u
+#define FILE_STREAM_PARTS 16u
+#define MOMENT_PARTS 16u
+
+/* Clients are held back before memory ends. */
+static void set_moment(struct rb_js *js)
+{
+    js->pace.moment_max = rb_budget_scale(js->budget) / MOMENT_PARTS;
+}
 
 void rb_js_room_init(struct rb_js *js)
 {
-    uint64_t part = js->budget == NULL ? 0 : js->budget->limit_bytes / MEMORY_PARTS;
-    js->room.memory_bytes = part < MEMORY_MAX ? part : MEMORY_MAX;
-    js->pace.moment_max = part / 2; /* clients are held back before memory ends */
+    set_moment(js);
     js->room.share.space = &js->shared->space;
-    rb_js_room_open(js, false);
+    rb_budget_reserve(js->budget, true);
 }
 
 static void owe(struct rb_space_share *share, uint64_t bytes)
@@ -57,39 +64,39 @@ void rb_js_room_deinit(struct rb_js *js)
 {
     owe(&js->room.share, 0);
     end_claims(&js->room.share, js->room.share.claimed_bytes);
-    rb_js_room_open(js, true);
+    rb_budget_reserve(js->budget, false);
 }
 
 void rb_js_room_open(struct rb_js *js, bool open)
 {
-    if (js->room.memory_bytes > 0) {
-        js->budget->limit_bytes += open ? js->room.memory_bytes : 0 - js->room.memory_bytes;
+    rb_budget_open(js->budget, open);
+    if (open && js->budget != NULL && js->budget->pool != NULL) {
+        set_moment(js);
     }
 }
 
-bool rb_js_room_has_memory(const struct rb_js *js)
+bool rb_js_room_has_memory(const struct rb_js *js, bool in_memory)
 {
-    const struct rb_budget *budget = js->budget;
-    return budget == NULL || budget->limit_bytes == 0 ||
-           budget->used_bytes <= budget->limit_bytes - budget->limit_bytes / MEMORY_PARTS;
+    return rb_budget_has_room(js->budget, in_memory ? MEMORY_STREAM_PARTS : FILE_STREAM_PARTS);
 }
 
 void rb_js_room_spent(struct rb_js *js)
 {
     if (!js->room.memory_spent) {
+        uint64_t used_bytes, limit_bytes;
+        rb_budget_figures(js->budget, &used_bytes, &limit_bytes);
         js->room.memory_spent = true;
         rb_log_err(js->text_log,
-                   "JetStream out of memory: publishes are refused, %llu MiB are used of the "
-                   "%llu MiB that a shard has for them (memory_budget)",
-                   (unsigned long long)(js->budget->used_bytes >> 20),
-                   (unsigned long long)(js->budget->limit_bytes >> 20));
+                   "JetStream out of memory: publishes are refused, a shard uses %llu MiB and "
+                   "cannot get more of the server's %llu MiB (memory_budget)",
+                   (unsigned long long)(used_bytes >> 20),
+                   (unsigned long long)(rb_budget_total(js->budget) >> 20));
     }
 }
 
 static void look_at_memory(struct rb_js *js)
 {
-    const struct rb_budget *budget = js->budget;
-    if (js->room.memory_spent && budget->used_bytes < budget->limit_bytes / 4 * 3) {
+    if (js->room.memory_spent && !rb_budget_is_short(js->budget, 4)) {
         js->room.memory_spent = false;
     }
 }

@@ -20,7 +20,6 @@ struct rb_js_room {
     uint64_t others_bytes;  /* what other homes and compaction had yet to write at the answer */
     struct rb_space_share share;
     uint64_t asking_claimed_bytes; /* the share's claims when the disk was asked */
-    uint64_t memory_bytes;         /* part of the shard's budget, for accepted commands */
     bool memory_spent;             /* the log has the warning */
 };
 
@@ -35,7 +34,7 @@ void rb_js_room_deinit(struct rb_js *js);
  */
 void rb_js_room_open(struct rb_js *js, bool open);
 /** False: refuse publishes. The rest of the budget is for connections, requests and deliveries. */
-bool rb_js_room_has_memory(const struct rb_js *js);
+bool rb_js_room_has_memory(const struct rb_js *js, bool in_memory);
 /**
  * Logs, once until there is memory again, that publishes are refused because the budget is spent.
  */

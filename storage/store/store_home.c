@@ -24,6 +24,20 @@
 #define SEGMENT_BYTES_MIN (64u << 10)
 #define SEGMENT_BYTES_MAX (1u << 30)
 
+static uint64_t lowest(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* A small budget is shared by all of these and by messages, and other shards take of it. */
+static void set_limits(struct rb_msgstore_home *home)
+{
+    const uint64_t scale = rb_budget_scale(home->budget);
+    home->cache_max = lowest(home->options.cache_bytes, scale / CACHE_SHARE);
+    home->behind_max = lowest(home->options.behind_bytes, scale / INDEX_SHARE);
+    rb_store_limit_index(home);
+}
+
 enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *options,
                                     struct rb_msgstore_home **ret_home)
 {
@@ -35,18 +49,12 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     *o = *options;
     o->cache_bytes = o->cache_bytes == 0 ? CACHE_BYTES_DEFAULT : o->cache_bytes;
     o->behind_bytes = o->behind_bytes == 0 ? BEHIND_BYTES_DEFAULT : o->behind_bytes;
-    uint64_t limit = options->budget == NULL ? 0 : options->budget->limit_bytes;
-    if (limit > 0) { /* a small budget is shared by all of these and by messages */
-        o->cache_bytes =
-            o->cache_bytes < limit / CACHE_SHARE ? o->cache_bytes : limit / CACHE_SHARE;
-        o->behind_bytes =
-            o->behind_bytes < limit / INDEX_SHARE ? o->behind_bytes : limit / INDEX_SHARE;
-    }
     if (o->index_cache_bytes == 0) {
         o->index_cache_bytes = o->index_bytes == 0 ? INDEX_CACHE_BYTES_DEFAULT : o->index_bytes;
     }
+    const uint64_t total = rb_budget_total(o->budget);
     if (o->index_bytes == 0) {
-        o->index_bytes = limit == 0 ? UINT64_MAX : limit / INDEX_SHARE;
+        o->index_bytes = total == UINT64_MAX ? UINT64_MAX : total / INDEX_SHARE;
     }
     o->segment_bytes = o->segment_bytes == 0 ? SEGMENT_BYTES_DEFAULT : o->segment_bytes;
     o->segment_bytes = o->segment_bytes < SEGMENT_BYTES_MIN ? SEGMENT_BYTES_MIN : o->segment_bytes;
@@ -64,7 +72,7 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
         rb_list_init(lists[i]);
     }
     home->ready_end = &home->ready;
-    home->index.limit_bytes = o->index_bytes;
+    set_limits(home);
     home->index.cache_pages = o->index_cache_bytes / RB_PAGE_BYTES;
     rb_list_init(&home->index.queue);
     if (home->disk != NULL) {
@@ -439,6 +447,9 @@ uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore
     uint32_t count = 0;
     home->work_given = home->work_bytes = STORE_WORK_BYTES;
     home->pack_bytes = STORE_PACK_BYTES;
+    if (home->budget != NULL && home->budget->pool != NULL) {
+        set_limits(home);
+    }
     rb_store_evict(home);
     rb_store_discard_step(home, false);
     rb_store_relieve(home);
@@ -462,7 +473,8 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
     uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_fresh_due(home);
     if (!rb_list_empty(&home->damages) || !rb_list_empty(&home->told) || home->ready != NULL ||
         home->dying_count > 0 || !rb_list_empty(&home->unseen) ||
-        !rb_list_empty(&home->discarded) || rb_pages_home_crowded(&home->index)) {
+        !rb_list_empty(&home->discarded) || rb_pages_home_crowded(&home->index) ||
+        home->relieve_count > 0) {
         return now_ns;
     }
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {
@@ -482,7 +494,7 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
 
 bool rb_msgstore_home_pressure(const struct rb_msgstore_home *home)
 {
-    return home->disk_full || home->behind_bytes > home->options.behind_bytes;
+    return home->disk_full || home->behind_bytes > home->behind_max;
 }
 
 uint64_t rb_msgstore_home_behind(const struct rb_msgstore_home *home)

@@ -20,8 +20,9 @@
 #include "storage/store/store_opening.h"
 
 #define READ_TRIES 4u
-#define LOOKS 256u /* pages that the clock passes in a poll */
-#define STORES 16u /* stores that the clock visits in a poll */
+#define LOOKS 256u        /* pages that the clock passes in a poll */
+#define STORES 16u        /* stores that the clock visits in a poll */
+#define RELIEVE_ROUNDS 3u /* of the clock: the rest of one, and two that drop a page */
 /* last pages of a large index that are kept in memory when it is opened */
 #define OPEN_PAGES 16u
 
@@ -104,6 +105,17 @@ void rb_store_pages_durable(struct rb_msgstore *store)
     }
 }
 
+void rb_store_limit_index(struct rb_msgstore_home *home)
+{
+    struct rb_pages_home *const index = &home->index;
+    const uint64_t before = index->limit_bytes;
+    index->limit_bytes =
+        rb_budget_index_limit(home->budget, home->options.index_bytes, index->bytes);
+    if (index->limit_bytes < before && index->bytes > index->limit_bytes) {
+        home->relieve_count = RELIEVE_ROUNDS * home->store_count;
+    }
+}
+
 void rb_store_relieve(struct rb_msgstore_home *home)
 {
     rb_pages_home_trim(&home->index, rb_env_now(home->env));
@@ -116,6 +128,10 @@ void rb_store_relieve(struct rb_msgstore_home *home)
         }
         rb_list_remove(&store->link);
         rb_list_append(&home->stores, &store->link);
+        home->relieve_count -= home->relieve_count > 0;
+    }
+    if (home->index.bytes <= home->index.limit_bytes || home->store_count == 0) {
+        home->relieve_count = 0;
     }
 }
 

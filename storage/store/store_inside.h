@@ -32,6 +32,7 @@
 #include <stdio.h>
 
 #include "base/list.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 #include "storage/index/index.h"
 #include "storage/index/rest.h"
@@ -362,6 +363,9 @@ struct rb_msgstore_home {
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
     uint64_t clean_bytes, behind_bytes, moving_bytes, disk_bytes;
+    uint64_t cache_max, behind_max; /* those of the options, as far as the budget allows now */
+    uint32_t store_count;
+    uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */
     struct rb_pages_home index; /* pages of all indexes */
     uint8_t *page_room;         /* aligned memory for one page; NULL without a disk */
     uint64_t index_stalls;      /* pages that were read while the shard stood still */
@@ -691,6 +695,8 @@ void rb_store_pages_durable(struct rb_msgstore *store);
  * limit. Never call it within a call of an index.
  */
 void rb_store_relieve(struct rb_msgstore_home *home);
+/** Sets the limit of the home's indexes to what those of other shards leave. */
+void rb_store_limit_index(struct rb_msgstore_home *home);
 /** For opening an index with so many pages: the first page to keep in memory; 0: all. */
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count);
 

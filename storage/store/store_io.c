@@ -466,7 +466,7 @@ void rb_store_evict(struct rb_msgstore_home *home)
     }
     uint64_t now_ns = rb_env_now(home->env);
     for (uint32_t tries = 0; tries < 4 * LOOKED_AT_MAX; tries++) {
-        bool many = home->clean_bytes + home->part_bytes > home->options.cache_bytes;
+        bool many = home->clean_bytes + home->part_bytes > home->cache_max;
         struct store_block *block = many ? longest_clean(home) : first_block(&home->fresh);
         if (block == NULL || (!many && block->clean_ns + FRESH_NS > now_ns)) {
             break;
@@ -489,9 +489,8 @@ void rb_store_evict(struct rb_msgstore_home *home)
 static void push_partial(struct rb_msgstore_home *home)
 {
     struct rb_list *item;
-    while (home->behind_bytes > home->options.behind_bytes / 2 &&
-           home->write_count < STORE_WRITES_MAX && rb_list_empty(&home->writes) &&
-           (item = rb_list_pop(&home->partial)) != NULL) {
+    while (home->behind_bytes > home->behind_max / 2 && home->write_count < STORE_WRITES_MAX &&
+           rb_list_empty(&home->writes) && (item = rb_list_pop(&home->partial)) != NULL) {
         struct rb_msgstore *store = RB_CONTAINER(item, struct rb_msgstore, partial_link);
         rb_store_segment_flush(store->open);
         rb_store_segment_flush(store->target);

@@ -36,6 +36,7 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     store->unstaged_slots = 2;
     rb_store_own(home, &store->op, STORE_OP_STORE);
     rb_list_append(&home->stores, &store->link);
+    home->store_count++;
     rb_list_append(&home->seen, &store->round_link);
 }
 
@@ -282,6 +283,7 @@ void rb_store_free(struct rb_msgstore *store)
         rb_index_destroy(store->index);
     }
     rb_list_remove(&store->link);
+    home->store_count--;
     rb_list_remove(&store->busy_link);
     rb_list_remove(&store->told_link);
     rb_list_remove(&store->partial_link);

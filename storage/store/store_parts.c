@@ -75,7 +75,7 @@ struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_
 
 static uint64_t share_of(const struct rb_msgstore_home *home)
 {
-    return home->options.cache_bytes / SHARE;
+    return home->cache_max / SHARE;
 }
 
 /* Allocates a part with room for `bytes`. Most have the same small size, and are reused. */
@@ -160,9 +160,9 @@ void rb_store_parts_free(struct store_segment *segment)
 static bool are_many(const struct rb_msgstore_home *home, bool scanned)
 {
     uint64_t others = home->part_bytes - home->scan_bytes;
-    return scanned ? home->scan_bytes > home->ahead_bytes + share_of(home) / SHARE
-                   : others > share_of(home) &&
-                         home->part_bytes + home->clean_bytes > home->options.cache_bytes;
+    return scanned
+               ? home->scan_bytes > home->ahead_bytes + share_of(home) / SHARE
+               : others > share_of(home) && home->part_bytes + home->clean_bytes > home->cache_max;
 }
 
 static void evict(struct rb_msgstore_home *home, struct rb_list *parts, bool scanned)

@@ -15,6 +15,7 @@ unit_tests = {
   'base': {
     'slice': [lib_base, []],
     'mem': [lib_base, []],
+    'budget': [lib_base, []],
     'log': [lib_base, []],
     'metric': [lib_base, []],
     'addr': [lib_base, []],

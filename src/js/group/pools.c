@@ -72,13 +72,6 @@ void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
     return block;
 }
 
-/* Free blocks are not kept while the budget is short of memory. */
-static bool is_tight(const struct rb_budget *budget)
-{
-    return budget != NULL && budget->limit_bytes > 0 &&
-           budget->used_bytes > budget->limit_bytes / 4 * 3;
-}
-
 void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
 {
     uint32_t class = class_of(bytes);
@@ -86,7 +79,7 @@ void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
     pools->used_count--;
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
     if (class == RB_JS_POOL_CLASSES || pools->free_count[class] >= RB_JS_POOL_KEEP / real ||
-        is_tight(pools->budget)) {
+        rb_budget_is_short(pools->budget, 4)) {
         free_block(pools, block, real);
         return;
     }

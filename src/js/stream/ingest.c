@@ -82,7 +82,7 @@ enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
     if (stream->group.no_space) {
         return RB_ERR_SPACE;
     }
-    if (!rb_js_room_has_memory(js)) {
+    if (!rb_js_room_has_memory(js, stream->in_memory)) {
         return RB_ERR_MEMORY;
     }
     if (stream->in_memory) {

@@ -283,7 +283,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .version = RB_S(RB_NATS_VERSION),
         .stage_message_bytes = jetstream->options.simulated_staging ? 1 : 0,
         .stage_backlog_bytes = jetstream->options.simulated_staging ? 1 : 0,
-        .index_bytes = config->max_index_bytes == 0 ? 0 : config->max_index_bytes / shards + 1,
+        .index_bytes = config->max_index_bytes,
         .cache_bytes = cache < CACHE_BYTES_MIN   ? CACHE_BYTES_MIN
                        : cache > CACHE_BYTES_MAX ? CACHE_BYTES_MAX
                                                  : cache,

@@ -11,6 +11,7 @@
 #include "cluster/members/discovery.h"
 #include "cluster/members/gateway_table.h"
 #include "js/js.h"
+#include "ringbus/budget.h"
 #include "server/jetstream/jetstream.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
@@ -76,8 +77,7 @@ static void glance_at(void *shard, void *arg)
     struct glance *glance = arg;
     const struct rb_core *core = rb_shard_core(shard);
     glance->top = core->top;
-    glance->memory_used_bytes = core->budget->used_bytes;
-    glance->memory_limit_bytes = core->budget->limit_bytes;
+    rb_budget_figures(core->budget, &glance->memory_used_bytes, &glance->memory_limit_bytes);
     glance_at_homes(rb_shard_jetstream(shard), &glance->log, &glance->stores);
     glance->has_port = rb_node_port_stats(glance->node, glance->index, &glance->port);
 }

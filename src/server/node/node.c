@@ -239,6 +239,7 @@ static enum rb_err make_shared(struct rb_node *node, const struct rb_node_option
 static void free_node(struct rb_node *node)
 {
     rb_jetstream_stop(node->jetstream);
+    rb_node_memory_stop(node->memory);
     pthread_mutex_lock(&node->lock);
     node->release = true;
     pthread_cond_broadcast(&node->changed);
@@ -260,6 +261,7 @@ static void free_node(struct rb_node *node)
     rb_driver_destroy(node->driver);
     rb_core_settings_release(node->shared.settings);
     rb_jetstream_destroy(node->jetstream);
+    rb_node_memory_destroy(node->memory);
     rb_gates_destroy(node->shared.gates);
     rb_members_destroy(node->shared.members);
     rb_leaf_table_destroy(node->shared.leaf_table);
@@ -330,7 +332,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     enum rb_err err = make_shared(node, options, count, error);
     if (err == RB_OK) {
         node->shards = calloc(count, sizeof(*node->shards));
-        err = node->shards == NULL ? RB_ERR_MEMORY : RB_OK;
+        err = node->shards == NULL ? RB_ERR_MEMORY : rb_node_memory_create(node, memory);
     }
     if (err == RB_OK) {
         err = node->shared.system->create_services(node, &node->services);
@@ -341,11 +343,10 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
         return err;
     }
     for (uint32_t i = 0; i < count; i++) {
-        node->shards[i] =
-            (struct node_shard){ .node = node,
-                                 .index = i,
-                                 .cpu = config->pin_shards && count <= cpu_count ? cpus[i] : -1,
-                                 .budget = { .limit_bytes = memory / count } };
+        node->shards[i] = (struct node_shard){
+            .node = node, .index = i, .cpu = config->pin_shards && count <= cpu_count ? cpus[i] : -1
+        };
+        rb_budget_join(&node->shards[i].budget, &node->memory->pool, i);
     }
     *ret_node = node;
     return RB_OK;

@@ -7,6 +7,7 @@
 #include "base/cond.h"
 #include "base/work.h"
 #include "core/account/records.h"
+#include "ringbus/budget.h"
 #include "ringbus/env.h"
 #include "server/node/node.h"
 #include "server/node/driver.h"
@@ -38,6 +39,14 @@ struct node_config {
     struct rb_config config;
 };
 
+struct node_memory {
+    struct rb_budget_pool pool;
+    pthread_t thread;
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    bool watches, ends;
+};
+
 enum node_state { NODE_SERVES, NODE_LAME_DUCK, NODE_ENDED };
 
 struct rb_node {
@@ -48,6 +57,7 @@ struct rb_node {
     struct rb_driver *driver;
     struct rb_work *work;
     struct rb_ocsp *ocsp;
+    struct node_memory *memory;
     struct rb_services *services;
     struct rb_account_table accounts;
     struct rb_jetstream *jetstream;           /* NULL: JetStream is off */
@@ -95,6 +105,12 @@ void rb_node_duck_join(struct rb_node *node);
 
 /** Ends the node by itself, once it listens; `arg` is the node. Thread: any but a shard's. */
 void rb_node_quit(void *arg);
+
+/* node_memory.c; `memory` may be NULL */
+RB_MUST_CHECK enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes);
+/** Ends its thread, which wakes shards. */
+void rb_node_memory_stop(struct node_memory *memory);
+void rb_node_memory_destroy(struct node_memory *memory);
 
 /* node_ocsp.c */
 RB_MUST_CHECK enum rb_err rb_node_ocsp_create(struct rb_node *node, uint64_t reserved_files);

@@ -40,6 +40,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
 #include "mqtt/mqtt.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 #include "server/jetstream/jetstream.h"
 #include "server/shard/closed.h"
@@ -316,6 +317,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     uint32_t count = poll_events(shard, timeout_max_ns, &events);
     core->now_ns = rb_env_now(core->env);
     core->turn++;
+    rb_budget_settle(core->budget, core->now_ns);
     core->delivered = core->shared_bytes = 0;
     rb_laps_begin(&core->laps, core->now_ns);
     rb_steps_begin(RB_TURN_STEPS_MAX);
@@ -371,6 +373,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     rb_shard_publish_mail(shard); /* invariant 2: epoll and pipes send at once */
     rb_conn_effects(core);
     rb_shard_publish_mail(shard); /* interest withdrawn by ended connections */
+    rb_budget_settle(core->budget, core->now_ns);
     if (worked) {
         uint64_t now_ns = rb_laps_take(&core->laps, core->env, "clients' operations and output");
         end_turn(shard, now_ns - core->now_ns);

@@ -116,11 +116,31 @@ static void shards_have_room(void **state)
     assert_int_equal(rb_machine_shards(root, 64, 60 * MIB), 1);
 }
 
+static void spare_memory(void **state)
+{
+    assert_true(rb_machine_spare(root) > (int64_t)machine());
+    put("proc/meminfo", "MemTotal:  10240000 kB\nMemFree: 1 kB\nMemAvailable:    2048000 kB\n");
+    assert_int_equal(rb_machine_spare(root), 1000 * MIB);
+    put("proc/self/cgroup", "0::/a\n");
+    put("sys/fs/cgroup/a/memory.max", "1000\n");
+    put("sys/fs/cgroup/a/memory.current", "980\n");
+    assert_int_equal(rb_machine_spare(root), -80);
+    put("sys/fs/cgroup/a/memory.stat", "anon 480\nfile 500\ninactive_file 300\nactive_file 100\n");
+    assert_int_equal(rb_machine_spare(root), 320);
+    put("proc/self/cgroup", "4:memory:/a\n");
+    put("sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9223372036854771712\n");
+    put("sys/fs/cgroup/memory/memory.limit_in_bytes", "2000\n");
+    put("sys/fs/cgroup/memory/memory.usage_in_bytes", "1900\n");
+    put("sys/fs/cgroup/memory/memory.stat", "active_file 1\ntotal_active_file 50\n");
+    assert_int_equal(rb_machine_spare(root), -50);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(no_cgroups, make_root, remove_root),
         cmocka_unit_test_setup_teardown(version_2, make_root, remove_root),
+        cmocka_unit_test_setup_teardown(spare_memory, make_root, remove_root),
         cmocka_unit_test_setup_teardown(version_1, make_root, remove_root),
         cmocka_unit_test_setup_teardown(container, make_root, remove_root),
         cmocka_unit_test_setup_teardown(shards_follow_the_quota, make_root, remove_root),

@@ -1,0 +1,335 @@
+/* budget.c - shards borrow from one pool, and their caches give way (budget.h).
+ *
+ * 1. limit_bytes = floor - closed reserve + borrowed_bytes + cache_bytes. So rb_budget_take compares
+ *    as without a pool, and a cache takes nothing from what its shard may allocate.
+ * 2. lent_bytes is the sum of borrowed_bytes, and at most lendable_bytes.
+ * 3. The sums of the pool differ from the truth by less than a chunk per shard between turns.
+ * 4. Caches get what is left of 7/8 of the budget. Other memory grows into the last eighth while the
+ *    shard with the lowest rank is woken and evicts. If that one lags, the others evict as well:
+ *    first what they have used once, then anything.
+ */
+#include "ringbus/budget.h"
+
+#define FLOOR_PARTS 4u /* of an equal part; half of the floor is the reserve, if there is one */
+#define FLOOR_MAX (UINT64_C(128) << 20)
+#define CHUNK_PARTS 16u /* of the floor */
+#define CHUNK_MAX (UINT64_C(1) << 20)
+#define RESERVE_PARTS 8u       /* of an equal part */
+#define POOL_RESERVE_PARTS 32u /* of the pool, in addition */
+#define RESERVE_MAX (UINT64_C(64) << 20)
+#define HEADROOM_PARTS 8u
+#define LAG_PARTS 32u
+#define TRIM_PARTS 16u
+/* A shard evicts this far beyond the next one's rank, so that the two seldom wake each other. */
+#define RANK_STEP_NS UINT64_C(1000000000)
+
+_Static_assert(RB_SHARDS_MAX <= 64, "a bit per shard");
+
+static uint64_t lowest(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* a - b, or 0. */
+static uint64_t less(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+static uint64_t equal_part(const struct rb_budget_pool *pool)
+{
+    return pool->options.total_bytes / pool->options.shard_count;
+}
+
+void rb_budget_pool_init(struct rb_budget_pool *pool, const struct rb_budget_pool_options *options)
+{
+    rb_assert(options->shard_count > 0 && options->shard_count <= RB_SHARDS_MAX);
+    *pool = (struct rb_budget_pool){ .options = *options, .machine_bytes = UINT64_MAX };
+    pool->floor_bytes = lowest(equal_part(pool) / FLOOR_PARTS, FLOOR_MAX);
+    pool->chunk_bytes = lowest(pool->floor_bytes / CHUNK_PARTS, CHUNK_MAX);
+    pool->lendable_bytes = options->total_bytes - pool->floor_bytes * options->shard_count;
+    rb_assert(pool->chunk_bytes > 0);
+    for (uint32_t i = 0; i < options->shard_count; i++) {
+        pool->parts[i].rank = RB_BUDGET_RANK_NONE;
+    }
+}
+
+void rb_budget_join(struct rb_budget *budget, struct rb_budget_pool *pool, uint32_t shard)
+{
+    *budget = (struct rb_budget){ .limit_bytes = pool->floor_bytes,
+                                  .pool = pool,
+                                  .shard = shard,
+                                  .spare_bytes = pool->lendable_bytes,
+                                  .reach_bytes = pool->floor_bytes + pool->lendable_bytes };
+}
+
+/* ---- caches ---- */
+
+static void ask(struct rb_budget_pool *pool, uint32_t shard)
+{
+    const uint64_t bit = UINT64_C(1) << shard;
+    if ((pool->asked & bit) == 0 && (atomic_fetch_or(&pool->asked, bit) & bit) == 0) {
+        pool->options.wake(pool->options.ctx, shard);
+    }
+}
+
+static uint64_t cache_excess(const struct rb_budget_pool *pool)
+{
+    const uint64_t total = pool->options.total_bytes;
+    const uint64_t room = less(total - total / HEADROOM_PARTS, pool->held_bytes);
+    return less(pool->cached_bytes, lowest(room, pool->machine_bytes));
+}
+
+/* Invariant 4: wakes those beside `self` that have to evict. Returns the lowest rank among them. */
+static uint64_t ask_to_shed(struct rb_budget_pool *pool, uint32_t self, uint64_t own_rank,
+                            uint64_t excess)
+{
+    uint64_t least = RB_BUDGET_RANK_NONE;
+    uint32_t oldest = self;
+    for (uint32_t i = 0; i < pool->options.shard_count; i++) {
+        const uint64_t rank = i == self ? RB_BUDGET_RANK_NONE : pool->parts[i].rank;
+        if (rank != RB_BUDGET_RANK_NONE && excess > pool->options.total_bytes / HEADROOM_PARTS) {
+            ask(pool, i);
+        }
+        oldest = rank < least ? i : oldest;
+        least = lowest(least, rank);
+    }
+    if (least < own_rank) {
+        ask(pool, oldest);
+    }
+    return least;
+}
+
+static void plan_shedding(struct rb_budget *budget, uint64_t now_ns)
+{
+    struct rb_budget_pool *const pool = budget->pool;
+    const uint64_t excess = cache_excess(pool), total = pool->options.total_bytes;
+    budget->shed_bytes = 0;
+    if (excess == 0) {
+        return;
+    }
+    const uint64_t rank = pool->parts[budget->shard].rank;
+    const uint64_t others = ask_to_shed(pool, budget->shard, rank, excess);
+    budget->shed_bytes = lowest(budget->cache_bytes, excess + 2 * pool->chunk_bytes);
+    budget->shed_rank = others == RB_BUDGET_RANK_NONE || excess > total / HEADROOM_PARTS
+                            ? RB_BUDGET_RANK_NONE
+                            : others + RANK_STEP_NS;
+    if (excess > total / LAG_PARTS && budget->shed_rank < now_ns) {
+        budget->shed_rank = now_ns;
+    }
+}
+
+void rb_budget_set_cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
+{
+    if (budget == NULL || budget->pool == NULL) {
+        return;
+    }
+    budget->shed_bytes = less(budget->shed_bytes, less(budget->cache_bytes, bytes));
+    budget->limit_bytes += bytes - budget->cache_bytes; /* invariant 1 */
+    budget->cache_bytes = bytes;
+    rank = bytes == 0 ? RB_BUDGET_RANK_NONE : rank;
+    _Atomic uint64_t *const told = &budget->pool->parts[budget->shard].rank;
+    if (*told != rank) {
+        atomic_store_explicit(told, rank, memory_order_relaxed);
+    }
+}
+
+/* ---- borrowing ---- */
+
+static bool differs(uint64_t told, uint64_t bytes, uint64_t step)
+{
+    return less(told, bytes) + less(bytes, told) >= step || (bytes == 0 && told != 0);
+}
+
+static bool needs_trim(const struct rb_budget_pool *pool)
+{
+    const uint64_t peak = pool->peak_bytes, total = pool->options.total_bytes;
+    return less(peak, pool->held_bytes) > total / TRIM_PARTS && peak + pool->cached_bytes > total;
+}
+
+static bool needs_watching(const struct rb_budget_pool *pool)
+{
+    return pool->cached_bytes > 0 || needs_trim(pool);
+}
+
+/* Invariant 3. `more`: what the shard is about to take. */
+static void tell(struct rb_budget *budget, uint64_t more)
+{
+    struct rb_budget_pool *const pool = budget->pool;
+    struct rb_budget_part *const part = &pool->parts[budget->shard];
+    const uint64_t held = less(budget->used_bytes + more, budget->cache_bytes);
+    if (!differs(part->held_bytes, held, pool->chunk_bytes) &&
+        !differs(part->cached_bytes, budget->cache_bytes, pool->chunk_bytes)) {
+        return;
+    }
+    pool->held_bytes += held - atomic_exchange(&part->held_bytes, held);
+    pool->cached_bytes += budget->cache_bytes - part->cached_bytes;
+    part->cached_bytes = budget->cache_bytes;
+    if (held > part->peak_bytes) {
+        pool->peak_bytes += held - atomic_exchange(&part->peak_bytes, held);
+    }
+    if (pool->options.notify != NULL && !pool->notified && needs_watching(pool) &&
+        !atomic_exchange(&pool->notified, true)) {
+        pool->options.notify(pool->options.ctx);
+    }
+}
+
+/* How far the pool lends to ordinary work of this shard. */
+static uint64_t ordinary_bytes(const struct rb_budget *budget)
+{
+    const uint64_t all = budget->pool->lendable_bytes;
+    return budget->reserve_bytes == 0 ? all : all - lowest(all / POOL_RESERVE_PARTS, RESERVE_MAX);
+}
+
+/* Borrows `least` to `most` bytes, or nothing (invariant 2). */
+static bool borrow(struct rb_budget *budget, uint64_t least, uint64_t most)
+{
+    struct rb_budget_pool *const pool = budget->pool;
+    const uint64_t ordinary = ordinary_bytes(budget);
+    const uint64_t end = budget->open_count > 0 ? pool->lendable_bytes : ordinary;
+    uint64_t lent = pool->lent_bytes, got;
+    do {
+        got = lowest(most, less(end, lent));
+        got = got < least ? 0 : got;
+    } while (got > 0 && !atomic_compare_exchange_weak(&pool->lent_bytes, &lent, lent + got));
+    budget->borrowed_bytes += got;
+    budget->limit_bytes += got;
+    budget->spare_bytes = less(ordinary, lent + got);
+    return got > 0;
+}
+
+bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes)
+{
+    struct rb_budget_pool *const pool = budget->pool;
+    if (pool == NULL || bytes > pool->options.total_bytes) {
+        return false;
+    }
+    const uint64_t lacks = budget->used_bytes + bytes - budget->limit_bytes;
+    if (!borrow(budget, lacks, lacks + pool->chunk_bytes)) {
+        return false;
+    }
+    tell(budget, bytes);
+    const uint64_t excess = cache_excess(pool);
+    if (excess > 0) { /* they evict while this turn goes on */
+        (void)ask_to_shed(pool, budget->shard, pool->parts[budget->shard].rank, excess);
+    }
+    return true;
+}
+
+void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
+{
+    struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
+    if (pool == NULL) {
+        return;
+    }
+    const uint64_t bit = UINT64_C(1) << budget->shard;
+    if ((pool->asked & bit) != 0) {
+        pool->asked &= ~bit;
+    }
+    const uint64_t unused = less(budget->limit_bytes, budget->used_bytes);
+    if (budget->used_bytes > budget->limit_bytes) { /* refills the reserve */
+        (void)borrow(budget, 1, budget->used_bytes - budget->limit_bytes);
+    } else if (budget->borrowed_bytes > 0 && unused > 2 * pool->chunk_bytes) {
+        const uint64_t back = lowest(budget->borrowed_bytes, unused - pool->chunk_bytes);
+        budget->borrowed_bytes -= back;
+        budget->limit_bytes -= back;
+        pool->lent_bytes -= back;
+    }
+    budget->spare_bytes = less(ordinary_bytes(budget), pool->lent_bytes);
+    tell(budget, 0);
+    plan_shedding(budget, now_ns);
+}
+
+/* ---- limits that follow from the budget ---- */
+
+void rb_budget_reserve(struct rb_budget *budget, bool on)
+{
+    if (budget == NULL) {
+        return;
+    }
+    budget->limit_bytes += budget->reserve_bytes;
+    const uint64_t part = budget->pool == NULL ? budget->limit_bytes : equal_part(budget->pool);
+    budget->reserve_bytes = on ? lowest(part / RESERVE_PARTS, RESERVE_MAX) : 0;
+    budget->limit_bytes -= budget->reserve_bytes;
+}
+
+uint64_t rb_budget_total(const struct rb_budget *budget)
+{
+    return budget == NULL || budget->limit_bytes == 0 ? UINT64_MAX
+           : budget->pool == NULL                     ? budget->limit_bytes
+                                                      : budget->pool->options.total_bytes;
+}
+
+uint64_t rb_budget_scale(const struct rb_budget *budget)
+{
+    if (budget == NULL || budget->pool == NULL) {
+        return rb_budget_total(budget);
+    }
+    const struct rb_budget_pool *const pool = budget->pool;
+    const uint64_t half = pool->lendable_bytes / 2, spare = budget->spare_bytes;
+    return spare < half ? pool->floor_bytes + 2 * spare / pool->options.shard_count
+                        : lowest(equal_part(pool) + spare - half, pool->options.total_bytes);
+}
+
+void rb_budget_figures(const struct rb_budget *budget, uint64_t *ret_used, uint64_t *ret_limit)
+{
+    const uint32_t count = budget->pool == NULL ? 1 : budget->pool->options.shard_count;
+    *ret_used = less(budget->used_bytes, budget->cache_bytes);
+    *ret_limit = budget->limit_bytes - budget->cache_bytes + budget->spare_bytes / count;
+}
+
+uint64_t rb_budget_index_limit(struct rb_budget *budget, uint64_t total_bytes, uint64_t own_bytes)
+{
+    struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
+    if (pool == NULL) {
+        return total_bytes;
+    }
+    struct rb_budget_part *const part = &pool->parts[budget->shard];
+    const uint64_t equal = total_bytes / pool->options.shard_count + 1, told = part->index_bytes;
+    if (differs(told, own_bytes, lowest(pool->chunk_bytes, equal / CHUNK_PARTS + 1))) {
+        part->index_bytes = own_bytes;
+        const bool over = (pool->index_bytes += own_bytes - told) > total_bytes;
+        for (uint32_t i = 0; over && own_bytes > told && i < pool->options.shard_count; i++) {
+            if (i != budget->shard && pool->parts[i].index_bytes > equal) {
+                ask(pool, i);
+            }
+        }
+    }
+    const uint64_t left = less(total_bytes, pool->index_bytes - part->index_bytes);
+    return left > equal ? left : equal;
+}
+
+/* ---- the machine ---- */
+
+bool rb_budget_pool_rests(struct rb_budget_pool *pool)
+{
+    pool->notified = false;
+    if (needs_watching(pool)) {
+        pool->notified = true;
+        return false;
+    }
+    return true;
+}
+
+void rb_budget_pool_allow(struct rb_budget_pool *pool, int64_t more_bytes)
+{
+    const uint64_t cached = pool->cached_bytes;
+    pool->machine_bytes =
+        more_bytes < 0 ? less(cached, (uint64_t)-more_bytes) : cached + (uint64_t)more_bytes;
+    const uint64_t excess = cache_excess(pool);
+    if (excess > 0) {
+        (void)ask_to_shed(pool, RB_SHARDS_MAX, RB_BUDGET_RANK_NONE, excess);
+    }
+}
+
+bool rb_budget_pool_take_trim(struct rb_budget_pool *pool)
+{
+    if (!needs_trim(pool)) {
+        return false;
+    }
+    for (uint32_t i = 0; i < pool->options.shard_count; i++) {
+        const uint64_t held = pool->parts[i].held_bytes;
+        pool->peak_bytes += held - atomic_exchange(&pool->parts[i].peak_bytes, held);
+    }
+    return true;
+}

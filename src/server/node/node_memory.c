@@ -1,0 +1,111 @@
+/* node_memory.c - the node's memory budget, and the thread that fits it to the machine.
+ *
+ * The kernel cannot reclaim the caches of the shards. So while they hold anything, this thread reads
+ * how much memory is available, the more often the less there is, and sets their limit. It also has
+ * the C library return freed memory that other shards need: each thread has an arena of its own.
+ */
+#include <stdlib.h>
+#ifdef __GLIBC__
+#include <malloc.h>
+#endif
+
+#include "base/machine.h"
+#include "base/thread.h"
+#include "server/node/node_inside.h"
+
+#define BYTES_PER_NS 4 /* how fast another program may take memory */
+#define PERIOD_MIN_NS INT64_C(20000000)
+#define PERIOD_MAX_NS INT64_C(1000000000)
+
+/* Returns the time until the next look. */
+static int64_t look(struct rb_budget_pool *pool)
+{
+#ifdef __GLIBC__
+    if (rb_budget_pool_take_trim(pool)) {
+        (void)malloc_trim(0);
+    }
+#else
+    (void)rb_budget_pool_take_trim(pool);
+#endif
+    const int64_t spare = rb_machine_spare("");
+    rb_budget_pool_allow(pool, spare > 0 ? spare / 2 : spare); /* other servers see the same */
+    const int64_t period_ns = spare / BYTES_PER_NS;
+    return period_ns < PERIOD_MIN_NS   ? PERIOD_MIN_NS
+           : period_ns > PERIOD_MAX_NS ? PERIOD_MAX_NS
+                                       : period_ns;
+}
+
+static void *watch(void *arg)
+{
+    struct node_memory *const memory = arg;
+    (void)pthread_setname_np(pthread_self(), "memory");
+    pthread_mutex_lock(&memory->lock);
+    while (!memory->ends) {
+        if (rb_budget_pool_rests(&memory->pool)) {
+            pthread_cond_wait(&memory->changed, &memory->lock);
+            continue;
+        }
+        pthread_mutex_unlock(&memory->lock);
+        const struct timespec until = rb_cond_deadline(look(&memory->pool));
+        pthread_mutex_lock(&memory->lock);
+        if (!memory->ends) {
+            (void)pthread_cond_timedwait(&memory->changed, &memory->lock, &until);
+        }
+    }
+    pthread_mutex_unlock(&memory->lock);
+    return NULL;
+}
+
+static void notify(void *ctx)
+{
+    struct node_memory *const memory = ((struct rb_node *)ctx)->memory;
+    pthread_mutex_lock(&memory->lock);
+    pthread_cond_signal(&memory->changed);
+    pthread_mutex_unlock(&memory->lock);
+}
+
+static void wake(void *ctx, uint32_t shard)
+{
+    const struct rb_node *const node = ctx;
+    rb_driver_wake(node->driver, shard);
+}
+
+enum rb_err rb_node_memory_create(struct rb_node *node, uint64_t budget_bytes)
+{
+    struct node_memory *const memory = aligned_alloc(_Alignof(struct node_memory), sizeof(*memory));
+    if (memory == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    const struct rb_budget_pool_options options = { .total_bytes = budget_bytes,
+                                                    .shard_count = node->shared.shard_count,
+                                                    .wake = wake,
+                                                    .notify = notify,
+                                                    .ctx = node };
+    rb_budget_pool_init(&memory->pool, &options);
+    (void)pthread_mutex_init(&memory->lock, NULL);
+    rb_cond_init(&memory->changed);
+    memory->ends = false;
+    node->memory = memory;
+    memory->watches = rb_thread_start(&memory->thread, watch, memory);
+    return memory->watches ? RB_OK : RB_ERR_LIMIT;
+}
+
+void rb_node_memory_stop(struct node_memory *memory)
+{
+    if (memory != NULL && memory->watches) {
+        pthread_mutex_lock(&memory->lock);
+        memory->ends = true;
+        pthread_cond_signal(&memory->changed);
+        pthread_mutex_unlock(&memory->lock);
+        (void)pthread_join(memory->thread, NULL);
+    }
+}
+
+void rb_node_memory_destroy(struct node_memory *memory)
+{
+    if (memory != NULL) {
+        (void)pthread_mutex_destroy(&memory->lock);
+        (void)pthread_cond_destroy(&memory->changed);
+        free(memory);
+    }
+}

@@ -1,0 +1,234 @@
+/* test_budget.c - shards that share one memory budget. */
+#include "ringbus/budget.h"
+
+#include <pthread.h>
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+#define MIB (UINT64_C(1) << 20)
+#define SECOND UINT64_C(1000000000)
+#define NOW (1000 * SECOND)
+
+static struct rb_budget_pool pool;
+static struct rb_budget budgets[RB_SHARDS_MAX];
+static uint32_t wakes[RB_SHARDS_MAX], notices;
+
+static void wake(void *ctx, uint32_t shard)
+{
+    wakes[shard]++;
+}
+
+static void notify(void *ctx)
+{
+    notices++;
+}
+
+static void begin(uint64_t total_bytes, uint32_t count)
+{
+    const struct rb_budget_pool_options options = {
+        .total_bytes = total_bytes, .shard_count = count, .wake = wake, .notify = notify
+    };
+    rb_budget_pool_init(&pool, &options);
+    notices = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        rb_budget_join(&budgets[i], &pool, i);
+        wakes[i] = 0;
+    }
+}
+
+static uint64_t take_all(struct rb_budget *budget, uint64_t piece)
+{
+    const uint64_t before = budget->used_bytes;
+    while (rb_budget_take(budget, piece)) {
+    }
+    return budget->used_bytes - before;
+}
+
+static void cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
+{
+    if (bytes > budget->cache_bytes) {
+        assert_true(rb_budget_take(budget, bytes - budget->cache_bytes));
+    } else {
+        rb_budget_give(budget, budget->cache_bytes - bytes);
+    }
+    rb_budget_set_cache(budget, bytes, rank);
+    rb_budget_settle(budget, NOW);
+}
+
+static void one_shard_gets_all_but_the_floors(void **state)
+{
+    for (uint32_t count = 1; count <= RB_SHARDS_MAX; count *= 2) {
+        for (uint64_t total = MIB; total <= 65536 * MIB; total *= 256) {
+            begin(total, count);
+            uint64_t sum = take_all(&budgets[0], total / 1024);
+            assert_true(sum >= total / 4 * 3);
+            for (uint32_t i = 1; i < count; i++) {
+                assert_int_equal(take_all(&budgets[i], pool.floor_bytes / 4), pool.floor_bytes);
+                sum += pool.floor_bytes;
+            }
+            assert_in_range(sum, total - total / 1024, total);
+            assert_false(rb_budget_take(&budgets[0], UINT64_MAX));
+        }
+    }
+}
+
+static void freed_memory_goes_to_another_shard(void **state)
+{
+    begin(1024 * MIB, 8);
+    const uint64_t first = take_all(&budgets[0], MIB);
+    rb_budget_settle(&budgets[1], NOW);
+    assert_true(rb_budget_is_short(&budgets[1], 4));
+    assert_true(rb_budget_has_room(&budgets[1], 8)); /* by its floor */
+    assert_false(rb_budget_has_room(&budgets[0], 8));
+    assert_true(rb_budget_scale(&budgets[1]) < 128 * MIB / 2);
+    rb_budget_give(&budgets[0], first);
+    rb_budget_settle(&budgets[0], NOW);
+    assert_true(rb_budget_scale(&budgets[0]) > 128 * MIB * 2);
+    assert_false(rb_budget_pool_take_trim(&pool));
+    assert_int_equal(take_all(&budgets[1], MIB), first);
+    assert_int_equal(notices, 1);
+    assert_true(rb_budget_pool_take_trim(&pool));
+    assert_true(rb_budget_pool_rests(&pool));
+}
+
+static void small_changes_leave_the_pool_alone(void **state)
+{
+    begin(1024 * MIB, 8);
+    assert_true(rb_budget_take(&budgets[0], 100 * MIB));
+    const uint64_t lent = pool.lent_bytes, held = pool.held_bytes;
+    for (int i = 0; i < 100; i++) {
+        assert_true(rb_budget_take(&budgets[0], 100000));
+        rb_budget_settle(&budgets[0], NOW);
+        assert_true(pool.lent_bytes == lent && pool.held_bytes == held);
+        rb_budget_give(&budgets[0], 100000);
+        rb_budget_settle(&budgets[0], NOW);
+    }
+}
+
+static void each_shard_keeps_its_reserve(void **state)
+{
+    begin(1024 * MIB, 8);
+    rb_budget_reserve(&budgets[0], true);
+    rb_budget_reserve(&budgets[1], true);
+    (void)take_all(&budgets[0], 4096);
+    rb_budget_open(&budgets[0], true);
+    assert_true(take_all(&budgets[0], 4096) > 16 * MIB); /* and the pool's */
+    rb_budget_open(&budgets[0], false);
+    assert_int_equal(take_all(&budgets[1], 4096), 16 * MIB);
+    rb_budget_open(&budgets[1], true);
+    assert_int_equal(take_all(&budgets[1], 4096), 16 * MIB);
+    rb_budget_open(&budgets[1], false);
+
+    /* A shard that has used its reserve fills it before another one can take the memory. */
+    rb_budget_give(&budgets[0], 200 * MIB);
+    rb_budget_settle(&budgets[0], NOW);
+    rb_budget_settle(&budgets[1], NOW);
+    (void)take_all(&budgets[0], 4096);
+    rb_budget_open(&budgets[1], true);
+    assert_true(budgets[1].limit_bytes - budgets[1].used_bytes >= 16 * MIB);
+}
+
+static void a_sleeping_cache_refuses_nobody(void **state)
+{
+    begin(1024 * MIB, 8);
+    cache(&budgets[0], 400 * MIB, NOW - 2 * SECOND);
+    cache(&budgets[1], 400 * MIB, NOW - 100 * SECOND);
+    assert_int_equal(notices, 1);
+    assert_true(rb_budget_take(&budgets[2], 90 * MIB));
+    assert_int_equal(wakes[0] + wakes[1], 0);
+    assert_true(rb_budget_take(&budgets[2], 10 * MIB));
+    assert_true(rb_budget_take(&budgets[2], 10 * MIB));
+    assert_true(wakes[0] == 0 && wakes[1] == 1);
+    rb_budget_settle(&budgets[0], NOW);
+    rb_budget_settle(&budgets[1], NOW);
+    assert_false(rb_budget_sheds(&budgets[0], NOW - 2 * SECOND));
+    assert_true(rb_budget_sheds(&budgets[1], NOW - 100 * SECOND));
+    assert_in_range(budgets[1].shed_bytes, 14 * MIB, 17 * MIB);
+
+    assert_true(rb_budget_take(&budgets[2], 40 * MIB)); /* the oldest one lags */
+    rb_budget_settle(&budgets[0], NOW);
+    assert_true(rb_budget_sheds(&budgets[0], NOW));
+    assert_false(rb_budget_sheds(&budgets[0], NOW + SECOND));
+    assert_true(take_all(&budgets[2], MIB) >= 640 * MIB);
+    assert_int_equal(wakes[0], 1);
+    rb_budget_settle(&budgets[0], NOW);
+    assert_true(rb_budget_sheds(&budgets[0], NOW + 600 * SECOND));
+}
+
+static void the_machine_limits_the_caches(void **state)
+{
+    begin(1024 * MIB, 2);
+    assert_true(rb_budget_pool_rests(&pool));
+    cache(&budgets[1], 400 * MIB, NOW);
+    assert_false(rb_budget_pool_rests(&pool));
+    rb_budget_pool_allow(&pool, 0);
+    assert_int_equal(wakes[1], 0);
+    rb_budget_pool_allow(&pool, -(int64_t)(20 * MIB));
+    assert_true(wakes[0] == 0 && wakes[1] == 1);
+    rb_budget_settle(&budgets[1], NOW);
+    assert_in_range(budgets[1].shed_bytes, 20 * MIB, 22 * MIB);
+    cache(&budgets[1], 380 * MIB, NOW);
+    assert_false(rb_budget_sheds(&budgets[1], 0));
+}
+
+static void indexes_share_their_limit(void **state)
+{
+    begin(1024 * MIB, 8);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], 80 * MIB, 80 * MIB), 80 * MIB);
+    assert_in_range(rb_budget_index_limit(&budgets[1], 80 * MIB, 0), 10 * MIB, 10 * MIB + 1);
+    assert_int_equal(wakes[0], 0);
+    (void)rb_budget_index_limit(&budgets[1], 80 * MIB, 5 * MIB);
+    assert_int_equal(wakes[0], 1);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], 80 * MIB, 80 * MIB), 75 * MIB);
+}
+
+static _Atomic uint64_t all_bytes;
+static _Atomic bool exceeded;
+
+static void *churn(void *arg)
+{
+    struct rb_budget *budget = arg;
+    for (uint64_t i = 0; i < 20000; i++) {
+        const uint64_t bytes = (i * 7919 % 64 + 1) * 4096;
+        if (rb_budget_take(budget, bytes) && (all_bytes += bytes) > 16 * MIB) {
+            exceeded = true;
+        }
+        if (i % 100 == 99) {
+            all_bytes -= budget->used_bytes;
+            rb_budget_give(budget, budget->used_bytes);
+            rb_budget_settle(budget, NOW);
+        }
+    }
+    return NULL;
+}
+
+static void threads_stay_within_the_budget(void **state)
+{
+    pthread_t threads[4];
+    begin(16 * MIB, 4);
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(pthread_create(&threads[i], NULL, churn, &budgets[i]), 0);
+    }
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(pthread_join(threads[i], NULL), 0);
+    }
+    assert_false(exceeded);
+    assert_true(pool.lent_bytes == 0 && pool.held_bytes == 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(one_shard_gets_all_but_the_floors),
+        cmocka_unit_test(freed_memory_goes_to_another_shard),
+        cmocka_unit_test(small_changes_leave_the_pool_alone),
+        cmocka_unit_test(each_shard_keeps_its_reserve),
+        cmocka_unit_test(a_sleeping_cache_refuses_nobody),
+        cmocka_unit_test(the_machine_limits_the_caches),
+        cmocka_unit_test(indexes_share_their_limit),
+        cmocka_unit_test(threads_stay_within_the_budget),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
