@@ -89,6 +89,8 @@ void rb_budget_figures(const struct rb_budget *budget, uint64_t *ret_used, uint6
  * or a later time for one that is worth more; the lowest rank of all shards goes first.
  */
 void rb_budget_set_cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank);
+/** True if all caches together may hold so many bytes, and are not full. */
+bool rb_budget_could_cache(const struct rb_budget *budget, uint64_t bytes);
 /** True if the cache is to evict what has this rank. */
 static inline bool rb_budget_sheds(const struct rb_budget *budget, uint64_t rank)
 {

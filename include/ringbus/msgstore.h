@@ -68,7 +68,8 @@ struct rb_msgstore_home_options {
     struct rb_space_share *space; /* compaction claims its room there; may be NULL */
     struct rb_env *env;
     struct rb_budget *budget;
-    uint64_t cache_bytes;   /* blocks read from disk or written lately; 0: 64 MiB */
+    /* Blocks written lately; without a pool (budget.h) also what was read. 0: 64 MiB. */
+    uint64_t cache_bytes;
     uint32_t segment_bytes; /* of new segment files; 0: 32 MiB */
     uint64_t
         behind_bytes; /* unwritten bytes of all stores from which on pressure() holds; 0: 256 MiB */
@@ -80,7 +81,7 @@ struct rb_msgstore_home_options {
     uint64_t index_bytes;
     /**
      * Below that limit, too, pages that only list messages leave memory, except for so many bytes,
-     * and those that are read again and again. 0: index_bytes if that is given, else 16 MiB.
+     * and those that readers needed. 0: index_bytes if that is given, else 16 MiB.
      */
     uint64_t index_cache_bytes;
     bool never_compacts; /* for a home that is only read */
@@ -149,6 +150,7 @@ struct rb_msgstore_home_stats {
     uint64_t cache_bytes, behind_bytes, index_bytes; /* in memory */
     uint64_t disk_bytes;                             /* files of all stores */
     uint64_t moving_bytes; /* what compaction has yet to move of the segments that it has begun */
+    uint64_t load_bytes;
     uint64_t loads, writes, write_errors, checkpoints;
     uint64_t index_limit_bytes;        /* 0: none */
     uint64_t index_loads, index_drops; /* pages of indexes that were read again, and that left */

@@ -73,11 +73,23 @@ static void ask(struct rb_budget_pool *pool, uint32_t shard)
     }
 }
 
-static uint64_t cache_excess(const struct rb_budget_pool *pool)
+static uint64_t cache_limit(const struct rb_budget_pool *pool)
 {
     const uint64_t total = pool->options.total_bytes;
     const uint64_t room = less(total - total / HEADROOM_PARTS, pool->held_bytes);
-    return less(pool->cached_bytes, lowest(room, pool->machine_bytes));
+    return lowest(room, pool->machine_bytes);
+}
+
+static uint64_t cache_excess(const struct rb_budget_pool *pool)
+{
+    return less(pool->cached_bytes, cache_limit(pool));
+}
+
+bool rb_budget_could_cache(const struct rb_budget *budget, uint64_t bytes)
+{
+    const struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
+    const uint64_t limit = pool == NULL ? 0 : cache_limit(pool);
+    return limit > bytes && pool->cached_bytes < limit - limit / LAG_PARTS;
 }
 
 /* Invariant 4: wakes those beside `self` that have to evict. Returns the lowest rank among them. */

@@ -90,6 +90,7 @@ void rb_index_read_page(struct rb_index *index, uint32_t page)
 {
     RB_PAGES_ENTER(&index->pages)
     if (page < index->pages.page_count && index->pages.use[page].away) {
+        index->pages.use[page].was_read = true; /* so it stays (pages_cache.c) */
         (void)rb_pages_fetch(&index->pages, page);
     }
 }

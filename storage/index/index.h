@@ -48,7 +48,6 @@ struct rb_pages_home {
     struct rb_list queue;        /* bulk pages that may leave (pages_cache.c); its owner inits it */
     /* length of the queue; what it may always hold; what it may hold beyond that for now */
     uint64_t queued, cache_pages, more_pages;
-    uint32_t round; /* the time, coarsely */
 };
 /** True if rb_pages_home_trim has work to do. */
 static inline bool rb_pages_home_crowded(const struct rb_pages_home *home)
@@ -56,7 +55,15 @@ static inline bool rb_pages_home_crowded(const struct rb_pages_home *home)
     return home->queued > home->cache_pages + home->more_pages;
 }
 /** Once a turn, never within a call of an index: drops some bulk pages that are not in use. */
-void rb_pages_home_trim(struct rb_pages_home *home, uint64_t now_ns);
+void rb_pages_home_trim(struct rb_pages_home *home);
+/** The number of pages that stay because they were read. */
+static inline uint64_t rb_pages_home_kept(const struct rb_pages_home *home)
+{
+    const uint64_t more = home->queued > home->cache_pages ? home->queued - home->cache_pages : 0;
+    return more < home->more_pages ? more : home->more_pages;
+}
+/** Lets so many of them go. */
+void rb_pages_home_keep_less(struct rb_pages_home *home, uint64_t count);
 /**
  * Reads a dropped page into zeroed memory. *ret_again: one of its copies on disk is bad, so the
  * page has to be written again. An error: the page is lost; always so if `bytes` is NULL, which

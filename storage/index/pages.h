@@ -67,7 +67,6 @@ struct rb_page_use {
     bool huge_split, away;          /* away: only on disk */
     bool stale, bare; /* a hole whose memory is not zero; page without memory in the huge page */
     bool queued, was_read; /* pages_cache.c: in the home's queue; read since the opening */
-    uint32_t left_drops;   /* the home's count of drops before its own */
 };
 
 struct rb_pages {

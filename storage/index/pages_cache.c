@@ -6,20 +6,17 @@
  * 1. A *bulk* page has only large blocks: those of the table by sequence, and full chunks of
  *    postings. Their number grows with the messages. Pages with small blocks, which include the
  *    whole subject tree, are not cached: they stay as long as the home is within its limit.
- * 2. The queue may hold `cache_pages`, and one more for each page that was read, dropped and needed
- *    again, if an addition of MORE_MAX would have kept it. So writing and long scans never make it
- *    longer, and repeated reads do until they hit. The addition halves in about three minutes.
+ * 2. The queue may hold `cache_pages`, and one more for each page that was read for a reader of
+ *    messages, or for the second time. So writing and removing never make it longer. The store's
+ *    cache takes the addition back when it needs the memory.
  * 3. A page is in the queue at most once (use.queued). An entry is checked at the front, and removed
  *    if its page changed or left meanwhile; so every entry ends after two turns without a use.
  */
 #include "storage/index/pages_inside.h"
 
 #define BULK_BYTES 2040u /* smallest block of a bulk page */
-#define ROUND_NS UINT64_C(4000000000)
-#define MORE_MAX 2304u  /* 144 MiB */
-#define DECAY_PARTS 64u /* the addition loses one of these each round */
-#define LOOKS_MAX 256u  /* entries in a call */
-#define DROPS_MAX 32u   /* of which so many may drop their page, some 10 us each */
+#define LOOKS_MAX 256u   /* entries in a call */
+#define DROPS_MAX 32u    /* of which so many may drop their page, some 10 us each */
 
 struct cached {
     struct rb_list link;
@@ -86,8 +83,7 @@ void rb_pages_cache_read(struct rb_pages *pages, uint32_t page)
 {
     struct rb_pages_home *home = pages->home;
     struct rb_page_use *use = &pages->use[page];
-    if (use->was_read && home->more_pages + ((uint32_t)home->drops - use->left_drops) <= MORE_MAX &&
-        home->queued >= home->cache_pages + home->more_pages) {
+    if (use->was_read && home->queued >= home->cache_pages + home->more_pages) {
         home->more_pages++;
     }
     use->was_read = true;
@@ -126,13 +122,14 @@ static void look_at_front(struct rb_pages_home *home)
     dequeue(home, cached);
 }
 
-void rb_pages_home_trim(struct rb_pages_home *home, uint64_t now_ns)
+void rb_pages_home_keep_less(struct rb_pages_home *home, uint64_t count)
 {
-    uint32_t round = (uint32_t)(now_ns / ROUND_NS);
-    if (round != home->round) {
-        home->round = round;
-        home->more_pages -= (home->more_pages + DECAY_PARTS - 1) / DECAY_PARTS;
-    }
+    const uint64_t kept = rb_pages_home_kept(home);
+    home->more_pages = kept > count ? kept - count : 0;
+}
+
+void rb_pages_home_trim(struct rb_pages_home *home)
+{
     uint64_t drops_end = home->drops + DROPS_MAX;
     for (uint32_t looks = 0;
          looks < LOOKS_MAX && home->drops < drops_end && rb_pages_home_crowded(home); looks++) {

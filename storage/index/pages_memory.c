@@ -365,7 +365,6 @@ bool rb_pages_pass(struct rb_pages *pages, uint32_t page)
         bytes = use->idle;
         use->idle = NULL;
         use->away = true;
-        use->left_drops = (uint32_t)pages->home->drops;
         pages->away_count++;
         pages->home->drops++;
         give_memory(pages, page, bytes, true);

@@ -210,18 +210,17 @@ static enum rb_err load(struct rb_msgstore *store, struct store_segment *segment
     if (wait == NULL || wait->waiting) {
         return RB_ERR_BUSY;
     }
-    bool all = segment->packs ||
-               (part == NULL && !segment->shy && reads_in_order(segment, number, entry->place));
+    const uint32_t span = rb_store_span(segment, number, entry->place, entry->bytes);
+    bool all = segment->packs || (part == NULL && !segment->shy &&
+                                  (reads_in_order(segment, number, entry->place) ||
+                                   !rb_store_parts_suffice(segment, number, span)));
     if (block == NULL && (all || why == RB_ERR_FULL)) {
         block = rb_store_load(segment, number);
         waits_in(store, block == NULL ? NULL : &block->waits, wait);
     } else if (block != NULL && !block->failed) { /* the block is being read */
         waits_in(store, &block->waits, wait);
     } else {
-        waits_in(store,
-                 rb_store_part_read(segment, number, entry->place,
-                                    rb_store_span(segment, number, entry->place, entry->bytes)),
-                 wait);
+        waits_in(store, rb_store_part_read(segment, number, entry->place, span), wait);
     }
     return RB_ERR_BUSY;
 }
@@ -241,6 +240,10 @@ static enum rb_err get_from_block(struct store_block *block, const struct rb_ind
                                   struct store_record *ret_record)
 {
     block->touched = true;
+    if (block->cached.queue != QUEUE_NONE) {
+        rb_store_cache_hit(block->segment->store->home, &block->cached,
+                           rb_store_was_checked(block, entry->place));
+    }
     if (block->ahead) {
         block->ahead = false;
         block->segment->store->home->ahead_bytes -= block->cap;
@@ -269,7 +272,7 @@ static enum rb_err get_from(struct rb_msgstore *store, struct store_segment *seg
     } else if (segment->missing) {
         return RB_ERR_CORRUPT;
     } else {
-        part = rb_store_part_of(segment, entry->place,
+        part = rb_store_part_of(segment, number, entry->place,
                                 rb_store_span(segment, number, entry->place, entry->bytes));
         if (part != NULL) {
             err = rb_store_part_record(part, entry->place, entry->seq, ret_record);

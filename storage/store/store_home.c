@@ -62,17 +62,18 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     home->disk = options->disk;
     home->env = options->env;
     home->budget = options->budget;
-    struct rb_list *lists[] = {
-        &home->stores,        &home->busy,   &home->told,      &home->partial,    &home->writes,
-        &home->loads,         &home->clean,  &home->dying,     &home->files,      &home->damages,
-        &home->damages_given, &home->parts,  &home->scanned,   &home->part_loads, &home->fresh,
-        &home->seen,          &home->unseen, &home->discarded, &home->refused,    &home->wiping
-    };
+    struct rb_list *lists[] = { &home->stores,        &home->busy,       &home->told,
+                                &home->partial,       &home->writes,     &home->loads,
+                                &home->dying,         &home->files,      &home->damages,
+                                &home->damages_given, &home->dead_parts, &home->part_loads,
+                                &home->seen,          &home->unseen,     &home->discarded,
+                                &home->refused,       &home->wiping };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
     home->ready_end = &home->ready;
     set_limits(home);
+    rb_store_cache_init(home);
     home->index.cache_pages = o->index_cache_bytes / RB_PAGE_BYTES;
     rb_list_init(&home->index.queue);
     if (home->disk != NULL) {
@@ -102,9 +103,7 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
         &home->stores)) { /* the simulated disk lost its power; nothing is in flight */
         rb_store_free(RB_CONTAINER(home->stores.next, struct rb_msgstore, link));
     }
-    while (!rb_list_empty(&home->dying)) {
-        rb_store_block_free(home, RB_CONTAINER(home->dying.next, struct store_block, link));
-    }
+    rb_store_cache_deinit(home);
     while (home->spare_count > 0) {
         uint8_t *spare = home->spare[--home->spare_count];
         if (home->disk != NULL) {
@@ -113,7 +112,6 @@ void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
             free(spare);
         }
     }
-    rb_store_part_spares_free(home);
     rb_store_fetches_free(home);
     rb_store_discard_step(home, true);
     free_damages(home, &home->damages);
@@ -450,7 +448,7 @@ uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore
     if (home->budget != NULL && home->budget->pool != NULL) {
         set_limits(home);
     }
-    rb_store_evict(home);
+    rb_store_cache_evict(home);
     rb_store_discard_step(home, false);
     rb_store_relieve(home);
     rb_store_rest(home);
@@ -466,15 +464,15 @@ uint32_t rb_msgstore_home_poll(struct rb_msgstore_home *home, struct rb_msgstore
 void rb_msgstore_home_flush(struct rb_msgstore_home *home)
 {
     rb_store_pump(home);
+    rb_store_cache_tell(home);
 }
 
 uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
 {
-    uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_fresh_due(home);
+    uint64_t now_ns = rb_env_now(home->env), due_ns = rb_store_cache_due(home);
     if (!rb_list_empty(&home->damages) || !rb_list_empty(&home->told) || home->ready != NULL ||
-        home->dying_count > 0 || !rb_list_empty(&home->unseen) ||
-        !rb_list_empty(&home->discarded) || rb_pages_home_crowded(&home->index) ||
-        home->relieve_count > 0) {
+        due_ns == 0 || !rb_list_empty(&home->unseen) || !rb_list_empty(&home->discarded) ||
+        rb_pages_home_crowded(&home->index) || home->relieve_count > 0) {
         return now_ns;
     }
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {
@@ -511,11 +509,12 @@ void rb_msgstore_home_stats(const struct rb_msgstore_home *home,
                             struct rb_msgstore_home_stats *ret_stats)
 {
     *ret_stats = (struct rb_msgstore_home_stats){
-        .cache_bytes = home->clean_bytes + home->part_bytes,
+        .cache_bytes = rb_store_cache_bytes(&home->cache),
         .behind_bytes = home->behind_bytes,
         .index_bytes = home->index.bytes,
         .disk_bytes = home->disk_bytes,
         .moving_bytes = home->moving_bytes,
+        .load_bytes = home->load_bytes,
         .loads = home->load_total,
         .writes = home->write_total,
         .write_errors = home->write_errors,

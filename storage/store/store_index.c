@@ -118,7 +118,7 @@ void rb_store_limit_index(struct rb_msgstore_home *home)
 
 void rb_store_relieve(struct rb_msgstore_home *home)
 {
-    rb_pages_home_trim(&home->index, rb_env_now(home->env));
+    rb_pages_home_trim(&home->index);
     for (uint32_t i = 0;
          i < STORES && home->index.bytes > home->index.limit_bytes && !rb_list_empty(&home->stores);
          i++) {

@@ -14,6 +14,7 @@
  *   store_rest.c        memory of idle stores       store_stage.c    records ahead of the index
  *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
  *   store_fetch.c       index pages for gets        store_wipe.c     copies of erased messages
+ *   store_cache.c       what stays in memory        frames.c         memory for what is read
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -38,17 +39,17 @@
 #include "storage/index/rest.h"
 #include "storage/store/checkpoint.h"
 #include "storage/store/segment.h"
+#include "storage/store/store_cache.h"
 
 /* longest name of a store's file, without a suffix like ".damaged1" */
 #define STORE_FILE_BYTES 32u
 #define STORE_DIRECTORY_BYTES (RB_MSGSTORE_DIRECTORY_MAX + 1)
 #define STORE_NAME_BYTES (STORE_DIRECTORY_BYTES + STORE_FILE_BYTES + 16) /* with a suffix */
 #define STORE_BLOCK_BYTES (256u << 10)
-#define STORE_PART_BYTES 4096u /* memory for the pages of one message, unless it needs more */
-#define STORE_PART_CHAINS 4096u
-#define STORE_FILES_MAX 256u /* files open at once, all stores of a home */
-#define STORE_SPARE_MAX 32u  /* blocks kept for reuse */
-#define STORE_WRITES_MAX 32u /* writes in flight */
+#define STORE_AHEAD_PARTS 16u /* of cache_max: read ahead, and not requested yet */
+#define STORE_FILES_MAX 256u  /* files open at once, all stores of a home */
+#define STORE_SPARE_MAX 32u   /* blocks kept for reuse */
+#define STORE_WRITES_MAX 32u  /* writes in flight */
 #define STORE_LOADS_MAX 64u
 #define STORE_PART_LOADS_MAX 128u
 #define STORE_FETCHES 32u /* index pages being read */
@@ -87,7 +88,8 @@ enum store_block_state {
 
 /** A part of a segment in memory. All offsets but `start` are relative to it. */
 struct store_block {
-    struct rb_list link; /* in a list of the home: writes, loads, clean, dying */
+    struct rb_list link;        /* in a list of the home: writes, loads, dying */
+    struct store_cached cached; /* in the cache while BLOCK_CLEAN */
     struct store_segment *segment;
     enum store_block_state state;
     uint32_t number, start;  /* number and offset in its segment */
@@ -98,20 +100,19 @@ struct store_block {
     uint32_t redo, redo_end; /* range that changed after it was written; redo_end 0: none */
     uint32_t flight_end;
     uint32_t tries;
-    uint64_t loaded_turn;
-    uint64_t clean_ns; /* BLOCK_CLEAN since then, or since the clock algorithm last passed */
 
-    bool closed;          /* accepts no more records */
-    bool touched;         /* used since the clock algorithm last passed */
-    bool needed;          /* the store itself waits for it */
-    bool failed;          /* reading it failed */
-    bool unread;          /* no message of it was requested since it was loaded */
-    bool next;            /* loaded for a reader that was in the previous block */
-    bool ahead;           /* counts in ahead_bytes: read ahead, and not requested yet */
-    bool mapped;          /* `bytes` is from rb_rest_map() */
-    bool redoing;         /* the write in flight is for `redo` */
-    uint8_t *bytes;       /* of a tail: through rb_store_block_bytes() */
-    struct rb_rest *rest; /* NULL: `bytes` has its content */
+    bool closed;                     /* accepts no more records */
+    bool touched;                    /* a message of it was requested */
+    bool needed;                     /* the store itself waits for it */
+    bool failed;                     /* reading it failed */
+    bool unread;                     /* no message of it was requested since it was loaded */
+    bool next;                       /* loaded for a reader that was in the previous block */
+    bool ahead;                      /* counts in ahead_bytes: read ahead, and not requested yet */
+    bool mapped;                     /* `bytes` is from rb_rest_map() */
+    bool redoing;                    /* the write in flight is for `redo` */
+    uint8_t *bytes;                  /* of a tail: through rb_store_block_bytes() */
+    struct rb_frames_region *region; /* of `bytes`, if the block was loaded */
+    struct rb_rest *rest;            /* NULL: `bytes` has its content */
     /* its bytes as in the file, during a read or write; NULL: the same as `bytes` */
     uint8_t *packed;
     uint32_t packed_cap;
@@ -144,8 +145,11 @@ struct store_segment {
     uint32_t block_count, block_cap;
     uint32_t *starts;
     struct store_block **blocks; /* NULL: not in memory */
-    struct rb_list parts;        /* parts of blocks that are not in memory (store_parts.c) */
-    uint32_t asked_end;          /* end of the message last read from a part; 0: none */
+    /* parts of blocks that are not in memory (store_parts.c): read; to be read; both, by block */
+    struct rb_list parts, part_loads;
+    struct store_part **part_chains;
+    uint32_t part_chain_count;
+    uint32_t asked_end; /* end of the message last read from a part; 0: none */
     /* block that accepts records; NULL: the next record begins a new block */
     struct store_block *tail;
     bool sealed; /* accepts no new messages */
@@ -352,8 +356,7 @@ struct rb_msgstore_home {
     struct rb_list seen, unseen; /* all stores: whether store_rest.c has looked in this round */
     uint64_t round_ns;           /* when its next round begins */
     struct rb_list writes, loads, dying, files;
-    /* blocks in state BLOCK_CLEAN, by clean_ns; fresh: not requested yet */
-    struct rb_list clean, fresh;
+    struct store_cache cache;
     struct rb_list damages, damages_given;
     struct rb_list discarded; /* store_discard.c */
     uint32_t damage_count, dying_count;
@@ -362,7 +365,7 @@ struct rb_msgstore_home {
     uint32_t work_given; /* bytes that compaction may move in this turn */
     uint32_t work_bytes; /* what is left of them */
     uint32_t pack_bytes; /* bytes that may still be compressed in this turn */
-    uint64_t clean_bytes, behind_bytes, moving_bytes, disk_bytes;
+    uint64_t behind_bytes, moving_bytes, disk_bytes;
     uint64_t cache_max, behind_max; /* those of the options, as far as the budget allows now */
     uint32_t store_count;
     uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */
@@ -370,18 +373,16 @@ struct rb_msgstore_home {
     uint8_t *page_room;         /* aligned memory for one page; NULL without a disk */
     uint64_t index_stalls;      /* pages that were read while the shard stood still */
     struct store_fetch fetches[STORE_FETCHES];
-    uint64_t load_total, write_total, write_errors, checkpoints;
+    uint64_t load_total, load_bytes, write_total, write_errors, checkpoints;
     bool disk_full;
     bool ending;       /* the simulated disk may have lost power, which closes its files */
     uint64_t retry_ns; /* writes wait until then; 0: no wait */
     uint8_t *spare[STORE_SPARE_MAX];
     uint32_t spare_count;
-    struct store_part *part_chains[STORE_PART_CHAINS], *part_spares;
-    struct rb_list part_loads;     /* parts to be read */
-    struct rb_list scanned, parts; /* parts in memory: read ahead; read for a waiting caller */
-    uint32_t part_load_count, part_spare_count;
-    uint64_t part_bytes, scan_bytes; /* bytes of all parts; of those read ahead */
-    uint64_t ahead_bytes;            /* bytes read ahead and not requested yet, including blocks */
+    struct rb_list part_loads; /* parts to be read */
+    struct rb_list dead_parts; /* parts of segments that were freed */
+    uint32_t part_load_count;
+    uint64_t ahead_bytes; /* bytes read ahead and not requested yet, including blocks */
     struct rb_msgstore_wait *ready, **ready_end;
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX]; /* subject of a message being removed */
     struct rb_msgstore_event events[RB_MSGSTORE_EVENTS_MAX];
@@ -439,9 +440,9 @@ void rb_store_segment_free(struct store_segment *segment);
 /** Begins a new block of `cap` bytes at the end of the segment. */
 RB_MUST_CHECK enum rb_err rb_store_block_begin(struct store_segment *segment, uint32_t cap,
                                                struct store_block **ret_block);
-/** Allocates block `number`, which is in no list. NULL: refused. */
+/** Allocates block `number`, which is in no list; `loads`: to read it. NULL: refused. */
 struct store_block *rb_store_block_take(struct store_segment *segment, uint32_t number,
-                                        uint32_t cap);
+                                        uint32_t cap, bool loads);
 /** Allocates aligned memory for reads and writes. NULL: refused. */
 uint8_t *rb_store_memory_take(struct rb_msgstore_home *home, uint32_t bytes);
 void rb_store_memory_give(struct rb_msgstore_home *home, uint8_t *ptr, uint32_t bytes);
@@ -522,10 +523,7 @@ void rb_store_pack_end(struct rb_msgstore_home *home, struct store_block *block)
 
 /* queues the write if wanted or redo need one */
 void rb_store_block_changed(struct store_block *block);
-/** When rb_store_evict can drop blocks that were never requested; UINT64_MAX: never. */
-uint64_t rb_store_fresh_due(const struct rb_msgstore_home *home);
 void rb_store_pump(struct rb_msgstore_home *home);
-void rb_store_evict(struct rb_msgstore_home *home);
 void rb_store_block_completed(struct rb_msgstore_home *home, struct store_block *block);
 void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segment *segment);
 /** The segment's open file. NULL: it is being opened, or has to wait. */
@@ -553,6 +551,13 @@ static inline bool rb_store_block_there(const struct store_block *block)
 {
     return block != NULL && block->state != BLOCK_LOADING && block->state != BLOCK_LOAD_QUEUED &&
            !block->failed;
+}
+/** True if the record at `offset` of a loaded block was verified, and so has been read before. */
+static inline bool rb_store_was_checked(const struct store_block *block, uint32_t offset)
+{
+    const uint32_t bit = (offset - block->start) / 8;
+    return block->checked != NULL && bit < block->cap / 8 &&
+           (block->checked[bit / 64] >> bit % 64 & 1) != 0;
 }
 /** Starts to read a block that is not in memory; NULL: no memory now. */
 struct store_block *rb_store_load(struct store_segment *segment, uint32_t number);
@@ -592,8 +597,8 @@ void rb_store_resized(struct store_segment *segment);
 /* ---- store_parts.c ---- */
 
 /** A part with these bytes of a file, read or being read; NULL: none. */
-struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_t offset,
-                                    uint32_t bytes);
+struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_t number,
+                                    uint32_t offset, uint32_t bytes);
 /**
  * The record in a part. RB_ERR_BUSY: not read yet; RB_ERR_IO: unreadable; RB_ERR_FULL,
  * RB_ERR_CORRUPT: as for a block.
@@ -604,7 +609,10 @@ RB_MUST_CHECK enum rb_err rb_store_part_record(struct store_part *part, uint32_t
 struct rb_msgstore_wait **rb_store_part_read(struct store_segment *segment, uint32_t number,
                                              uint32_t offset, uint32_t bytes);
 void rb_store_parts_pump(struct rb_msgstore_home *home);
-void rb_store_parts_evict(struct rb_msgstore_home *home);
+/** False if the whole block is to be read, rather than so many more bytes of it. */
+bool rb_store_parts_suffice(const struct store_segment *segment, uint32_t number, uint32_t bytes);
+/** Frees the part of this entry. Call only within a poll. */
+void rb_store_part_drop(struct store_cached *cached);
 void rb_store_part_completed(struct rb_msgstore_home *home, struct rb_disk_op *op);
 /** Ends reads of the segment's file and all waits for them, whose owners may call again. */
 void rb_store_parts_shed(struct store_segment *segment);
@@ -615,9 +623,10 @@ void rb_store_parts_shed(struct store_segment *segment);
 bool rb_store_parts_drop(struct store_segment *segment, uint32_t number);
 /** Removes a wait for a part; false: it does not wait for one of the segment. */
 bool rb_store_parts_unwait(struct store_segment *segment, const struct rb_msgstore_wait *wait);
-/** Frees all parts of a segment, of which none is being read. Call only within a poll. */
+/** Ends all parts of a segment, of which none is being read. Call only within a poll. */
 void rb_store_parts_free(struct store_segment *segment);
-void rb_store_part_spares_free(struct rb_msgstore_home *home);
+/** Frees so many of those at most. Call only within a poll. */
+void rb_store_parts_bury(struct rb_msgstore_home *home, uint32_t count);
 
 /* ---- store_mend.c ---- */
 

@@ -1,5 +1,4 @@
-/* store_io.c - reads and writes blocks, opens and closes files, and decides which blocks stay in
- * memory.
+/* store_io.c - reads and writes blocks, and opens and closes files.
  *
  * 1. A block has one operation at a time; the bytes lent to it (up to flight_end, or all) do not
  *    change meanwhile.
@@ -7,15 +6,13 @@
  *    matter.
  * 3. A failed read is repeated, then done message by message (store_parts.c); a message that is
  *    still unreadable is damaged.
- * 4. Only rb_store_evict drops blocks, at the beginning of a poll.
+ * 4. Only rb_store_cache_evict evicts blocks, at the beginning of a poll.
  */
 #include <string.h>
 
 #include "storage/store/store_inside.h"
 
 #define LOOKED_AT_MAX 64u
-#define FRESH_NS UINT64_C(4000000000)
-#define FREED_MIN 8u /* blocks freed in a poll; more if many wait */
 
 /* ---- files ---- */
 
@@ -155,13 +152,12 @@ void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segm
 
 static void make_clean(struct rb_msgstore_home *home, struct store_block *block)
 {
-    bool fresh = block->closed && block->checked == NULL && !block->touched;
+    const enum store_queue queue = block->checked != NULL             ? QUEUE_COLD
+                                   : block->closed && !block->touched ? QUEUE_FRESH
+                                                                      : QUEUE_USED;
     rb_list_remove(&block->link);
-    rb_list_append(fresh ? &home->fresh : &home->clean, &block->link);
-    home->clean_bytes += block->cap;
+    rb_store_cache_add(home, &block->cached, block->cap, queue);
     block->state = BLOCK_CLEAN;
-    block->clean_ns = rb_env_now(home->env);
-    block->touched = !fresh;
 }
 
 void rb_store_block_changed(struct store_block *block)
@@ -170,9 +166,7 @@ void rb_store_block_changed(struct store_block *block)
     if (block->segment->store->memory || block->op.in_flight) {
         return;
     }
-    if (block->state == BLOCK_CLEAN) {
-        home->clean_bytes -= block->cap;
-    }
+    rb_store_cache_remove(home, &block->cached);
     rb_list_remove(&block->link);
     if (block->wanted > block->written || block->redo_end > 0) {
         block->state = BLOCK_WRITE_QUEUED;
@@ -307,6 +301,7 @@ static void loaded(struct rb_msgstore_home *home, struct store_block *block)
         return;
     }
     home->load_total++;
+    home->load_bytes += block->cap;
     if (block->op.err != RB_OK) {
         block->failed = true;
         segment->shy = true;
@@ -320,7 +315,6 @@ static void loaded(struct rb_msgstore_home *home, struct store_block *block)
     }
     make_clean(home, block);
     block->unread = true;
-    block->loaded_turn = home->turn;
     if (block->needed) {
         rb_store_wake(segment->store);
     }
@@ -369,12 +363,11 @@ struct store_block *rb_store_load(struct store_segment *segment, uint32_t number
 {
     struct rb_msgstore_home *home = segment->store->home;
     uint32_t len = rb_store_block_len(segment, number);
-    struct store_block *block = rb_store_block_take(segment, number, len);
+    struct store_block *block = rb_store_block_take(segment, number, len, true);
     if (block == NULL) {
         return NULL;
     }
-    block->checked = rb_alloc(home->budget, (size_t)(block->cap / 8 + 63) / 64 * 8);
-    if (block->checked == NULL || (segment->packs && !rb_store_pack_reserve(block))) {
+    if (segment->packs && !rb_store_pack_reserve(block)) {
         rb_store_block_free(home, block);
         return NULL;
     }
@@ -435,54 +428,6 @@ struct store_block *rb_store_need(struct store_segment *segment, uint32_t number
 }
 
 /* ---- once a turn ---- */
-
-static struct store_block *first_block(const struct rb_list *list)
-{
-    return rb_list_empty(list) ? NULL : RB_CONTAINER(list->next, struct store_block, link);
-}
-
-static struct store_block *longest_clean(const struct rb_msgstore_home *home)
-{
-    struct store_block *clean = first_block(&home->clean), *fresh = first_block(&home->fresh);
-    return clean == NULL || (fresh != NULL && fresh->clean_ns < clean->clean_ns) ? fresh : clean;
-}
-
-uint64_t rb_store_fresh_due(const struct rb_msgstore_home *home)
-{
-    const struct store_block *block = first_block(&home->fresh);
-    /* later, so that several are dropped at once */
-    return block == NULL ? UINT64_MAX : block->clean_ns + FRESH_NS + FRESH_NS / 8;
-}
-
-/* Written blocks stay in memory for readers while there is room, for FRESH_NS; longer once a reader
- * has used them. */
-void rb_store_evict(struct rb_msgstore_home *home)
-{
-    rb_store_parts_evict(home);
-    /* Freeing memory takes longer than anything else here. */
-    for (uint32_t n = FREED_MIN + home->dying_count / 16; n > 0 && home->dying_count > 0; n--) {
-        home->dying_count--;
-        rb_store_block_free(home, RB_CONTAINER(home->dying.next, struct store_block, link));
-    }
-    uint64_t now_ns = rb_env_now(home->env);
-    for (uint32_t tries = 0; tries < 4 * LOOKED_AT_MAX; tries++) {
-        bool many = home->clean_bytes + home->part_bytes > home->cache_max;
-        struct store_block *block = many ? longest_clean(home) : first_block(&home->fresh);
-        if (block == NULL || (!many && block->clean_ns + FRESH_NS > now_ns)) {
-            break;
-        }
-        bool new = block->loaded_turn == home->turn; /* the waiting readers use it in this turn */
-        if (block->touched || new) {
-            rb_list_remove(&block->link);
-            rb_list_append(&home->clean, &block->link);
-            block->clean_ns = now_ns;
-            block->touched = false;
-        } else {
-            rb_store_block_drop(block);
-        }
-    }
-    home->turn++;
-}
 
 /* If more than half of the allowed bytes wait for the disk, writes blocks that are not full as
  * well. */
@@ -563,7 +508,7 @@ enum rb_err rb_store_record(struct store_block *block, uint32_t offset, uint64_t
     if (at >= block->used) {
         return RB_ERR_CORRUPT;
     }
-    bool good = block->checked == NULL || (block->checked[bit / 64] >> bit % 64 & 1) != 0;
+    bool good = block->checked == NULL || rb_store_was_checked(block, offset);
     const uint8_t *bytes = rb_store_block_bytes(block->segment->store->home, block);
     enum rb_err err = rb_store_record_in(block->segment, rb_slice_of(bytes + at, block->used - at),
                                          offset, seq, good, ret_record);

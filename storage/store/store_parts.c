@@ -5,42 +5,37 @@
  *
  * 1. A part has the pages of one message, and is found by the first of them. It also serves other
  *    messages on its pages. Parts may overlap; a block in memory takes precedence.
- * 2. Parts that were read ahead are dropped soon after their use, since most are needed once: so a
- *    search for few messages among many evicts nothing from the cache, and reuses its memory.
- *    Before their use they stay, unless the clock algorithm passes twice. Other parts have their
- *    own share of the cache, and may use the space that blocks leave.
- * 3. Data read ahead takes at most half of that. Beyond it, readers read only what they need now.
+ * 2. Once the parts of a block would take WHOLE_BYTES, the whole block is read, if the cache has room
+ *    and the store fits into it. So such a store takes few reads, and at most a sixteenth of it is
+ *    read twice.
+ * 3. Data read ahead is bounded. Beyond that, readers read only what they need now.
  * 4. Parts are freed only within a poll, so slices of them are valid as long as those of blocks.
  */
 #include <string.h>
 
 #include "storage/store/store_inside.h"
 
-#define SHARE 8u /* parts may use 1 / SHARE of the cache */
 /* requested messages of one block from which on reading the whole block costs less */
 #define WHOLE_MESSAGES 8u
-#define SPARE_MAX 256u
+#define WHOLE_BYTES (STORE_BLOCK_BYTES / 16)
 #define LOOKED_AT_MAX 256u
 
 enum part_state { PART_QUEUED, PART_READING, PART_THERE };
 
 struct store_part {
-    struct rb_list link;       /* in home->part_loads, scanned or parts; in none while it is read */
-    struct rb_list of_segment; /* in segment->parts */
-    struct store_part *next;   /* in the same hash chain */
+    struct store_cached cached; /* PART_THERE */
+    struct rb_list link;        /* PART_QUEUED: in home->part_loads */
+    struct rb_list of_segment;  /* in segment->part_loads, then parts, then home->dead_parts */
+    struct store_part *next;    /* of the same block */
     struct store_segment *segment;
     uint32_t number;     /* number of its block */
     uint32_t begin, end; /* in the segment's file, whole pages */
-    uint32_t cap;        /* size of `bytes` */
     uint32_t tries;
+    uint32_t asked; /* offset of the message that was last requested; 0: none */
     enum part_state state;
-    bool scanned; /* requested by rb_msgstore_read_ahead() */
-    bool ahead;   /* and no message of it was requested yet */
-    bool asked;   /* a message was requested after the read */
-    bool touched; /* another request since the clock algorithm last passed */
-    bool failed;  /* the pages cannot be read */
-    uint64_t read_turn;
-    uint8_t *bytes;
+    bool ahead;  /* requested by rb_msgstore_read_ahead(), and no message of it yet */
+    bool failed; /* the pages cannot be read */
+    struct rb_frame frame;
     struct rb_msgstore_wait *waits;
     struct rb_disk_op op;
 };
@@ -52,140 +47,88 @@ static uint32_t page_of(uint32_t offset)
     return offset / RB_DISK_ALIGN * RB_DISK_ALIGN;
 }
 
-static struct store_part **chain_of(const struct store_segment *segment, uint32_t page)
+static struct store_part *first_of(const struct store_segment *segment, uint32_t number)
 {
-    const struct rb_msgstore *store = segment->store;
-    uint64_t key = rb_store_place_key(store->seed, segment->serial, page);
-    return &store->home->part_chains[key % STORE_PART_CHAINS];
+    return number < segment->part_chain_count ? segment->part_chains[number] : NULL;
 }
 
-struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_t offset,
-                                    uint32_t bytes)
+struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_t number,
+                                    uint32_t offset, uint32_t bytes)
 {
     uint32_t page = page_of(offset);
-    struct store_part *part = *chain_of(segment, page);
-    while (part != NULL && !(part->segment == segment && part->begin == page &&
-                             (uint64_t)offset + bytes <= part->end)) {
+    struct store_part *part = first_of(segment, number);
+    while (part != NULL && !(part->begin == page && (uint64_t)offset + bytes <= part->end)) {
         part = part->next;
     }
     return part;
 }
 
+bool rb_store_parts_suffice(const struct store_segment *segment, uint32_t number, uint32_t bytes)
+{
+    const struct rb_msgstore *const store = segment->store;
+    uint64_t sum = (uint64_t)bytes + RB_DISK_ALIGN;
+    for (const struct store_part *part = first_of(segment, number);
+         part != NULL && sum < WHOLE_BYTES; part = part->next) {
+        sum += part->end - part->begin;
+    }
+    return sum < WHOLE_BYTES || !rb_budget_could_cache(store->home->budget, store->live_bytes);
+}
+
 /* ---- memory ---- */
-
-static uint64_t share_of(const struct rb_msgstore_home *home)
-{
-    return home->cache_max / SHARE;
-}
-
-/* Allocates a part with room for `bytes`. Most have the same small size, and are reused. */
-static struct store_part *take_part(struct rb_msgstore_home *home, uint32_t bytes)
-{
-    struct store_part *part = home->part_spares;
-    if (bytes <= STORE_PART_BYTES && part != NULL) {
-        home->part_spares = part->next;
-        home->part_spare_count--;
-        *part = (struct store_part){ .bytes = part->bytes, .cap = part->cap };
-        return part;
-    }
-    part = rb_alloc(home->budget, sizeof(*part));
-    if (part == NULL) {
-        return NULL;
-    }
-    part->cap = bytes <= STORE_PART_BYTES ? STORE_PART_BYTES : bytes;
-    part->bytes = rb_store_memory_take(home, part->cap);
-    if (part->bytes == NULL) {
-        rb_free(home->budget, part, sizeof(*part));
-        return NULL;
-    }
-    return part;
-}
-
-static void give_part(struct rb_msgstore_home *home, struct store_part *part)
-{
-    rb_store_memory_give(home, part->bytes, part->cap);
-    rb_free(home->budget, part, sizeof(*part));
-}
-
-void rb_store_part_spares_free(struct rb_msgstore_home *home)
-{
-    while (home->part_spares != NULL) {
-        struct store_part *part = home->part_spares;
-        home->part_spares = part->next;
-        give_part(home, part);
-    }
-}
 
 /* Call when a part that was read ahead is requested. */
 static void end_ahead(struct rb_msgstore_home *home, struct store_part *part)
 {
-    home->ahead_bytes -= part->ahead ? part->cap : 0;
+    home->ahead_bytes -= part->ahead ? part->end - part->begin : 0;
     part->ahead = false;
 }
 
-/* Frees a part without waits that is not being read. */
+/* Frees a part that its segment no longer finds. */
+static void give_part(struct rb_msgstore_home *home, struct store_part *part)
+{
+    rb_assert(!part->op.in_flight && part->waits == NULL);
+    end_ahead(home, part);
+    rb_store_cache_remove(home, &part->cached);
+    rb_list_remove(&part->link);
+    rb_list_remove(&part->of_segment);
+    rb_store_cache_give(home, part->frame, part->end - part->begin, sizeof(*part));
+    rb_free(home->budget, part, sizeof(*part));
+}
+
+/* Frees a part that is not being read; its readers may ask again. */
 static void free_part(struct store_part *part)
 {
     struct rb_msgstore_home *home = part->segment->store->home;
-    rb_assert(!part->op.in_flight && part->waits == NULL);
-    end_ahead(home, part);
-    struct store_part **at = chain_of(part->segment, part->begin);
+    struct store_part **at = &part->segment->part_chains[part->number];
     while (*at != part) {
         at = &(*at)->next;
     }
     *at = part->next;
-    rb_list_remove(&part->link);
-    rb_list_remove(&part->of_segment);
-    home->part_bytes -= part->cap;
-    home->scan_bytes -= part->scanned ? part->cap : 0;
-    if (part->cap == STORE_PART_BYTES && home->part_spare_count < SPARE_MAX) {
-        part->next = home->part_spares;
-        home->part_spares = part;
-        home->part_spare_count++;
-    } else {
-        give_part(home, part);
-    }
+    rb_store_end_waits(home, &part->waits);
+    give_part(home, part);
+}
+
+void rb_store_part_drop(struct store_cached *cached)
+{
+    free_part(RB_CONTAINER(cached, struct store_part, cached));
 }
 
 void rb_store_parts_free(struct store_segment *segment)
 {
-    while (!rb_list_empty(&segment->parts)) {
-        struct store_part *part = RB_CONTAINER(segment->parts.next, struct store_part, of_segment);
-        rb_store_end_waits(segment->store->home, &part->waits);
-        free_part(part);
+    struct rb_msgstore_home *home = segment->store->home;
+    while (!rb_list_empty(&segment->part_loads)) {
+        free_part(RB_CONTAINER(segment->part_loads.next, struct store_part, of_segment));
     }
+    rb_list_splice(&home->dead_parts, &segment->parts); /* there may be millions in all */
+    rb_free(home->budget, segment->part_chains,
+            segment->part_chain_count * sizeof(*segment->part_chains));
 }
 
-/* True if there are too many parts of this kind (invariant 2). */
-static bool are_many(const struct rb_msgstore_home *home, bool scanned)
+void rb_store_parts_bury(struct rb_msgstore_home *home, uint32_t count)
 {
-    uint64_t others = home->part_bytes - home->scan_bytes;
-    return scanned
-               ? home->scan_bytes > home->ahead_bytes + share_of(home) / SHARE
-               : others > share_of(home) && home->part_bytes + home->clean_bytes > home->cache_max;
-}
-
-static void evict(struct rb_msgstore_home *home, struct rb_list *parts, bool scanned)
-{
-    struct rb_list *item;
-    for (uint32_t looked = 0;
-         are_many(home, scanned) && looked < LOOKED_AT_MAX && (item = rb_list_pop(parts)) != NULL;
-         looked++) {
-        struct store_part *part = RB_CONTAINER(item, struct store_part, link);
-        bool new = part->read_turn == home->turn; /* the waiting readers use it in this turn */
-        if (part->touched || new) {
-            part->touched = part->touched && new;
-            rb_list_append(parts, &part->link);
-        } else {
-            free_part(part);
-        }
+    for (; count > 0 && !rb_list_empty(&home->dead_parts); count--) {
+        give_part(home, RB_CONTAINER(home->dead_parts.next, struct store_part, of_segment));
     }
-}
-
-void rb_store_parts_evict(struct rb_msgstore_home *home)
-{
-    evict(home, &home->scanned, true);
-    evict(home, &home->parts, false);
 }
 
 /* ---- reading ---- */
@@ -196,11 +139,17 @@ static struct store_part *begin_part(struct store_segment *segment, uint32_t num
     struct rb_msgstore_home *home = segment->store->home;
     uint32_t begin = page_of(offset);
     uint32_t end = page_of(offset + bytes + RB_DISK_ALIGN - 1); /* a block ends with a page */
-    struct store_part *part = take_part(home, end - begin);
-    if (part == NULL) {
+    if (!RB_GROW_TO(home->budget, segment->part_chains, segment->part_chain_count,
+                    segment->block_count, number)) {
         return NULL;
     }
-    struct store_part **chain = chain_of(segment, begin);
+    struct store_part *part = rb_alloc(home->budget, sizeof(*part));
+    if (part == NULL || !rb_store_cache_take(home, end - begin, sizeof(*part), &part->frame)) {
+        rb_free(home->budget, part, sizeof(*part));
+        return NULL;
+    }
+    struct store_part **chain = &segment->part_chains[number];
+    part->cached.is_part = true;
     part->segment = segment;
     part->number = number;
     part->begin = begin;
@@ -208,9 +157,8 @@ static struct store_part *begin_part(struct store_segment *segment, uint32_t num
     part->next = *chain;
     *chain = part;
     rb_list_append(&home->part_loads, &part->link);
-    rb_list_append(&segment->parts, &part->of_segment);
+    rb_list_append(&segment->part_loads, &part->of_segment);
     rb_store_own(home, &part->op, STORE_OP_PART);
-    home->part_bytes += part->cap;
     return part;
 }
 
@@ -218,7 +166,7 @@ struct rb_msgstore_wait **rb_store_part_read(struct store_segment *segment, uint
                                              uint32_t offset, uint32_t bytes)
 {
     struct rb_msgstore_home *home = segment->store->home;
-    struct store_part *part = rb_store_part_of(segment, offset, bytes);
+    struct store_part *part = rb_store_part_of(segment, number, offset, bytes);
     part = part == NULL ? begin_part(segment, number, offset, bytes) : part;
     if (part == NULL) {
         return NULL;
@@ -239,7 +187,7 @@ static bool start_part(struct rb_msgstore_home *home, struct store_part *part)
     if (file == NULL) {
         return true;
     }
-    if (rb_disk_read(home->disk, &part->op, file, part->begin, part->bytes,
+    if (rb_disk_read(home->disk, &part->op, file, part->begin, part->frame.bytes,
                      part->end - part->begin) != RB_OK) {
         return false;
     }
@@ -260,7 +208,6 @@ void rb_store_parts_pump(struct rb_msgstore_home *home)
         next = at->next;
         if (rb_store_block_there(part->segment->blocks[part->number])) {
             /* The whole block is in memory meanwhile, and may be in a write just now. */
-            rb_store_end_waits(home, &part->waits);
             free_part(part);
         } else if (home->part_load_count >= STORE_PART_LOADS_MAX || looked++ >= LOOKED_AT_MAX ||
                    !start_part(home, part)) {
@@ -290,11 +237,12 @@ void rb_store_part_completed(struct rb_msgstore_home *home, struct rb_disk_op *o
     rb_store_end_waits(home, &part->waits);
     part->failed = op->err != RB_OK;
     part->state = PART_THERE;
-    part->read_turn = home->turn;
-    part->touched = part->ahead;
-    rb_list_append(part->scanned ? &home->scanned : &home->parts, &part->link);
+    home->load_bytes += part->end - part->begin;
+    rb_list_remove(&part->of_segment);
+    rb_list_append(&segment->parts, &part->of_segment);
+    rb_store_cache_add(home, &part->cached, part->end - part->begin, QUEUE_COLD);
     uint32_t got = part->failed ? 0 : (uint32_t)op->size;
-    memset(part->bytes + got, 0, part->end - part->begin - got);
+    memset(part->frame.bytes + got, 0, part->end - part->begin - got);
 }
 
 enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset, uint64_t seq,
@@ -308,9 +256,10 @@ enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset, uint6
         return RB_ERR_IO;
     }
     end_ahead(segment->store->home, part);
-    part->touched = part->asked;
-    part->asked = true;
-    struct rb_slice bytes = rb_slice_of(part->bytes + (offset - part->begin), part->end - offset);
+    rb_store_cache_hit(segment->store->home, &part->cached, offset <= part->asked);
+    part->asked = offset;
+    struct rb_slice bytes =
+        rb_slice_of(part->frame.bytes + (offset - part->begin), part->end - offset);
     enum rb_err err = rb_store_record_in(segment, bytes, offset, seq, false, ret_record);
     segment->asked_end = err == RB_OK ? offset + ret_record->bytes : 0;
     return err;
@@ -345,7 +294,18 @@ static void read_wants(const struct want *wants, uint32_t count)
 {
     struct store_segment *segment = wants->segment;
     struct rb_msgstore_home *home = segment->store->home;
-    if (segment->packs || (count >= WHOLE_MESSAGES && !segment->shy)) {
+    uint32_t bytes = 0; /* of their pages, but for one */
+    for (uint32_t i = 0; i < count; i++) {
+        if (rb_store_part_of(segment, wants->number, wants[i].offset, wants[i].bytes) == NULL) {
+            bytes += wants[i].bytes + (bytes > 0 ? RB_DISK_ALIGN : 0);
+        }
+    }
+    if (bytes == 0) {
+        return;
+    }
+    if (segment->packs ||
+        (!segment->shy &&
+         (count >= WHOLE_MESSAGES || !rb_store_parts_suffice(segment, wants->number, bytes)))) {
         struct store_block *block = rb_store_load(segment, wants->number);
         if (block != NULL) {
             block->ahead = true;
@@ -354,15 +314,14 @@ static void read_wants(const struct want *wants, uint32_t count)
         return;
     }
     for (uint32_t i = 0; i < count; i++) {
-        if (rb_store_part_of(segment, wants[i].offset, wants[i].bytes) != NULL) {
+        if (rb_store_part_of(segment, wants->number, wants[i].offset, wants[i].bytes) != NULL) {
             continue;
         }
         struct store_part *part =
             begin_part(segment, wants->number, wants[i].offset, wants[i].bytes);
         if (part != NULL) {
-            part->ahead = part->scanned = true;
-            home->ahead_bytes += part->cap;
-            home->scan_bytes += part->cap;
+            part->ahead = true;
+            home->ahead_bytes += part->end - part->begin;
         }
     }
 }
@@ -373,7 +332,7 @@ static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32
     const struct rb_msgstore_home *home = store->home;
     struct want wants[WHOLE_MESSAGES], want;
     uint32_t at = 0, held = 0;
-    for (; at < count && home->ahead_bytes <= share_of(home) / 2; at++) {
+    for (; at < count && home->ahead_bytes <= home->cache_max / STORE_AHEAD_PARTS; at++) {
         if (rb_store_fetch(store, seqs[at], true) != NULL) {
             break;
         }
@@ -425,7 +384,7 @@ void rb_msgstore_read_ahead(struct rb_msgstore *store, struct rb_msgstore_ahead 
 void rb_store_parts_shed(struct store_segment *segment)
 {
     struct rb_list *next;
-    for (struct rb_list *at = segment->parts.next; at != &segment->parts; at = next) {
+    for (struct rb_list *at = segment->part_loads.next; at != &segment->part_loads; at = next) {
         struct store_part *part = RB_CONTAINER(at, struct store_part, of_segment);
         next = at->next;
         rb_store_end_waits(segment->store->home, &part->waits);
@@ -438,14 +397,11 @@ void rb_store_parts_shed(struct store_segment *segment)
 bool rb_store_parts_drop(struct store_segment *segment, uint32_t number)
 {
     bool all = true;
-    struct rb_list *next;
-    for (struct rb_list *at = segment->parts.next; at != &segment->parts; at = next) {
-        struct store_part *part = RB_CONTAINER(at, struct store_part, of_segment);
-        next = at->next;
-        if (part->number == number && part->state == PART_READING) {
+    for (struct store_part *part = first_of(segment, number), *next; part != NULL; part = next) {
+        next = part->next;
+        if (part->state == PART_READING) {
             all = false;
-        } else if (part->number == number) {
-            rb_store_end_waits(segment->store->home, &part->waits);
+        } else {
             free_part(part);
         }
     }
@@ -454,8 +410,8 @@ bool rb_store_parts_drop(struct store_segment *segment, uint32_t number)
 
 bool rb_store_parts_unwait(struct store_segment *segment, const struct rb_msgstore_wait *wait)
 {
-    for (struct rb_list *at = segment->parts.next; at != &segment->parts; at = at->next) {
-        if (rb_store_unlink_wait(&RB_CONTAINER(at, struct store_part, of_segment)->waits, wait)) {
+    RB_LIST_EACH (struct store_part, part, &segment->part_loads, of_segment) {
+        if (rb_store_unlink_wait(&part->waits, wait)) {
             return true;
         }
     }

@@ -86,16 +86,32 @@ static size_t checked_bytes(uint32_t cap)
     return (size_t)(cap / 8 + 63) / 64 * sizeof(uint64_t);
 }
 
+/* Allocates the bytes and the bitmap of a block that will be read. */
+static uint8_t *take_loaded(struct rb_msgstore_home *home, struct store_block *block, uint32_t cap)
+{
+    struct rb_frame frame;
+    block->checked = rb_alloc(home->budget, checked_bytes(cap));
+    if (block->checked == NULL ||
+        !rb_store_cache_take(home, cap, sizeof(*block) + checked_bytes(cap), &frame)) {
+        rb_free(home->budget, block->checked, checked_bytes(cap));
+        return NULL;
+    }
+    block->region = frame.region;
+    return frame.bytes;
+}
+
 struct store_block *rb_store_block_take(struct store_segment *segment, uint32_t number,
-                                        uint32_t cap)
+                                        uint32_t cap, bool loads)
 {
     struct rb_msgstore_home *home = segment->store->home;
     struct store_block *block = rb_alloc(home->budget, sizeof(*block));
     if (block == NULL) {
         return NULL;
     }
-    block->mapped = cap == RB_DISK_ALIGN && !segment->store->memory;
-    block->bytes = block->mapped ? map_block(home, cap) : rb_store_memory_take(home, cap);
+    block->mapped = cap == RB_DISK_ALIGN && !segment->store->memory && !loads;
+    block->bytes = loads           ? take_loaded(home, block, cap)
+                   : block->mapped ? map_block(home, cap)
+                                   : rb_store_memory_take(home, cap);
     if (block->bytes == NULL) {
         rb_free(home->budget, block, sizeof(*block));
         return NULL;
@@ -117,13 +133,14 @@ void rb_store_block_free(struct rb_msgstore_home *home, struct store_block *bloc
     if (block->mapped) {
         rb_rest_unmap(bytes, block->cap);
         rb_budget_give(home->budget, block->cap);
+    } else if (block->checked != NULL) {
+        rb_store_cache_give(home, (struct rb_frame){ bytes, block->region }, block->cap,
+                            sizeof(*block) + checked_bytes(block->cap));
+        rb_free(home->budget, block->checked, checked_bytes(block->cap));
     } else {
         rb_store_memory_give(home, bytes, block->cap);
     }
     rb_store_pack_end(home, block);
-    if (block->checked != NULL) {
-        rb_free(home->budget, block->checked, checked_bytes(block->cap));
-    }
     rb_free(home->budget, block, sizeof(*block));
 }
 
@@ -133,9 +150,7 @@ void rb_store_block_drop(struct store_block *block)
     struct rb_msgstore *store = segment->store;
     struct rb_msgstore_home *home = store->home;
     rb_assert(!block->op.in_flight);
-    if (block->state == BLOCK_CLEAN) {
-        home->clean_bytes -= block->cap;
-    }
+    rb_store_cache_remove(home, &block->cached);
     if (!store->memory && block->used > block->written) {
         rb_store_behind(segment, -(int64_t)(block->used - block->written));
     }
@@ -178,6 +193,7 @@ enum rb_err rb_store_segment_create(struct rb_msgstore *store, uint64_t serial, 
     rb_list_init(&segment->unsynced);
     rb_list_init(&segment->erasing);
     rb_list_init(&segment->parts);
+    rb_list_init(&segment->part_loads);
     rb_store_own(store->home, &segment->op, STORE_OP_SEGMENT);
     *ret_segment = segment;
     return RB_OK;
@@ -391,7 +407,7 @@ enum rb_err rb_store_block_begin(struct store_segment *segment, uint32_t cap,
     segment->starts[number] = segment->bytes;
     segment->blocks[number] = NULL;
     if (cap > 0) {
-        struct store_block *block = rb_store_block_take(segment, number, cap);
+        struct store_block *block = rb_store_block_take(segment, number, cap, false);
         if (block == NULL) {
             return RB_ERR_MEMORY;
         }
@@ -461,8 +477,7 @@ void rb_store_put_bytes(struct store_segment *segment, uint32_t offset, uint32_t
     if (!store->memory) {
         rb_store_behind(segment, bytes);
         if (block->state == BLOCK_CLEAN) {
-            rb_list_remove(&block->link);
-            store->home->clean_bytes -= block->cap;
+            rb_store_cache_remove(store->home, &block->cached);
             block->state = BLOCK_OPEN;
         }
         if (rb_list_empty(&store->partial_link)) {
