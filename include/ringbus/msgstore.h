@@ -265,11 +265,22 @@ RB_MUST_CHECK enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t 
 RB_MUST_CHECK enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq,
                                           struct rb_msgstore_wait *wait,
                                           struct rb_message *ret_message);
+/** What rb_msgstore_get_head() tells beside the message. */
+struct rb_msgstore_head {
+    uint32_t body_len;
+    uint8_t subject[RB_MSGSTORE_SUBJECT_MAX]; /* room that the message may point to */
+};
+/** As rb_msgstore_get(), but the payload has only the headers. A large body is not read. */
+RB_MUST_CHECK enum rb_err rb_msgstore_get_head(struct rb_msgstore *store, uint64_t seq,
+                                               struct rb_msgstore_wait *wait,
+                                               struct rb_message *ret_message,
+                                               struct rb_msgstore_head *ret_head);
 /** Withdraws; no event follows any more. Harmless when it does not wait. */
 void rb_msgstore_forget(struct rb_msgstore_wait *wait);
 /** How far was read ahead for a reader whose messages lie far apart. Zeroed at first. */
 struct rb_msgstore_ahead {
     uint64_t from, to;
+    bool heads; /* the reader sets it if it will call rb_msgstore_get_head() */
 };
 /**
  * Begins to read the messages `seqs` (ascending) that are not in memory, many at once. The reader

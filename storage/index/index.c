@@ -165,6 +165,9 @@ enum rb_err rb_index_append(struct rb_index *index, const struct rb_index_messag
                                         .leaf = leaf,
                                         .bytes = message->bytes };
     rb_sequences_append(pages, &index->table, message->seq, &entry, message->time_us);
+    if (message->note != 0) {
+        rb_sequences_set_note(pages, &index->table, message->note);
+    }
     index->message_bytes += message->bytes;
     return RB_OK;
 }
@@ -219,6 +222,12 @@ bool rb_index_has(const struct rb_index *index, uint64_t seq)
 {
     RB_PAGES_ENTER(&index->pages, false)
     return rb_sequences_has(&index->pages, &index->table, seq);
+}
+
+uint32_t rb_index_note(const struct rb_index *index, uint64_t seq)
+{
+    RB_PAGES_ENTER(&index->pages, 0)
+    return rb_sequences_note(&index->pages, &index->table, seq);
 }
 
 void rb_index_set_place(struct rb_index *index, uint64_t seq, uint32_t place)

@@ -76,6 +76,8 @@ struct rb_index_message {
     uint64_t time_us;
     uint32_t place; /* for the segment, opaque here; 32 bits */
     uint32_t bytes; /* size as counted by the store */
+    uint32_t
+        note; /* of the store, for appending only; costs 8 bytes for each message nearby; 0: none */
     struct rb_slice subject;
 };
 
@@ -143,6 +145,8 @@ bool rb_index_find(const struct rb_index *index, uint64_t seq,
                    struct rb_index_message *ret_message);
 /** The same without the entry; reads no block of the table unless messages near `seq` are gone. */
 bool rb_index_has(const struct rb_index *index, uint64_t seq);
+/** The note that the message was appended with. */
+uint32_t rb_index_note(const struct rb_index *index, uint64_t seq);
 /** Sets the new place of a message that compaction moved. */
 void rb_index_set_place(struct rb_index *index, uint64_t seq, uint32_t place);
 

@@ -32,6 +32,7 @@ static enum rb_err copy_newest(const struct rb_index *index, uint64_t keep, stru
             return RB_ERR_IO; /* a page could not be read: the index is lost */
         }
         message.subject = rb_index_subject_of(index, seq, name);
+        message.note = rb_index_note(index, seq);
         enum rb_err err = rb_index_append(to, &message);
         if (err != RB_OK) {
             return err;

@@ -11,16 +11,21 @@
  * 3. Times may go back, by setback_us at most: if a message's time is below t - setback_us, every
  *    message before it has a time below t. So a search by time is binary, and ends with a walk over
  *    the messages within the setback.
+ * 4. Notes follow the high halves in one block, so that releases which do not know them keep and
+ *    free them with those.
  */
 #include "storage/index/sequences.h"
 
+#include <string.h>
+
 #define BASE_BELOW_US (UINT64_C(1) << 31)
+#define HIGH_BYTES (RB_SEQUENCES_BLOCK * sizeof(uint32_t))
 
 _Static_assert(sizeof(struct rb_sequences_block) == RB_PAGES_BLOCK_MAX, "a block fills its frame");
 
 uint32_t rb_sequences_needs(const struct rb_pages *pages, const struct rb_sequences *table)
 {
-    return 3 + rb_runs_levels(pages, table->root);
+    return 4 + rb_runs_levels(pages, table->root);
 }
 
 static uint32_t find_handle(const struct rb_pages *pages, const struct rb_sequences *table,
@@ -79,7 +84,7 @@ void rb_sequences_append(struct rb_pages *pages, struct rb_sequences *table, uin
     }
     uint64_t time = time_us - block->base_us;
     if (time >> 32 != 0 && block->time_high == 0) {
-        block->time_high = rb_pages_take(pages, RB_SEQUENCES_BLOCK * sizeof(uint32_t));
+        block->time_high = rb_pages_take(pages, HIGH_BYTES);
     }
     if (block->time_high != 0) {
         uint32_t *high = rb_pages_edit(pages, block->time_high);
@@ -99,6 +104,38 @@ void rb_sequences_append(struct rb_pages *pages, struct rb_sequences *table, uin
     }
 }
 
+static bool has_notes(const struct rb_pages *pages, const struct rb_sequences_block *block)
+{
+    return block->time_high != 0 && rb_pages_room(pages, block->time_high) >= 2 * HIGH_BYTES;
+}
+
+void rb_sequences_set_note(struct rb_pages *pages, const struct rb_sequences *table, uint32_t note)
+{
+    struct rb_sequences_block *const block = rb_pages_edit(pages, table->tail);
+    if (!has_notes(pages, block)) {
+        const uint32_t before = block->time_high;
+        block->time_high = rb_pages_take(pages, 2 * HIGH_BYTES);
+        if (before != 0) {
+            memcpy(rb_pages_edit(pages, block->time_high), rb_pages_at(pages, before), HIGH_BYTES);
+            rb_pages_give(pages, before);
+        }
+    }
+    uint32_t *const high = rb_pages_edit(pages, block->time_high);
+    high[RB_SEQUENCES_BLOCK + table->last % RB_SEQUENCES_BLOCK] = note;
+}
+
+uint32_t rb_sequences_note(const struct rb_pages *pages, const struct rb_sequences *table,
+                           uint64_t seq)
+{
+    const struct rb_sequences_block *const block =
+        find_block(pages, table, seq / RB_SEQUENCES_BLOCK);
+    if (block == NULL || !has_notes(pages, block)) {
+        return 0;
+    }
+    const uint32_t *const high = rb_pages_at(pages, block->time_high);
+    return high[RB_SEQUENCES_BLOCK + seq % RB_SEQUENCES_BLOCK];
+}
+
 bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq)
 {
     uint64_t number = seq / RB_SEQUENCES_BLOCK;
@@ -114,6 +151,9 @@ bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uin
     struct rb_sequences_block *block = rb_pages_edit(pages, found.child);
     block->live[at / 64] &= ~(UINT64_C(1) << (at % 64));
     block->entries[at] = (struct rb_sequences_entry){ 0 };
+    if (has_notes(pages, block)) { /* nothing may stay of an erased message */
+        ((uint32_t *)rb_pages_edit(pages, block->time_high))[RB_SEQUENCES_BLOCK + at] = 0;
+    }
     rb_runs_add(pages, &path, UINT32_MAX);
     table->count--;
     if ((block->live[0] | block->live[1] | block->live[2] | block->live[3]) == 0) {

@@ -17,7 +17,8 @@ struct rb_sequences_entry {
 
 struct rb_sequences_block {
     uint64_t base_us;
-    uint32_t time_high; /* handle of 252 high halves; 0: all are 0 */
+    /* handle of 252 high halves, and if its block has the room, of 252 notes; 0: all are 0 */
+    uint32_t time_high;
     uint32_t pad;
     uint64_t live[4]; /* a bit per message */
     struct rb_sequences_entry entries[RB_SEQUENCES_BLOCK];
@@ -41,6 +42,11 @@ uint32_t rb_sequences_needs(const struct rb_pages *pages, const struct rb_sequen
 /** Appends a message; `seq` is above table->last; room was reserved. */
 void rb_sequences_append(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq,
                          const struct rb_sequences_entry *entry, uint64_t time_us);
+/** Gives the message that was just appended a note. */
+void rb_sequences_set_note(struct rb_pages *pages, const struct rb_sequences *table, uint32_t note);
+/** The note of a message; 0: it has none, or does not exist. */
+uint32_t rb_sequences_note(const struct rb_pages *pages, const struct rb_sequences *table,
+                           uint64_t seq);
 /** Removes a message; false: it does not exist. */
 bool rb_sequences_remove(struct rb_pages *pages, struct rb_sequences *table, uint64_t seq);
 /** Finds a message; borrowed until the next change; NULL: it does not exist. */

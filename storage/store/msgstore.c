@@ -31,6 +31,9 @@ enum rb_err rb_store_index_message(struct rb_msgstore *store, const struct rb_me
                                       .place = offset,
                                       .bytes = (uint32_t)rb_store_counted(store, message),
                                       .subject = message->subject };
+    if (message->payload.len - message->header_len >= STORE_LARGE_BODY_BYTES && !store->memory) {
+        entry.note = rb_store_note(message, entry.bytes);
+    }
     enum rb_err err = rb_index_append(store->index, &entry);
     if (err == RB_OK) {
         store->last_seq = message->seq;
@@ -175,23 +178,6 @@ uint64_t rb_msgstore_purge(struct rb_msgstore *store, struct rb_slice filter, ui
 
 /* ---- one message ---- */
 
-/* Adds a wait to a list. `waits` NULL: there is no memory for reading now, and the caller may retry
- * after the next poll. */
-static void waits_in(struct rb_msgstore *store, struct rb_msgstore_wait **waits,
-                     struct rb_msgstore_wait *wait)
-{
-    struct rb_msgstore_home *home = store->home;
-    wait->store = store;
-    wait->waiting = true;
-    wait->next = waits == NULL ? NULL : *waits;
-    if (waits != NULL) {
-        *waits = wait;
-    } else {
-        *home->ready_end = wait;
-        home->ready_end = &wait->next;
-    }
-}
-
 /* True if a caller seems to read in order: it begins with the block's first message, or had the one
  * before this one. */
 static bool reads_in_order(const struct store_segment *segment, uint32_t number, uint32_t offset)
@@ -201,26 +187,27 @@ static bool reads_in_order(const struct store_segment *segment, uint32_t number,
 }
 
 /* Starts to read a message, or waits for a read in progress. `part`: has the message, or will;
- * `why` RB_ERR_FULL: the part is too short. */
+ * `why` RB_ERR_FULL: the part is too short. `alone`: its neighbours may have bodies that the reader
+ * does not want. */
 static enum rb_err load(struct rb_msgstore *store, struct store_segment *segment, uint32_t number,
                         const struct rb_index_message *entry, const struct store_part *part,
-                        enum rb_err why, struct rb_msgstore_wait *wait)
+                        enum rb_err why, bool alone, struct rb_msgstore_wait *wait)
 {
     struct store_block *block = segment->blocks[number];
     if (wait == NULL || wait->waiting) {
         return RB_ERR_BUSY;
     }
     const uint32_t span = rb_store_span(segment, number, entry->place, entry->bytes);
-    bool all = segment->packs || (part == NULL && !segment->shy &&
+    bool all = segment->packs || (part == NULL && !segment->shy && !alone &&
                                   (reads_in_order(segment, number, entry->place) ||
                                    !rb_store_parts_suffice(segment, number, span)));
     if (block == NULL && (all || why == RB_ERR_FULL)) {
         block = rb_store_load(segment, number);
-        waits_in(store, block == NULL ? NULL : &block->waits, wait);
+        rb_store_wait_in(store, block == NULL ? NULL : &block->waits, wait);
     } else if (block != NULL && !block->failed) { /* the block is being read */
-        waits_in(store, &block->waits, wait);
+        rb_store_wait_in(store, &block->waits, wait);
     } else {
-        waits_in(store, rb_store_part_read(segment, number, entry->place, span), wait);
+        rb_store_wait_in(store, rb_store_part_read(segment, number, entry->place, span), wait);
     }
     return RB_ERR_BUSY;
 }
@@ -237,7 +224,7 @@ static enum rb_err damaged(struct rb_msgstore *store, const struct store_segment
 }
 
 static enum rb_err get_from_block(struct store_block *block, const struct rb_index_message *entry,
-                                  struct store_record *ret_record)
+                                  bool alone, struct store_record *ret_record)
 {
     block->touched = true;
     if (block->cached.queue != QUEUE_NONE) {
@@ -252,7 +239,7 @@ static enum rb_err get_from_block(struct store_block *block, const struct rb_ind
         /* The reader came from the previous block, or begins here, and will need the next one. */
         uint32_t first = block->next ? RB_DISK_ALIGN : STORE_SEGMENT_HEADER_BYTES;
         block->unread = false;
-        if (entry->place - block->start <= first) {
+        if (entry->place - block->start <= first && !alone) {
             rb_store_read_ahead(block);
         }
     }
@@ -260,15 +247,15 @@ static enum rb_err get_from_block(struct store_block *block, const struct rb_ind
 }
 
 static enum rb_err get_from(struct rb_msgstore *store, struct store_segment *segment,
-                            const struct rb_index_message *entry, struct rb_msgstore_wait *wait,
-                            struct store_record *ret_record)
+                            const struct rb_index_message *entry, bool alone,
+                            struct rb_msgstore_wait *wait, struct store_record *ret_record)
 {
     uint32_t number = rb_store_block_of(segment, entry->place);
     struct store_block *block = segment->blocks[number];
     struct store_part *part = NULL;
     enum rb_err err = RB_ERR_BUSY;
     if (rb_store_block_there(block)) {
-        err = get_from_block(block, entry, ret_record);
+        err = get_from_block(block, entry, alone, ret_record);
     } else if (segment->missing) {
         return RB_ERR_CORRUPT;
     } else {
@@ -287,12 +274,14 @@ static enum rb_err get_from(struct rb_msgstore *store, struct store_segment *seg
         return damaged(store, segment, entry, "its checksum is wrong");
     }
     return err == RB_ERR_BUSY || err == RB_ERR_FULL
-               ? load(store, segment, number, entry, part, err, wait)
+               ? load(store, segment, number, entry, part, err, alone, wait)
                : err;
 }
 
-enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_msgstore_wait *wait,
-                            struct rb_message *ret_message)
+/* With `ret_head` it may leave the body out, and then sets body_len. */
+static inline enum rb_err get(struct rb_msgstore *store, uint64_t seq,
+                              struct rb_msgstore_wait *wait, struct rb_message *ret_message,
+                              struct rb_msgstore_head *ret_head)
 {
     struct rb_index_message entry;
     struct store_record record = { 0 };
@@ -300,7 +289,7 @@ enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_m
     struct store_fetch *fetch = rb_store_fetch(store, seq, waits);
     if (fetch != NULL) {
         if (waits) {
-            waits_in(store, &fetch->waits, wait);
+            rb_store_wait_in(store, &fetch->waits, wait);
         }
         return RB_ERR_BUSY;
     }
@@ -316,16 +305,37 @@ enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_m
         (void)damaged(store, segment, &entry, "it is where no file is");
         return rb_store_mended(store, seq, wait, ret_message);
     }
-    enum rb_err err = get_from(store, segment, &entry, wait, &record);
+    enum rb_err err = ret_head == NULL
+                          ? RB_ERR_MISSING
+                          : rb_store_get_head(segment, &entry, wait, ret_message, ret_head);
+    if (err != RB_ERR_MISSING) {
+        return err;
+    }
+    err = get_from(store, segment, &entry, ret_head != NULL && !segment->packs, wait, &record);
     if (err != RB_OK) {
         return err == RB_ERR_CORRUPT ? rb_store_mended(store, seq, wait, ret_message) : err;
     }
-    *ret_message = (struct rb_message){ .seq = seq,
-                                        .time_ns = record.time_ns,
-                                        .subject = record.subject,
-                                        .payload = record.payload,
-                                        .header_len = record.header_len };
+    *ret_message = rb_store_message_of(&record);
     return RB_OK;
+}
+
+enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_msgstore_wait *wait,
+                            struct rb_message *ret_message)
+{
+    return get(store, seq, wait, ret_message, NULL);
+}
+
+enum rb_err rb_msgstore_get_head(struct rb_msgstore *store, uint64_t seq,
+                                 struct rb_msgstore_wait *wait, struct rb_message *ret_message,
+                                 struct rb_msgstore_head *ret_head)
+{
+    ret_head->body_len = 0;
+    const enum rb_err err = get(store, seq, wait, ret_message, ret_head);
+    if (err == RB_OK) {
+        ret_head->body_len += (uint32_t)ret_message->payload.len - ret_message->header_len;
+        ret_message->payload.len = ret_message->header_len;
+    }
+    return err;
 }
 
 bool rb_msgstore_find(const struct rb_msgstore *store, uint64_t seq,

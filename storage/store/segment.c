@@ -102,7 +102,8 @@ void rb_store_blank_record(uint8_t *record, enum store_record_flags flag, bool c
             check ? checksum_of(record, STORE_RECORD_BYTES + subject_len + payload_len, key) : 0);
 }
 
-bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_record)
+/* `whole`: the body is in `bytes`, too. */
+static inline bool decode(struct rb_slice bytes, bool whole, struct store_record *ret_record)
 {
     if (bytes.len < STORE_RECORD_BYTES) {
         return false;
@@ -114,7 +115,7 @@ bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_reco
     uint32_t subject_len = (uint16_t)rest;
     if (subject_len > RB_MSGSTORE_SUBJECT_MAX || payload_len > RB_MSGSTORE_BYTES_MAX ||
         header_len > payload_len || rest >> 32 != 0 ||
-        rb_store_record_bytes(subject_len, payload_len) > bytes.len) {
+        rb_store_record_bytes(subject_len, whole ? payload_len : header_len) > bytes.len) {
         return false;
     }
     *ret_record = (struct store_record){
@@ -127,6 +128,33 @@ bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_reco
         .payload = rb_slice_of(bytes.ptr + STORE_RECORD_BYTES + subject_len, payload_len),
     };
     return true;
+}
+
+bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_record)
+{
+    return decode(bytes, true, ret_record);
+}
+
+bool rb_store_decode_head(struct rb_slice bytes, struct store_record *ret_record,
+                          uint32_t *ret_body_len)
+{
+    if (!decode(bytes, false, ret_record)) {
+        return false;
+    }
+    *ret_body_len = (uint32_t)ret_record->payload.len - ret_record->header_len;
+    ret_record->payload.len = ret_record->header_len;
+    return true;
+}
+
+uint64_t rb_store_head_checksum(const struct rb_message *message, uint32_t body_len)
+{
+    uint8_t numbers[40];
+    put_u64(numbers, message->seq);
+    put_u64(numbers + 8, message->time_ns);
+    put_u64(numbers + 16, body_len);
+    put_u64(numbers + 24, XXH3_64bits(message->subject.ptr, message->subject.len));
+    put_u64(numbers + 32, XXH3_64bits(message->payload.ptr, message->header_len));
+    return XXH3_64bits(numbers, sizeof(numbers));
 }
 
 uint64_t rb_store_record_checksum(const uint8_t *record)

@@ -37,6 +37,15 @@ struct store_record {
     struct rb_slice subject, payload;
 };
 
+static inline struct rb_message rb_store_message_of(const struct store_record *record)
+{
+    return (struct rb_message){ .seq = record->seq,
+                                .time_ns = record->time_ns,
+                                .subject = record->subject,
+                                .payload = record->payload,
+                                .header_len = record->header_len };
+}
+
 void rb_store_encode_segment(uint8_t *out, const struct store_segment_header *header);
 /**
  * Reads a header; `bytes` may be short. RB_ERR_CORRUPT; RB_ERR_UNSUPPORTED: written by an unknown
@@ -75,6 +84,11 @@ uint64_t rb_store_record_checksum(const uint8_t *record);
  * into `bytes`.
  */
 bool rb_store_decode_record(struct rb_slice bytes, struct store_record *ret_record);
+/** The same for the head of a record: the payload has only the headers. */
+bool rb_store_decode_head(struct rb_slice bytes, struct store_record *ret_record,
+                          uint32_t *ret_body_len);
+/** A checksum of all that a message has beside the bytes of its body. */
+uint64_t rb_store_head_checksum(const struct rb_message *message, uint32_t body_len);
 /** True if the checksum is right; call after rb_store_decode_record returned true. */
 bool rb_store_record_holds(const uint8_t *record, uint64_t key);
 /**

@@ -254,6 +254,21 @@ void rb_store_end_waits(struct rb_msgstore_home *home, struct rb_msgstore_wait *
     *waits = NULL;
 }
 
+void rb_store_wait_in(struct rb_msgstore *store, struct rb_msgstore_wait **waits,
+                      struct rb_msgstore_wait *wait)
+{
+    struct rb_msgstore_home *home = store->home;
+    wait->store = store;
+    wait->waiting = true;
+    wait->next = waits == NULL ? NULL : *waits;
+    if (waits != NULL) {
+        *waits = wait;
+    } else {
+        *home->ready_end = wait;
+        home->ready_end = &wait->next;
+    }
+}
+
 bool rb_store_unlink_wait(struct rb_msgstore_wait **list, const struct rb_msgstore_wait *wait)
 {
     for (; *list != NULL; list = &(*list)->next) {

@@ -15,6 +15,7 @@
  *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
  *   store_fetch.c       index pages for gets        store_wipe.c     copies of erased messages
  *   store_cache.c       what stays in memory        frames.c         memory for what is read
+ *   store_head.c        messages without their body
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -46,10 +47,11 @@
 #define STORE_DIRECTORY_BYTES (RB_MSGSTORE_DIRECTORY_MAX + 1)
 #define STORE_NAME_BYTES (STORE_DIRECTORY_BYTES + STORE_FILE_BYTES + 16) /* with a suffix */
 #define STORE_BLOCK_BYTES (256u << 10)
-#define STORE_AHEAD_PARTS 16u /* of cache_max: read ahead, and not requested yet */
-#define STORE_FILES_MAX 256u  /* files open at once, all stores of a home */
-#define STORE_SPARE_MAX 32u   /* blocks kept for reuse */
-#define STORE_WRITES_MAX 32u  /* writes in flight */
+#define STORE_AHEAD_PARTS 16u        /* of cache_max: read ahead, and not requested yet */
+#define STORE_LARGE_BODY_BYTES 4096u /* from here on a head is read by itself */
+#define STORE_FILES_MAX 256u         /* files open at once, all stores of a home */
+#define STORE_SPARE_MAX 32u          /* blocks kept for reuse */
+#define STORE_WRITES_MAX 32u         /* writes in flight */
 #define STORE_LOADS_MAX 64u
 #define STORE_PART_LOADS_MAX 128u
 #define STORE_FETCHES 32u /* index pages being read */
@@ -398,6 +400,9 @@ __attribute__((format(printf, 3, 4))) void
 rb_store_damage(struct rb_msgstore *store, const char *file, const char *format, ...);
 /** Ends all waits of a list: their owners may call again. */
 void rb_store_end_waits(struct rb_msgstore_home *home, struct rb_msgstore_wait **waits);
+/** Adds a wait to a list. `waits` NULL: there is no memory for reading now, and it ends with the next poll. */
+void rb_store_wait_in(struct rb_msgstore *store, struct rb_msgstore_wait **waits,
+                      struct rb_msgstore_wait *wait);
 /** Removes a wait from a list; false: it is not there. */
 bool rb_store_unlink_wait(struct rb_msgstore_wait **list, const struct rb_msgstore_wait *wait);
 /** Prepares an operation whose completion is returned as `tag`. */
@@ -605,6 +610,9 @@ struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_
  */
 RB_MUST_CHECK enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset,
                                                uint64_t seq, struct store_record *ret_record);
+/** The bytes of a part from `offset` on, unchecked. RB_ERR_BUSY, RB_ERR_IO: likewise. */
+RB_MUST_CHECK enum rb_err rb_store_part_bytes(struct store_part *part, uint32_t offset,
+                                              struct rb_slice *ret_bytes);
 /** Starts to read one message; returns the list of waits for it. NULL: no memory now. */
 struct rb_msgstore_wait **rb_store_part_read(struct store_segment *segment, uint32_t number,
                                              uint32_t offset, uint32_t bytes);
@@ -627,6 +635,19 @@ bool rb_store_parts_unwait(struct store_segment *segment, const struct rb_msgsto
 void rb_store_parts_free(struct store_segment *segment);
 /** Frees so many of those at most. Call only within a poll. */
 void rb_store_parts_bury(struct rb_msgstore_home *home, uint32_t count);
+
+/* ---- store_head.c ---- */
+
+/** The note for a message with a large body, which the index counts as so many bytes. */
+uint32_t rb_store_note(const struct rb_message *message, uint64_t counted_bytes);
+/** How many of a record's `span` bytes are read for its head. */
+uint32_t rb_store_head_span(uint32_t note, uint32_t span);
+/** As rb_msgstore_get_head(). RB_ERR_MISSING: the whole record is needed. */
+RB_MUST_CHECK enum rb_err rb_store_get_head(struct store_segment *segment,
+                                            const struct rb_index_message *entry,
+                                            struct rb_msgstore_wait *wait,
+                                            struct rb_message *ret_message,
+                                            struct rb_msgstore_head *ret_head);
 
 /* ---- store_mend.c ---- */
 

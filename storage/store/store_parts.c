@@ -245,22 +245,33 @@ void rb_store_part_completed(struct rb_msgstore_home *home, struct rb_disk_op *o
     memset(part->frame.bytes + got, 0, part->end - part->begin - got);
 }
 
-enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset, uint64_t seq,
-                                 struct store_record *ret_record)
+enum rb_err rb_store_part_bytes(struct store_part *part, uint32_t offset,
+                                struct rb_slice *ret_bytes)
 {
-    struct store_segment *segment = part->segment;
+    struct rb_msgstore_home *home = part->segment->store->home;
     if (part->state != PART_THERE) {
         return RB_ERR_BUSY;
     }
     if (part->failed) {
         return RB_ERR_IO;
     }
-    end_ahead(segment->store->home, part);
-    rb_store_cache_hit(segment->store->home, &part->cached, offset <= part->asked);
+    end_ahead(home, part);
+    rb_store_cache_hit(home, &part->cached, offset <= part->asked);
     part->asked = offset;
-    struct rb_slice bytes =
-        rb_slice_of(part->frame.bytes + (offset - part->begin), part->end - offset);
-    enum rb_err err = rb_store_record_in(segment, bytes, offset, seq, false, ret_record);
+    *ret_bytes = rb_slice_of(part->frame.bytes + (offset - part->begin), part->end - offset);
+    return RB_OK;
+}
+
+enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset, uint64_t seq,
+                                 struct store_record *ret_record)
+{
+    struct store_segment *segment = part->segment;
+    struct rb_slice bytes;
+    enum rb_err err = rb_store_part_bytes(part, offset, &bytes);
+    if (err != RB_OK) {
+        return err;
+    }
+    err = rb_store_record_in(segment, bytes, offset, seq, false, ret_record);
     segment->asked_end = err == RB_OK ? offset + ret_record->bytes : 0;
     return err;
 }
@@ -271,11 +282,12 @@ enum rb_err rb_store_part_record(struct store_part *part, uint32_t offset, uint6
 struct want {
     struct store_segment *segment;
     uint32_t number, offset, bytes;
+    bool head; /* its body is large, and not wanted */
 };
 
-/* Finds such a message. False: it no longer exists, or its whole block is in memory or being
- * read. */
-static bool find_want(struct rb_msgstore *store, uint64_t seq, struct want *ret_want)
+/* Finds such a message. False: it no longer exists, its whole block is in memory or being
+ * read, or the index has all that is wanted. */
+static bool find_want(struct rb_msgstore *store, uint64_t seq, bool heads, struct want *ret_want)
 {
     struct rb_index_message entry;
     struct store_segment *segment = rb_store_segment_of(store, seq);
@@ -284,18 +296,22 @@ static bool find_want(struct rb_msgstore *store, uint64_t seq, struct want *ret_
         return false;
     }
     uint32_t number = rb_store_block_of(segment, entry.place);
-    *ret_want = (struct want){ segment, number, entry.place,
-                               rb_store_span(segment, number, entry.place, entry.bytes) };
-    return segment->blocks[number] == NULL;
+    const uint32_t note = heads ? rb_index_note(store->index, seq) : 0;
+    const uint32_t span = rb_store_span(segment, number, entry.place, entry.bytes);
+    *ret_want =
+        (struct want){ segment, number, entry.place, rb_store_head_span(note, span), note != 0 };
+    return segment->blocks[number] == NULL && ret_want->bytes > 0;
 }
 
 /* Reads requested messages of one block: the whole block, or the pages of each. */
-static void read_wants(const struct want *wants, uint32_t count)
+static void read_wants(const struct want *wants, uint32_t count, bool heads)
 {
     struct store_segment *segment = wants->segment;
     struct rb_msgstore_home *home = segment->store->home;
     uint32_t bytes = 0; /* of their pages, but for one */
+    bool many = count >= WHOLE_MESSAGES;
     for (uint32_t i = 0; i < count; i++) {
+        many = many && !wants[i].head;
         if (rb_store_part_of(segment, wants->number, wants[i].offset, wants[i].bytes) == NULL) {
             bytes += wants[i].bytes + (bytes > 0 ? RB_DISK_ALIGN : 0);
         }
@@ -303,9 +319,8 @@ static void read_wants(const struct want *wants, uint32_t count)
     if (bytes == 0) {
         return;
     }
-    if (segment->packs ||
-        (!segment->shy &&
-         (count >= WHOLE_MESSAGES || !rb_store_parts_suffice(segment, wants->number, bytes)))) {
+    many = many || (!heads && !rb_store_parts_suffice(segment, wants->number, bytes));
+    if (segment->packs || (many && !segment->shy)) {
         struct store_block *block = rb_store_load(segment, wants->number);
         if (block != NULL) {
             block->ahead = true;
@@ -327,7 +342,8 @@ static void read_wants(const struct want *wants, uint32_t count)
 }
 
 /* Reads messages ahead; returns the number of those that are in memory or being read. */
-static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32_t count)
+static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32_t count,
+                         bool heads)
 {
     const struct rb_msgstore_home *home = store->home;
     struct want wants[WHOLE_MESSAGES], want;
@@ -336,12 +352,12 @@ static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32
         if (rb_store_fetch(store, seqs[at], true) != NULL) {
             break;
         }
-        if (!find_want(store, seqs[at], &want)) {
+        if (!find_want(store, seqs[at], heads, &want)) {
             continue;
         }
         if (held == WHOLE_MESSAGES ||
             (held > 0 && (want.segment != wants->segment || want.number != wants->number))) {
-            read_wants(wants, held);
+            read_wants(wants, held, heads);
             held = 0;
         }
         /* otherwise the whole block is being read now */
@@ -350,7 +366,7 @@ static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32
         }
     }
     if (held > 0) {
-        read_wants(wants, held);
+        read_wants(wants, held, heads);
     }
     for (uint32_t i = at + 1; i < count; i++) { /* a later call finds their places */
         (void)rb_store_fetch(store, seqs[i], true);
@@ -374,7 +390,7 @@ void rb_msgstore_read_ahead(struct rb_msgstore *store, struct rb_msgstore_ahead 
     }
     ahead->from = seqs[0];
     if (begun <= count / 2) { /* many reads at once cost less than one with each message */
-        begun += read_all(store, seqs + begun, count - begun);
+        begun += read_all(store, seqs + begun, count - begun, ahead->heads);
         ahead->to = begun > 0 ? seqs[begun - 1] : 0;
     }
 }

@@ -146,6 +146,18 @@ enum rb_err rb_msgstore_get(struct rb_msgstore *store, uint64_t seq, struct rb_m
     return RB_OK;
 }
 
+enum rb_err rb_msgstore_get_head(struct rb_msgstore *store, uint64_t seq,
+                                 struct rb_msgstore_wait *wait, struct rb_message *ret_message,
+                                 struct rb_msgstore_head *ret_head)
+{
+    const enum rb_err err = rb_msgstore_get(store, seq, wait, ret_message);
+    if (err == RB_OK) {
+        ret_head->body_len = (uint32_t)ret_message->payload.len - ret_message->header_len;
+        ret_message->payload.len = ret_message->header_len;
+    }
+    return err;
+}
+
 /* Does nothing: reading ahead has no effect in the model. */
 void rb_msgstore_read_ahead(struct rb_msgstore *store, struct rb_msgstore_ahead *ahead,
                             const uint64_t *seqs, uint32_t count)

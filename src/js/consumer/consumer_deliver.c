@@ -33,6 +33,7 @@ struct run {
     uint32_t scratch_cap;
     uint8_t *scratch; /* payloads with added headers */
     uint8_t reply[ACK_MAX];
+    struct rb_msgstore_head head; /* of the message at hand, with headers_only */
 };
 
 enum step { STEP_SENT, STEP_AGAIN, STEP_STOP, STEP_NOBODY /* no request may get the message */ };
@@ -235,7 +236,8 @@ static uint8_t *scratch(struct run *run, size_t bytes)
 static bool add_headers(struct run *run, struct rb_message *message, struct rb_slice pin)
 {
     bool headers_only = run->consumer->config->headers_only;
-    size_t body_len = message->payload.len - message->header_len;
+    size_t body_len =
+        headers_only ? run->head.body_len : message->payload.len - message->header_len;
     uint8_t *out = scratch(run, message->payload.len + 160);
     if (out == NULL) {
         return false;
@@ -351,10 +353,11 @@ static void count_delivery(struct run *run, const struct choice *choice, uint64_
 
 /* Starts to read further bodies from disk while the first one is awaited: as many as clients
  * requested. */
-static void read_ahead(struct run *run)
+static void read_ahead(struct run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_msgstore *store = consumer->stream->store;
     uint64_t seqs[RB_MSGSTORE_AHEAD_MAX];
     uint32_t max =
         run->push ? RB_MSGSTORE_AHEAD_MAX : rb_js_consumer_asked(consumer, RB_MSGSTORE_AHEAD_MAX);
@@ -363,20 +366,35 @@ static void read_ahead(struct run *run)
         count++;
     }
     count += rb_msgstore_cursor_known(in->cursor, in->next_seq, seqs + count, max - count);
-    rb_msgstore_read_ahead(consumer->stream->store, &in->ahead, seqs, count);
+    in->ahead.heads = consumer->config->headers_only;
+    if (in->ahead.heads && count == 0) { /* the store reads no heads ahead by itself */
+        for (uint64_t next = seq; count < max && next != 0;
+             next = rb_msgstore_next(store, next + 1)) {
+            seqs[count++] = next;
+        }
+    }
+    rb_msgstore_read_ahead(store, &in->ahead, seqs, count);
+}
+
+static enum rb_err get(struct run *run, uint64_t seq, struct rb_msgstore_wait *wait,
+                       struct rb_message *ret_message)
+{
+    struct rb_msgstore *store = run->consumer->stream->store;
+    return run->consumer->config->headers_only
+               ? rb_msgstore_get_head(store, seq, wait, ret_message, &run->head)
+               : rb_msgstore_get(store, seq, wait, ret_message);
 }
 
 static bool load(struct run *run, const struct choice *choice, struct rb_message *ret_message,
                  enum step *ret_step)
 {
     struct rb_js_consumer *consumer = run->consumer;
-    struct rb_msgstore *store = consumer->stream->store;
-    enum rb_err err = rb_msgstore_get(store, choice->seq, NULL, ret_message);
+    enum rb_err err = get(run, choice->seq, NULL, ret_message);
     if (err == RB_ERR_BUSY) {
         if (choice->entry == NULL) {
-            read_ahead(run);
+            read_ahead(run, choice->seq);
         }
-        err = rb_msgstore_get(store, choice->seq, &consumer->inside->wait, ret_message);
+        err = get(run, choice->seq, &consumer->inside->wait, ret_message);
     }
     if (err == RB_OK) {
         return true;
