@@ -26,11 +26,18 @@ struct rb_budget_pool_options {
     void *ctx;
 };
 
+/** One of a shard's caches, with its indexes. Zeroed at first; the budget writes it. */
+struct rb_budget_user {
+    struct rb_budget_user *next;
+    uint64_t cache_bytes, rank, index_bytes;
+};
+
 /** What a shard has told the others. Only that shard writes, but for `peak_bytes`. */
 struct rb_budget_part {
     _Alignas(64) _Atomic uint64_t rank; /* of what its cache would evict next */
     _Atomic uint64_t held_bytes, peak_bytes, index_bytes;
     uint64_t cached_bytes;
+    struct rb_budget_user *users;
 };
 
 struct rb_budget_pool {
@@ -52,8 +59,8 @@ bool rb_budget_borrow(struct rb_budget *budget, uint64_t bytes);
 /** Returns unused chunks, and learns what is free and what to evict. Before and after each turn. */
 void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns);
 
-/** Sets a reserve aside for work that must not fail, or with `on` false ends it. */
-void rb_budget_reserve(struct rb_budget *budget, bool on);
+/** Sets a reserve aside for work that must not fail, unless there is one. */
+void rb_budget_reserve(struct rb_budget *budget);
 /** Between `open` true and false the reserve may be used. */
 static inline void rb_budget_open(struct rb_budget *budget, bool open)
 {
@@ -84,11 +91,14 @@ uint64_t rb_budget_total(const struct rb_budget *budget);
 /** The shard's use without its cache, and its limit with an equal part of what nobody has borrowed. */
 void rb_budget_figures(const struct rb_budget *budget, uint64_t *ret_used, uint64_t *ret_limit);
 
+void rb_budget_add_user(struct rb_budget *budget, struct rb_budget_user *user);
+void rb_budget_remove_user(struct rb_budget *budget, struct rb_budget_user *user);
 /**
  * Declares `bytes` of those in use a cache. `rank` is the time when its next victim was last used,
  * or a later time for one that is worth more; the lowest rank of all shards goes first.
  */
-void rb_budget_set_cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank);
+void rb_budget_set_cache(struct rb_budget *budget, struct rb_budget_user *user, uint64_t bytes,
+                         uint64_t rank);
 /** True if all caches together may hold so many bytes, and are not full. */
 bool rb_budget_could_cache(const struct rb_budget *budget, uint64_t bytes);
 /** True if the cache is to evict what has this rank. */
@@ -98,10 +108,11 @@ static inline bool rb_budget_sheds(const struct rb_budget *budget, uint64_t rank
 }
 
 /**
- * The limit of a shard's indexes, which take `own_bytes`, when all shards have `total_bytes` for
+ * The limit of a user's indexes, which take `own_bytes`, when all shards have `total_bytes` for
  * theirs: what the others leave, at least an equal part. Wakes shards whose limit has fallen.
  */
-uint64_t rb_budget_index_limit(struct rb_budget *budget, uint64_t total_bytes, uint64_t own_bytes);
+uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *user,
+                               uint64_t total_bytes, uint64_t own_bytes);
 
 /* For the thread that watches the machine. */
 

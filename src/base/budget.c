@@ -131,15 +131,44 @@ static void plan_shedding(struct rb_budget *budget, uint64_t now_ns)
     }
 }
 
-void rb_budget_set_cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
+void rb_budget_add_user(struct rb_budget *budget, struct rb_budget_user *user)
+{
+    if (budget != NULL && budget->pool != NULL) {
+        struct rb_budget_user **const first = &budget->pool->parts[budget->shard].users;
+        *user = (struct rb_budget_user){ .next = *first, .rank = RB_BUDGET_RANK_NONE };
+        *first = user;
+    }
+}
+
+void rb_budget_remove_user(struct rb_budget *budget, struct rb_budget_user *user)
 {
     if (budget == NULL || budget->pool == NULL) {
         return;
     }
-    budget->shed_bytes = less(budget->shed_bytes, less(budget->cache_bytes, bytes));
-    budget->limit_bytes += bytes - budget->cache_bytes; /* invariant 1 */
-    budget->cache_bytes = bytes;
-    rank = bytes == 0 ? RB_BUDGET_RANK_NONE : rank;
+    rb_budget_set_cache(budget, user, 0, RB_BUDGET_RANK_NONE);
+    (void)rb_budget_index_limit(budget, user, 0, 0);
+    struct rb_budget_user **at = &budget->pool->parts[budget->shard].users;
+    while (*at != user) {
+        at = &(*at)->next;
+    }
+    *at = user->next;
+}
+
+void rb_budget_set_cache(struct rb_budget *budget, struct rb_budget_user *user, uint64_t bytes,
+                         uint64_t rank)
+{
+    if (budget == NULL || budget->pool == NULL) {
+        return;
+    }
+    budget->shed_bytes = less(budget->shed_bytes, less(user->cache_bytes, bytes));
+    budget->limit_bytes += bytes - user->cache_bytes; /* invariant 1 */
+    budget->cache_bytes += bytes - user->cache_bytes;
+    user->cache_bytes = bytes;
+    user->rank = bytes == 0 ? RB_BUDGET_RANK_NONE : rank;
+    rank = RB_BUDGET_RANK_NONE;
+    for (user = budget->pool->parts[budget->shard].users; user != NULL; user = user->next) {
+        rank = lowest(rank, user->rank);
+    }
     _Atomic uint64_t *const told = &budget->pool->parts[budget->shard].rank;
     if (*told != rank) {
         atomic_store_explicit(told, rank, memory_order_relaxed);
@@ -254,15 +283,13 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
 
 /* ---- limits that follow from the budget ---- */
 
-void rb_budget_reserve(struct rb_budget *budget, bool on)
+void rb_budget_reserve(struct rb_budget *budget)
 {
-    if (budget == NULL) {
-        return;
+    if (budget != NULL && budget->reserve_bytes == 0) {
+        const uint64_t part = budget->pool == NULL ? budget->limit_bytes : equal_part(budget->pool);
+        budget->reserve_bytes = lowest(part / RESERVE_PARTS, RESERVE_MAX);
+        budget->limit_bytes -= budget->reserve_bytes;
     }
-    budget->limit_bytes += budget->reserve_bytes;
-    const uint64_t part = budget->pool == NULL ? budget->limit_bytes : equal_part(budget->pool);
-    budget->reserve_bytes = on ? lowest(part / RESERVE_PARTS, RESERVE_MAX) : 0;
-    budget->limit_bytes -= budget->reserve_bytes;
 }
 
 uint64_t rb_budget_total(const struct rb_budget *budget)
@@ -290,16 +317,18 @@ void rb_budget_figures(const struct rb_budget *budget, uint64_t *ret_used, uint6
     *ret_limit = budget->limit_bytes - budget->cache_bytes + budget->spare_bytes / count;
 }
 
-uint64_t rb_budget_index_limit(struct rb_budget *budget, uint64_t total_bytes, uint64_t own_bytes)
+uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *user,
+                               uint64_t total_bytes, uint64_t own_bytes)
 {
     struct rb_budget_pool *const pool = budget == NULL ? NULL : budget->pool;
     if (pool == NULL) {
         return total_bytes;
     }
     struct rb_budget_part *const part = &pool->parts[budget->shard];
-    const uint64_t equal = total_bytes / pool->options.shard_count + 1, told = part->index_bytes;
+    const uint64_t equal = total_bytes / pool->options.shard_count + 1, told = user->index_bytes;
     if (differs(told, own_bytes, lowest(pool->chunk_bytes, equal / CHUNK_PARTS + 1))) {
-        part->index_bytes = own_bytes;
+        user->index_bytes = own_bytes;
+        part->index_bytes += own_bytes - told;
         const bool over = (pool->index_bytes += own_bytes - told) > total_bytes;
         for (uint32_t i = 0; over && own_bytes > told && i < pool->options.shard_count; i++) {
             if (i != budget->shard && pool->parts[i].index_bytes > equal) {
@@ -307,8 +336,13 @@ uint64_t rb_budget_index_limit(struct rb_budget *budget, uint64_t total_bytes, u
             }
         }
     }
-    const uint64_t left = less(total_bytes, pool->index_bytes - part->index_bytes);
-    return left > equal ? left : equal;
+    uint64_t least = 0; /* the users of a shard share its equal part */
+    for (const struct rb_budget_user *at = part->users; at != NULL; at = at->next) {
+        least++;
+    }
+    least = least > 1 ? equal / least : equal;
+    const uint64_t left = less(total_bytes, pool->index_bytes - user->index_bytes);
+    return left > least ? left : least;
 }
 
 /* ---- the machine ---- */

@@ -45,7 +45,7 @@ void rb_js_room_init(struct rb_js *js)
 {
     set_moment(js);
     js->room.share.space = &js->shared->space;
-    rb_budget_reserve(js->budget, true);
+    rb_budget_reserve(js->budget);
 }
 
 static void owe(struct rb_space_share *share, uint64_t bytes)
@@ -64,7 +64,6 @@ void rb_js_room_deinit(struct rb_js *js)
 {
     owe(&js->room.share, 0);
     end_claims(&js->room.share, js->room.share.claimed_bytes);
-    rb_budget_reserve(js->budget, false);
 }
 
 void rb_js_room_open(struct rb_js *js, bool open)

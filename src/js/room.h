@@ -23,9 +23,7 @@ struct rb_js_room {
     bool memory_spent;             /* the log has the warning */
 };
 
-/**
- * Sets a part of the shard's memory budget aside, out of reach of new work; deinit gives it back.
- */
+/** Sets a part of the shard's memory budget aside, out of reach of new work. */
 void rb_js_room_init(struct rb_js *js);
 void rb_js_room_deinit(struct rb_js *js);
 /**

@@ -94,7 +94,6 @@ void rb_store_cache_deinit(struct rb_msgstore_home *home)
         rb_frames_trim(&home->cache.frames);
     }
     rb_assert(home->cache.frames.used_bytes == 0 && home->cache.heap_bytes == 0);
-    rb_budget_set_cache(home->budget, 0, RB_BUDGET_RANK_NONE);
 }
 
 /* ---- entries ---- */
@@ -258,8 +257,8 @@ void rb_store_cache_tell(struct rb_msgstore_home *home)
     if (bytes > cache->keep_bytes) {
         (void)next_victim(home, &rank);
     }
-    rb_budget_set_cache(home->budget, bytes > cache->keep_bytes ? bytes - cache->keep_bytes : 0,
-                        rank);
+    rb_budget_set_cache(home->budget, &home->user,
+                        bytes > cache->keep_bytes ? bytes - cache->keep_bytes : 0, rank);
 }
 
 uint64_t rb_store_cache_due(const struct rb_msgstore_home *home)

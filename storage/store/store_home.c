@@ -72,8 +72,6 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
         rb_list_init(lists[i]);
     }
     home->ready_end = &home->ready;
-    set_limits(home);
-    rb_store_cache_init(home);
     home->index.cache_pages = o->index_cache_bytes / RB_PAGE_BYTES;
     rb_list_init(&home->index.queue);
     if (home->disk != NULL) {
@@ -83,6 +81,9 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
             return RB_ERR_MEMORY;
         }
     }
+    rb_budget_add_user(home->budget, &home->user);
+    set_limits(home);
+    rb_store_cache_init(home);
     *ret_home = home;
     return RB_OK;
 }
@@ -99,6 +100,7 @@ static void free_damages(struct rb_msgstore_home *home, struct rb_list *list)
 void rb_msgstore_home_destroy(struct rb_msgstore_home *home)
 {
     home->ending = true;
+    rb_budget_remove_user(home->budget, &home->user);
     while (!rb_list_empty(
         &home->stores)) { /* the simulated disk lost its power; nothing is in flight */
         rb_store_free(RB_CONTAINER(home->stores.next, struct rb_msgstore, link));

@@ -110,7 +110,7 @@ void rb_store_limit_index(struct rb_msgstore_home *home)
     struct rb_pages_home *const index = &home->index;
     const uint64_t before = index->limit_bytes;
     index->limit_bytes =
-        rb_budget_index_limit(home->budget, home->options.index_bytes, index->bytes);
+        rb_budget_index_limit(home->budget, &home->user, home->options.index_bytes, index->bytes);
     if (index->limit_bytes < before && index->bytes > index->limit_bytes) {
         home->relieve_count = RELIEVE_ROUNDS * home->store_count;
     }

@@ -352,6 +352,7 @@ struct rb_msgstore_home {
     struct rb_disk *disk;
     struct rb_env *env;
     struct rb_budget *budget;
+    struct rb_budget_user user;
     struct rb_list stores, busy, told, partial;
     struct rb_list refused;      /* stores whose compaction waits for room on the disk */
     struct rb_list wiping;       /* store_wipe.link */

@@ -13,6 +13,7 @@
 
 static struct rb_budget_pool pool;
 static struct rb_budget budgets[RB_SHARDS_MAX];
+static struct rb_budget_user users[RB_SHARDS_MAX];
 static uint32_t wakes[RB_SHARDS_MAX], notices;
 
 static void wake(void *ctx, uint32_t shard)
@@ -34,6 +35,7 @@ static void begin(uint64_t total_bytes, uint32_t count)
     notices = 0;
     for (uint32_t i = 0; i < count; i++) {
         rb_budget_join(&budgets[i], &pool, i);
+        rb_budget_add_user(&budgets[i], &users[i]);
         wakes[i] = 0;
     }
 }
@@ -53,7 +55,7 @@ static void cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
     } else {
         rb_budget_give(budget, budget->cache_bytes - bytes);
     }
-    rb_budget_set_cache(budget, bytes, rank);
+    rb_budget_set_cache(budget, &users[budget->shard], bytes, rank);
     rb_budget_settle(budget, NOW);
 }
 
@@ -110,8 +112,8 @@ static void small_changes_leave_the_pool_alone(void **state)
 static void each_shard_keeps_its_reserve(void **state)
 {
     begin(1024 * MIB, 8);
-    rb_budget_reserve(&budgets[0], true);
-    rb_budget_reserve(&budgets[1], true);
+    rb_budget_reserve(&budgets[0]);
+    rb_budget_reserve(&budgets[1]);
     (void)take_all(&budgets[0], 4096);
     rb_budget_open(&budgets[0], true);
     assert_true(take_all(&budgets[0], 4096) > 16 * MIB); /* and the pool's */
@@ -176,12 +178,33 @@ static void the_machine_limits_the_caches(void **state)
 static void indexes_share_their_limit(void **state)
 {
     begin(1024 * MIB, 8);
-    assert_int_equal(rb_budget_index_limit(&budgets[0], 80 * MIB, 80 * MIB), 80 * MIB);
-    assert_in_range(rb_budget_index_limit(&budgets[1], 80 * MIB, 0), 10 * MIB, 10 * MIB + 1);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], &users[0], 80 * MIB, 80 * MIB), 80 * MIB);
+    assert_in_range(rb_budget_index_limit(&budgets[1], &users[1], 80 * MIB, 0), 10 * MIB,
+                    10 * MIB + 1);
     assert_int_equal(wakes[0], 0);
-    (void)rb_budget_index_limit(&budgets[1], 80 * MIB, 5 * MIB);
+    (void)rb_budget_index_limit(&budgets[1], &users[1], 80 * MIB, 5 * MIB);
     assert_int_equal(wakes[0], 1);
-    assert_int_equal(rb_budget_index_limit(&budgets[0], 80 * MIB, 80 * MIB), 75 * MIB);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], &users[0], 80 * MIB, 80 * MIB), 75 * MIB);
+}
+
+/* After a start with fewer shards, one shard has several homes. */
+static void users_of_one_shard_add_up(void **state)
+{
+    struct rb_budget_user other;
+    begin(1024 * MIB, 2);
+    rb_budget_add_user(&budgets[0], &other);
+    rb_budget_reserve(&budgets[0]);
+    rb_budget_reserve(&budgets[0]);
+    assert_int_equal(budgets[0].limit_bytes, 64 * MIB);
+    assert_true(rb_budget_take(&budgets[0], 30 * MIB));
+    rb_budget_set_cache(&budgets[0], &other, 10 * MIB, 1);
+    rb_budget_set_cache(&budgets[0], &users[0], 20 * MIB, 2);
+    assert_true(budgets[0].cache_bytes == 30 * MIB && pool.parts[0].rank == 1);
+    (void)rb_budget_index_limit(&budgets[0], &other, 80 * MIB, 50 * MIB);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], &users[0], 80 * MIB, 0), 30 * MIB);
+    rb_budget_remove_user(&budgets[0], &other);
+    assert_true(budgets[0].cache_bytes == 20 * MIB && pool.parts[0].rank == 2);
+    assert_int_equal(rb_budget_index_limit(&budgets[0], &users[0], 80 * MIB, 0), 80 * MIB);
 }
 
 static _Atomic uint64_t all_bytes;
@@ -228,6 +251,7 @@ int main(void)
         cmocka_unit_test(a_sleeping_cache_refuses_nobody),
         cmocka_unit_test(the_machine_limits_the_caches),
         cmocka_unit_test(indexes_share_their_limit),
+        cmocka_unit_test(users_of_one_shard_add_up),
         cmocka_unit_test(threads_stay_within_the_budget),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
