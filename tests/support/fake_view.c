@@ -131,6 +131,8 @@ static void fill_shard(struct fake_view *fake, uint32_t i)
         .memory_used_bytes = 3 << 20,
         .memory_limit_bytes = 1 << 30,
         .index_bytes = 5 << 20,
+        .cache_bytes = 7 << 20,
+        .load_bytes = 9 << 20,
         .index_limit_bytes = 1 << 28,
         .index_loads = 7 + i,
         .turn_ns = &fake->turn[i],

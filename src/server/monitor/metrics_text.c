@@ -371,9 +371,10 @@ static const struct rb_metric_field shard_families[] = {
     { "ringbus_broken_frames_total", "counter", NULL,
       "Frames of other servers that failed their check; each ended its connection.",
       OF(broken_frames) },
-    { "ringbus_memory_used_bytes", "gauge", "bytes", "Bytes counted against the memory budget.",
-      OF(memory_used_bytes) },
-    { "ringbus_memory_limit_bytes", "gauge", "bytes", "Memory budget; 0: no limit.",
+    { "ringbus_memory_used_bytes", "gauge", "bytes",
+      "Bytes counted against the memory budget, without caches.", OF(memory_used_bytes) },
+    { "ringbus_memory_limit_bytes", "gauge", "bytes",
+      "What a shard has of the memory budget, and an equal part of the rest; 0: no limit.",
       OF(memory_limit_bytes) },
 };
 
@@ -408,6 +409,10 @@ static const struct rb_metric_field jetstream_families[] = {
     { "ringbus_jetstream_index_loads_total", "counter", NULL,
       "Pages of indexes (64 KiB) that were read again because they had left memory.",
       OF(index_loads) },
+    { "ringbus_jetstream_cache_bytes", "gauge", "bytes", "Messages of file streams in memory.",
+      OF(cache_bytes) },
+    { "ringbus_jetstream_read_bytes_total", "counter", "bytes", "Messages read from the disk.",
+      OF(load_bytes) },
 };
 
 static void add_shard_families(const struct rb_monitor_shard *shards, uint32_t shard_count,

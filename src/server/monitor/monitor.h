@@ -77,7 +77,8 @@ struct rb_monitor_shard {
     uint64_t js_publishes, js_staged, js_refused, js_delivered, js_redelivered, js_consumer_acks;
     uint64_t log_batches, log_records, log_bytes, log_carried, log_files;
     uint64_t index_bytes, index_limit_bytes, index_loads; /* of message stores */
-    bool has_port;                                        /* the server has a DPDK port */
+    uint64_t cache_bytes, load_bytes;
+    bool has_port; /* the server has a DPDK port */
     struct rb_port_stats port;
     /* Of the shard's own home; NULL: no JetStream. */
     const struct rb_histogram *js_commit_ns, *js_write_ns, *js_batch_records;

@@ -51,6 +51,8 @@ static void glance_at_stores(const struct rb_js *js, struct rb_msgstore_home_sta
 {
     struct rb_msgstore_home_stats stats;
     rb_msgstore_home_stats(js->store_home, &stats);
+    sum->cache_bytes += stats.cache_bytes;
+    sum->load_bytes += stats.load_bytes;
     sum->index_bytes += stats.index_bytes;
     sum->index_limit_bytes += stats.index_limit_bytes;
     sum->index_loads += stats.index_loads;
@@ -188,6 +190,8 @@ static enum rb_err fill_shard(struct source *source, uint32_t index)
     out->log_bytes = glance->log.bytes;
     out->log_carried = glance->log.carried;
     out->log_files = glance->log.file_count;
+    out->cache_bytes = glance->stores.cache_bytes;
+    out->load_bytes = glance->stores.load_bytes;
     out->index_bytes = glance->stores.index_bytes;
     out->index_limit_bytes = glance->stores.index_limit_bytes;
     out->index_loads = glance->stores.index_loads;

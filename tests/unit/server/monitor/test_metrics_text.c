@@ -427,6 +427,8 @@ static void streams_have_their_series(void **state)
     assert_true(value_of(&r, "jetstream_consumer_num_pending",
                          "consumer_desc=\"a \\\"quoted\\\" one\"") == 2);
     assert_true(value_of(&r, "ringbus_jetstream_log_batches_total", "shard=\"0\"") == 0);
+    assert_true(value_of(&r, "ringbus_jetstream_cache_bytes", "shard=\"0\"") == 7 << 20);
+    assert_true(value_of(&r, "ringbus_jetstream_read_bytes_total", "shard=\"0\"") == 9 << 20);
     assert_true(value_of(&r, "ringbus_jetstream_index_bytes", "shard=\"0\"") == 5 << 20);
     assert_true(value_of(&r, "ringbus_jetstream_index_limit_bytes", "shard=\"0\"") == 1 << 28);
     assert_true(value_of(&r, "ringbus_jetstream_index_loads_total", "shard=\"1\"") == 8);
