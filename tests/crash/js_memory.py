@@ -3,11 +3,13 @@
 
   js_memory.py --server PATH [--limits LIST] [--parts LIST] [--directory PATH]
 
-Nothing about memory is configured. At each limit (in MiB):
+The budget is not configured. At each limit (in MiB):
   memory       streams in memory grow until publishes are refused with E10023; purged, they take messages again
   subjects     as many subjects as messages, in memory and in files; with files the server is killed then, and starts
   file         a file stream of several times the limit, written at full speed and read
   connections  thousands of connections with subscriptions, and one that publishes to all
+  cache        with a shard for each 64 MiB: keys are listed without their values, and values are read from the disk once. The cache gives way
+               to streams in memory, of which one takes most of the budget, and to another process in the cgroup
 
 Each ends with a look at the cgroup: nothing was killed, and the server still answers. Skipped, visibly, where no cgroup can be made.
 Ends with "N passed, N failed, N skipped".
@@ -196,13 +198,63 @@ def connections(server, running, _limit):
         expect("error" not in answer(js, "$JS.API.INFO"), "no answer after the others left")
 
 
-PARTS = {"memory": memory, "subjects": subjects, "file": file, "connections": connections}
+def bytes_read(server, work):
+    def so_far():
+        with open("/proc/%d/io" % server.process.pid, encoding="ascii") as counts:
+            return int(dict(line.split() for line in counts)["read_bytes:"])
+    before = so_far()
+    work()
+    return so_far() - before
+
+
+def fetch(js, count, **config):
+    """All messages of FILE, through a new consumer."""
+    made = answer(js, "$JS.API.CONSUMER.CREATE.FILE", json.dumps({"stream_name": "FILE", "config": {"ack_policy": "none", **config}}))
+    for at in range(0, count, 20):
+        batch = min(20, count - at)
+        js.publish("$JS.API.CONSUMER.MSG.NEXT.FILE." + made["name"], str(batch), None, js.inbox())
+        expect(len(js.collect("file.a", batch)) == batch, "messages are missing")
+
+
+def hog(server, mib):
+    """Takes memory in the cgroup, 100 MiB a second."""
+    code = "import time\nheld = []\nfor _ in range(%d):\n    held.append(b'x' * 2**20)\n    time.sleep(0.01)" % mib
+    done = subprocess.run([sys.executable, "-c", code], check=False, preexec_fn=server.cgroup.enter)
+    expect(done.returncode == 0, "another process did not get %d MiB", mib)
+
+
+def cache(server, running, limit):
+    budget = (limit - min(48 * MB, limit // 4)) // 4 * 3
+    count = budget // 2 // 16000
+    with Js(running) as js:
+        make(js, "FILE")
+        expect(not Publisher("file.a").publish(js, count, 20), "FILE refused messages")
+    server.stop()
+    start(server)
+    with Js(running) as js:
+        listed = bytes_read(server, lambda: fetch(js, count, headers_only=True))
+        first, second = (bytes_read(server, lambda: fetch(js, count)) for _ in range(2))
+        expect(listed < MB and budget * 0.4 < first < budget * 0.55 and second < MB, "%d, %d and %d bytes were read", listed, first, second)
+        make(js, "MEM", storage="memory")
+        publisher = Publisher("mem.a")
+        until_refused(js, publisher, 503, 10023, 1000)
+        print("     %d MiB in memory, of a budget of %d" % (len(publisher.acked) * 16000 // MB, budget // MB))
+        expect(len(publisher.acked) * 16000 > budget * 0.4, "MEM took only %d messages", len(publisher.acked))
+        expect(answer(js, "$JS.API.STREAM.PURGE.MEM").get("success"), "MEM is not purged")
+        expect(bytes_read(server, lambda: fetch(js, count)) > MB, "the cache did not give way")
+        fetch(js, count)
+        before = server.rss_bytes()
+        hog(server, (limit - before + budget // 8) // MB - 8)
+        expect(server.rss_bytes() < before - budget // 8, "the server kept its cache")
+
+
+PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "connections": connections}
 
 
 def play(options, name, limit):
     directory = tempfile.mkdtemp(prefix="js-memory-", dir=options.directory or os.getcwd())
     server = Contained(options.server, config="server_name: one\njetstream { store_dir: \"%s\" }\n%s\n" % (
-        directory, options.config + (ACCOUNTS if name == "memory" else "")))
+        directory, options.config + {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")))
     try:
         with Cgroup(limit * MB) as cgroup:
             server.cgroup = cgroup

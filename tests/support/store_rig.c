@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "crypt_rig.h"
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 
 #define IDLE_NS 1000000
@@ -118,10 +119,12 @@ bool store_rig_turn(struct store_rig *rig)
         rb_assert(ops[i]->owner == rig->home);
         rb_msgstore_home_complete(rig->home, ops[i]);
     }
+    rb_budget_settle(&rig->budget, rig->now_ns);
     count = rb_msgstore_home_poll(rig->home, &events);
     for (uint32_t i = 0; i < count; i++) {
         take_event(rig, &events[i]);
     }
+    rb_budget_settle(&rig->budget, rig->now_ns);
     return more || count > 0;
 }
 

@@ -51,6 +51,8 @@ unit_tests = {
     'msgstore_packed': [lib_storage, files('../support/store_rig.c')],
     'msgstore_index': [lib_storage, files('../support/store_rig.c')],
     'msgstore_index_cache': [lib_storage, files('../support/store_rig.c')],
+    'msgstore_cache': [lib_storage, files('../support/store_rig.c')],
+    'frames': [lib_storage, []],
     'msgstore_mark': [lib_storage, files('../support/store_rig.c')],
     'msgstore_rest': [lib_storage, files('../support/store_rig.c')],
     'msgstore_blob': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],

@@ -305,6 +305,11 @@ static void run_deinit(struct run *r)
     free(r);
 }
 
+/* The rig takes turns anyway. */
+static void wake(void *ctx, uint32_t shard)
+{
+}
+
 bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *ret_digest,
               char failure[256])
 {
@@ -322,6 +327,15 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.on_event = run_on_event;
     draw_plan(r, seed);
     rb_msgstore_home_destroy(r->rig.home);
+    r->heads = seed % 7 < 2;
+    if (seed % 7 == 1 || seed % 7 == 2) { /* gets change what the machine leaves to the cache */
+        static struct rb_budget_pool pool;
+        const struct rb_budget_pool_options options = { .total_bytes = UINT64_C(1) << 30,
+                                                        .shard_count = 64,
+                                                        .wake = wake };
+        rb_budget_pool_init(&pool, &options);
+        rb_budget_join(&r->rig.budget, &pool, 0);
+    }
     if (seed_has_keys(seed)) {
         store_rig_encrypt(&r->rig, seed % 2 == 0 ? RB_SEAL_AES : RB_SEAL_CHACHA);
         r->views = false; /* run_view.c plants plain files; whole servers send snapshots */

@@ -64,11 +64,27 @@ void run_check_body(struct subject_store *s, uint64_t seq, enum rb_err err,
     }
 }
 
+/* Makes a whole message of a head, with the model's body. */
+static void add_body(struct subject_store *s, uint64_t seq, struct rb_message *head,
+                     uint32_t body_len)
+{
+    static uint8_t payload[2 * BODY_MAX];
+    const struct model_message *m = &s->model.at[seq - 1];
+    model_body(payload, m->id, m->len);
+    if (head->payload.len > 0) {
+        memcpy(payload, head->payload.ptr, head->payload.len);
+    }
+    head->payload = rb_slice_of(payload, head->payload.len + body_len);
+}
+
 static void try_get(struct run *r, struct pending_get *g)
 {
     struct subject_store *s = g->s;
     struct rb_message found;
-    enum rb_err err = rb_msgstore_get(s->store, g->seq, &g->wait, &found);
+    struct rb_msgstore_head head;
+    const bool heads = r->heads && (g - r->gets) % 2 == 0;
+    enum rb_err err = heads ? rb_msgstore_get_head(s->store, g->seq, &g->wait, &found, &head)
+                            : rb_msgstore_get(s->store, g->seq, &g->wait, &found);
     seed_stir(&r->seed, err);
     if (err == RB_ERR_BUSY) {
         r->totals->loads++;
@@ -84,6 +100,9 @@ static void try_get(struct run *r, struct pending_get *g)
                       (unsigned long long)g->seq);
         }
     } else {
+        if (heads && err == RB_OK) {
+            add_body(s, g->seq, &found, head.body_len);
+        }
         run_check_body(s, g->seq, err, &found);
     }
     g->s = NULL;
@@ -92,7 +111,7 @@ static void try_get(struct run *r, struct pending_get *g)
 /* As somebody would who reads one message in so many from `seq` on. */
 static void read_ahead(struct run *r, struct subject_store *s, uint64_t seq)
 {
-    struct rb_msgstore_ahead ahead = { 0 };
+    struct rb_msgstore_ahead ahead = { .heads = r->heads && seq % 2 == 0 };
     uint64_t seqs[60];
     uint32_t count = 0;
     uint32_t step = 1 + seed_below(&r->seed, 40);
@@ -111,6 +130,10 @@ void run_begin_get(struct run *r, struct subject_store *s)
             g->seq = s->model.last == 0 ? 1 : 1 + seed_below(&r->seed, (uint32_t)s->model.last);
             if (seed_chance(&r->seed, 300)) {
                 read_ahead(r, s, g->seq);
+            }
+            if (r->rig.budget.pool != NULL && seed_chance(&r->seed, 50)) {
+                rb_budget_pool_allow(r->rig.budget.pool,
+                                     (int64_t)seed_below(&r->seed, 4000000) - 2000000);
             }
             try_get(r, g);
             return;
@@ -244,6 +267,7 @@ static void append(struct run *r, struct subject_store *s, bool flood)
 {
     char text[64];
     struct model_message m = { .id = r->next_id++, .time_ns = r->rig.now_ns };
+    m.time_ns += r->heads && m.id % 4 != 0 ? 999 - (m.time_ns + 999) % 1000 : 0; /* as a leader's */
     bool skips = !flood && seed_chance(&r->seed, 20);
     uint64_t seq = s->model.last + 1 + (skips ? seed_below(&r->seed, 5) : 0);
     uint32_t dice = seed_below(&r->seed, 1000);

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ringbus/budget.h"
 #include "model.h"
 #include "run.h"
 #include "seed.h"
@@ -67,6 +68,7 @@ struct run {
     uint64_t next_id, next_index;
     struct subject_store stores[STORES];
     struct pending_get gets[GETS_MAX];
+    bool heads; /* some gets ask only for the head */
     struct rb_sim_disk_options disk;
     uint32_t body_max, busy_permille, remove_permille;
     bool read_faults;

@@ -182,20 +182,17 @@ static void subjects_stay_in_memory(void **state)
     }
 }
 
-static void repeated_reads_get_memory_for_a_while(void **state)
+static void pages_that_readers_needed_stay(void **state)
 {
     struct fixture *f = *state;
     fill(f, COUNT);
-    assert_true(scan(f) > 50);
     assert_true(stats_of(f).index_bytes < HELD_BYTES);
-    (void)scan(f);
-    (void)scan(f);
+    assert_true(scan(f) > 50);
     assert_true(scan(f) < 5);
     assert_true(stats_of(f).index_bytes > HELD_BYTES);
-    for (int second = 0; second < 600; second++) {
-        f->rig.now_ns += SECOND_NS;
-        store_rig_turn(&f->rig);
-    }
+    f->rig.options.cache_bytes = 1;
+    reopen(f);
+    (void)scan(f);
     assert_true(stats_of(f).index_bytes < HELD_BYTES);
 }
 
@@ -313,7 +310,7 @@ int main(void)
         TEST(by_default_memory_does_not_follow_the_messages),
         TEST(a_given_limit_is_used_in_full),
         TEST(subjects_stay_in_memory),
-        TEST(repeated_reads_get_memory_for_a_while),
+        TEST(pages_that_readers_needed_stay),
         TEST(gets_do_not_stop_the_shard),
         TEST(a_slice_pays_for_the_pages_it_reads),
         TEST(a_fetch_is_overtaken),
