@@ -6,6 +6,7 @@
  * 1. A bare page has no memory, so the holes between used pages cost only addresses.
  * 2. Huge pages are asked for only while a region is filled. Otherwise the kernel would fill its
  *    holes again.
+ * 3. A page gets its memory when it is first written, so when a read starts.
  */
 #include "storage/store/frames.h"
 
@@ -76,11 +77,13 @@ void rb_frames_init(struct rb_frames *frames, struct rb_budget *budget)
     rb_list_init(&frames->spare);
 }
 
-static void populate(uint8_t *bytes, size_t len)
+/* Invariant 2. */
+static void end_filling(struct rb_frames *frames)
 {
-#ifdef MADV_POPULATE_WRITE
-    (void)madvise(bytes, len, MADV_POPULATE_WRITE); /* else each page faults */
-#endif
+    if (frames->filling != NULL) {
+        (void)madvise(frames->filling->bytes, RB_FRAMES_BYTES_MAX, MADV_NOHUGEPAGE);
+        frames->filling = NULL;
+    }
 }
 
 /* Aligned to huge pages. NULL: refused. */
@@ -112,11 +115,12 @@ static struct rb_frames_region *begin_region(struct rb_frames *frames, bool ampl
     flip(region->free_bits, 0, PAGES);
     region->huge = ample && rb_budget_take(frames->budget, RB_FRAMES_BYTES_MAX);
     if (region->huge) {
-        (void)madvise(region->bytes, RB_FRAMES_BYTES_MAX, MADV_HUGEPAGE);
-        populate(region->bytes, RB_FRAMES_BYTES_MAX);
+        end_filling(frames);
+        frames->filling = region;
         set_spare(frames, region, 0, PAGES, true);
     }
-    (void)madvise(region->bytes, RB_FRAMES_BYTES_MAX, MADV_NOHUGEPAGE); /* invariant 2 */
+    (void)madvise(region->bytes, RB_FRAMES_BYTES_MAX,
+                  region->huge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
     rb_mem_poison(region->bytes, RB_FRAMES_BYTES_MAX);
     return region;
 }
@@ -189,9 +193,6 @@ bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, bool ample,
     frames->used_bytes += bytes;
     *ret_frame = (struct rb_frame){ region->bytes + (size_t)at * PAGE, region };
     rb_mem_unpoison(ret_frame->bytes, bytes);
-    if (bare > 1) {
-        populate(ret_frame->bytes, bytes);
-    }
     return true;
 }
 
@@ -231,6 +232,9 @@ void rb_frames_trim(struct rb_frames *frames)
     struct rb_frames_region *const region =
         RB_CONTAINER(frames->spare.next, struct rb_frames_region, spare);
     rb_assert(frames->spare_bytes > 0);
+    if (region == frames->filling) {
+        end_filling(frames);
+    }
     rb_budget_give(frames->budget, (uint64_t)region->spare_count * PAGE);
     for (uint32_t at = 0; (at = next_bit(region->spare_bits, at, true)) < PAGES;) {
         const uint32_t end = next_bit(region->spare_bits, at, false);

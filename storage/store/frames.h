@@ -16,6 +16,7 @@ struct rb_frames {
     struct rb_budget *budget; /* counts used_bytes and spare_bytes */
     struct rb_list open;      /* regions with free pages, the last one that got some back first */
     struct rb_list spare;     /* regions with spare pages, the oldest first */
+    struct rb_frames_region *filling; /* the one that gets huge pages; NULL: none */
     uint64_t used_bytes;
     uint64_t spare_bytes; /* free pages that have memory */
 };

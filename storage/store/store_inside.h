@@ -54,6 +54,8 @@
 #define STORE_WRITES_MAX 32u         /* writes in flight */
 #define STORE_LOADS_MAX 64u
 #define STORE_PART_LOADS_MAX 128u
+/* of blocks, and of parts, that begin to be read at a time: fresh memory takes up to 2 ms a MiB */
+#define STORE_START_BYTES (1u << 20)
 #define STORE_FETCHES 32u /* index pages being read */
 #define STORE_READ_TRIES 4u
 #define STORE_OPEN_TRIES 8u /* attempts to open files that everything depends on */

@@ -470,14 +470,17 @@ void rb_store_pump(struct rb_msgstore_home *home)
     }
     start_writes(home);
     rb_store_parts_pump(home);
-    uint32_t looked = 0;
+    uint32_t looked = 0, bytes = 0;
     struct rb_list *next;
-    for (struct rb_list *at = home->loads.next; at != &home->loads; at = next) {
+    for (struct rb_list *at = home->loads.next; at != &home->loads && bytes < STORE_START_BYTES;
+         at = next) {
+        struct store_block *block = RB_CONTAINER(at, struct store_block, link);
         next = at->next;
         if (home->load_count >= STORE_LOADS_MAX || looked++ >= LOOKED_AT_MAX ||
-            !start_load(home, RB_CONTAINER(at, struct store_block, link))) {
+            !start_load(home, block)) {
             break;
         }
+        bytes += block->state == BLOCK_LOADING ? block->cap : 0;
     }
 }
 

@@ -201,9 +201,10 @@ static bool start_part(struct rb_msgstore_home *home, struct store_part *part)
 
 void rb_store_parts_pump(struct rb_msgstore_home *home)
 {
-    uint32_t looked = 0;
+    uint32_t looked = 0, bytes = 0;
     struct rb_list *next;
-    for (struct rb_list *at = home->part_loads.next; at != &home->part_loads; at = next) {
+    for (struct rb_list *at = home->part_loads.next;
+         at != &home->part_loads && bytes < STORE_START_BYTES; at = next) {
         struct store_part *part = RB_CONTAINER(at, struct store_part, link);
         next = at->next;
         if (rb_store_block_there(part->segment->blocks[part->number])) {
@@ -212,6 +213,8 @@ void rb_store_parts_pump(struct rb_msgstore_home *home)
         } else if (home->part_load_count >= STORE_PART_LOADS_MAX || looked++ >= LOOKED_AT_MAX ||
                    !start_part(home, part)) {
             break;
+        } else if (part->state == PART_READING) {
+            bytes += part->end - part->begin;
         }
     }
 }
