@@ -13,11 +13,14 @@
 
 #include <stdlib.h>
 
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 
 /* The largest takes a chunk of an object, 128 KiB, with the line before it. */
 static const uint32_t class_caps[RB_BUF_CLASSES] = { 1024, 4096, 32768, 132 << 10 };
 static const uint32_t free_count_defaults[RB_BUF_CLASSES] = { 256, 256, 128, 16 };
+/* With a lower floor the free lists are shorter: an idle shard must not hold what others need. */
+#define FULL_FLOOR_BYTES (UINT64_C(32) << 20)
 
 _Static_assert(sizeof(struct rb_buf) <= RB_BUF_HEAD_BYTES, "the bytes lie behind it");
 
@@ -38,8 +41,11 @@ static uint32_t class_for(uint32_t cap_min)
 void rb_bufpool_init(struct rb_bufpool *pool, struct rb_budget *budget)
 {
     *pool = (struct rb_bufpool){ .budget = budget };
+    const bool small =
+        budget != NULL && budget->pool != NULL && budget->pool->floor_bytes < FULL_FLOOR_BYTES;
+    const uint64_t floor = small ? budget->pool->floor_bytes : FULL_FLOOR_BYTES;
     for (uint32_t i = 0; i < RB_BUF_CLASSES; i++) {
-        pool->free_count_max[i] = free_count_defaults[i];
+        pool->free_count_max[i] = (uint32_t)(free_count_defaults[i] * floor / FULL_FLOOR_BYTES);
     }
 }
 

@@ -2,9 +2,11 @@
  * next one. */
 #include "js/group/pools.h"
 
+#include "ringbus/budget.h"
 #include "ringbus/check.h"
 
 #define SMALLEST 64u
+#define KEEP_PARTS 16u
 
 static size_t bytes_of(uint32_t class)
 {
@@ -72,14 +74,23 @@ void *rb_js_pools_take(struct rb_js_pools *pools, size_t bytes)
     return block;
 }
 
+/* Free blocks fit into the shard's floor, because an idle shard must not hold what others need. */
+static uint64_t keep_bytes(const struct rb_budget *budget)
+{
+    const uint64_t part = budget == NULL || budget->pool == NULL
+                              ? UINT64_MAX
+                              : budget->pool->floor_bytes / KEEP_PARTS;
+    return rb_budget_is_short(budget, 4) ? 0 : part < RB_JS_POOL_KEEP ? part : RB_JS_POOL_KEEP;
+}
+
 void rb_js_pools_give(struct rb_js_pools *pools, void *block, size_t bytes)
 {
     uint32_t class = class_of(bytes);
     rb_assert(pools->used_count > 0);
     pools->used_count--;
     size_t real = class < RB_JS_POOL_CLASSES ? bytes_of(class) : bytes;
-    if (class == RB_JS_POOL_CLASSES || pools->free_count[class] >= RB_JS_POOL_KEEP / real ||
-        rb_budget_is_short(pools->budget, 4)) {
+    if (class == RB_JS_POOL_CLASSES ||
+        (pools->free_count[class] + 1) * real > keep_bytes(pools->budget)) {
         free_block(pools, block, real);
         return;
     }

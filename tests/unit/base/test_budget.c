@@ -7,6 +7,8 @@
 
 #include <cmocka.h>
 
+#include "ringbus/buf.h"
+
 #define MIB (UINT64_C(1) << 20)
 #define SECOND UINT64_C(1000000000)
 #define NOW (1000 * SECOND)
@@ -107,6 +109,24 @@ static void small_changes_leave_the_pool_alone(void **state)
         rb_budget_give(&budgets[0], 100000);
         rb_budget_settle(&budgets[0], NOW);
     }
+}
+
+static void free_lists_borrow_nothing(void **state)
+{
+    struct rb_bufpool bufs;
+    struct rb_buf *held[128];
+    begin(256 * MIB, 64);
+    rb_bufpool_init(&bufs, &budgets[0]);
+    for (int i = 0; i < 128; i++) {
+        held[i] = rb_buf_acquire(&bufs, 32768);
+        assert_non_null(held[i]);
+    }
+    for (int i = 0; i < 128; i++) {
+        rb_buf_release(held[i]);
+    }
+    rb_budget_settle(&budgets[0], NOW);
+    assert_int_equal(pool.lent_bytes, 0);
+    rb_bufpool_deinit(&bufs);
 }
 
 static void each_shard_keeps_its_reserve(void **state)
@@ -247,6 +267,7 @@ int main(void)
         cmocka_unit_test(one_shard_gets_all_but_the_floors),
         cmocka_unit_test(freed_memory_goes_to_another_shard),
         cmocka_unit_test(small_changes_leave_the_pool_alone),
+        cmocka_unit_test(free_lists_borrow_nothing),
         cmocka_unit_test(each_shard_keeps_its_reserve),
         cmocka_unit_test(a_sleeping_cache_refuses_nobody),
         cmocka_unit_test(the_machine_limits_the_caches),
