@@ -43,8 +43,8 @@ static void *watch(void *arg)
     while (!memory->ends) {
         if (rb_budget_pool_rests(&memory->pool)) {
             pthread_cond_wait(&memory->changed, &memory->lock);
-            continue;
         }
+        /* Also if the caches are empty again: the limit that emptied them may be out of date. */
         pthread_mutex_unlock(&memory->lock);
         const struct timespec until = rb_cond_deadline(look(&memory->pool));
         pthread_mutex_lock(&memory->lock);
