@@ -137,9 +137,12 @@ void rb_store_relieve(struct rb_msgstore_home *home)
 
 uint32_t rb_store_first_page(const struct rb_msgstore_home *home, uint32_t page_count)
 {
-    uint64_t left = home->index.bytes < home->index.limit_bytes
-                        ? (home->index.limit_bytes - home->index.bytes) / RB_PAGE_BYTES
-                        : 0;
+    /* Other shards open their stores at the same time, so only an equal part is certain. */
+    const struct rb_budget_pool *const pool = home->budget == NULL ? NULL : home->budget->pool;
+    const uint64_t equal =
+        home->options.index_bytes / (pool == NULL ? 1 : pool->options.shard_count);
+    const uint64_t limit = equal < home->index.limit_bytes ? equal : home->index.limit_bytes;
+    uint64_t left = home->index.bytes < limit ? (limit - home->index.bytes) / RB_PAGE_BYTES : 0;
     bool cached = page_count > RB_INDEX_FOLLOWED_PAGES &&
                   home->options.index_cache_bytes < home->options.index_bytes;
     left = left < OPEN_PAGES || cached ? OPEN_PAGES : left;
