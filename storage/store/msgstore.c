@@ -231,9 +231,8 @@ static enum rb_err get_from_block(struct store_block *block, const struct rb_ind
         rb_store_cache_hit(block->segment->store->home, &block->cached,
                            rb_store_was_checked(block, entry->place));
     }
-    if (block->ahead) {
-        block->ahead = false;
-        block->segment->store->home->ahead_bytes -= block->cap;
+    if (block->ahead != 0) {
+        rb_store_end_ahead(block->segment->store->home, &block->ahead, block->cap);
     }
     if (block->unread) {
         /* The reader came from the previous block, or begins here, and will need the next one. */

@@ -104,6 +104,7 @@ struct store_block {
     uint32_t redo, redo_end; /* range that changed after it was written; redo_end 0: none */
     uint32_t flight_end;
     uint32_t tries;
+    uint32_t ahead; /* see rb_store_end_ahead() */
 
     bool closed;                     /* accepts no more records */
     bool touched;                    /* a message of it was requested */
@@ -111,7 +112,6 @@ struct store_block {
     bool failed;                     /* reading it failed */
     bool unread;                     /* no message of it was requested since it was loaded */
     bool next;                       /* loaded for a reader that was in the previous block */
-    bool ahead;                      /* counts in ahead_bytes: read ahead, and not requested yet */
     bool mapped;                     /* `bytes` is from rb_rest_map() */
     bool redoing;                    /* the write in flight is for `redo` */
     uint8_t *bytes;                  /* of a tail: through rb_store_block_bytes() */
@@ -387,7 +387,9 @@ struct rb_msgstore_home {
     struct rb_list part_loads; /* parts to be read */
     struct rb_list dead_parts; /* parts of segments that were freed */
     uint32_t part_load_count;
-    uint64_t ahead_bytes; /* bytes read ahead and not requested yet, including blocks */
+    /* bytes of blocks and parts that were read ahead in this round, and not requested yet */
+    uint64_t ahead_bytes, ahead_round_ns;
+    uint32_t ahead_round;
     struct rb_msgstore_wait *ready, **ready_end;
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX]; /* subject of a message being removed */
     struct rb_msgstore_event events[RB_MSGSTORE_EVENTS_MAX];
@@ -604,6 +606,13 @@ void rb_store_resized(struct store_segment *segment);
 
 /* ---- store_parts.c ---- */
 
+/** Call when a block or part is requested or goes. `*ahead`: the round that read it ahead; 0: none. */
+static inline void rb_store_end_ahead(struct rb_msgstore_home *home, uint32_t *ahead,
+                                      uint32_t bytes)
+{
+    home->ahead_bytes -= *ahead != 0 && *ahead == home->ahead_round ? bytes : 0;
+    *ahead = 0;
+}
 /** A part with these bytes of a file, read or being read; NULL: none. */
 struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_t number,
                                     uint32_t offset, uint32_t bytes);

@@ -8,7 +8,8 @@
  * 2. Once the parts of a block would take WHOLE_BYTES, the whole block is read, if the cache has room
  *    and the store fits into it. So such a store takes few reads, and at most a sixteenth of it is
  *    read twice.
- * 3. Data read ahead is bounded. Beyond that, readers read only what they need now.
+ * 3. Data read ahead is bounded. Beyond that, readers read only what they need now. What a reader
+ *    left behind may stay in the cache for ever, so the count begins anew after AHEAD_ROUND_NS.
  * 4. Parts are freed only within a poll, so slices of them are valid as long as those of blocks.
  */
 #include <string.h>
@@ -18,6 +19,7 @@
 /* requested messages of one block from which on reading the whole block costs less */
 #define WHOLE_MESSAGES 8u
 #define WHOLE_BYTES (STORE_BLOCK_BYTES / 16)
+#define AHEAD_ROUND_NS UINT64_C(1000000000)
 #define LOOKED_AT_MAX 256u
 
 enum part_state { PART_QUEUED, PART_READING, PART_THERE };
@@ -33,8 +35,8 @@ struct store_part {
     uint32_t tries;
     uint32_t asked; /* offset of the message that was last requested; 0: none */
     enum part_state state;
-    bool ahead;  /* requested by rb_msgstore_read_ahead(), and no message of it yet */
-    bool failed; /* the pages cannot be read */
+    uint32_t ahead; /* see rb_store_end_ahead() */
+    bool failed;    /* the pages cannot be read */
     struct rb_frame frame;
     struct rb_msgstore_wait *waits;
     struct rb_disk_op op;
@@ -79,8 +81,7 @@ bool rb_store_parts_suffice(const struct store_segment *segment, uint32_t number
 /* Call when a part that was read ahead is requested. */
 static void end_ahead(struct rb_msgstore_home *home, struct store_part *part)
 {
-    home->ahead_bytes -= part->ahead ? part->end - part->begin : 0;
-    part->ahead = false;
+    rb_store_end_ahead(home, &part->ahead, part->end - part->begin);
 }
 
 /* Frees a part that its segment no longer finds. */
@@ -326,7 +327,7 @@ static void read_wants(const struct want *wants, uint32_t count, bool heads)
     if (segment->packs || (many && !segment->shy)) {
         struct store_block *block = rb_store_load(segment, wants->number);
         if (block != NULL) {
-            block->ahead = true;
+            block->ahead = home->ahead_round;
             home->ahead_bytes += block->cap;
         }
         return;
@@ -338,7 +339,7 @@ static void read_wants(const struct want *wants, uint32_t count, bool heads)
         struct store_part *part =
             begin_part(segment, wants->number, wants[i].offset, wants[i].bytes);
         if (part != NULL) {
-            part->ahead = true;
+            part->ahead = home->ahead_round;
             home->ahead_bytes += part->end - part->begin;
         }
     }
@@ -348,7 +349,13 @@ static void read_wants(const struct want *wants, uint32_t count, bool heads)
 static uint32_t read_all(struct rb_msgstore *store, const uint64_t *seqs, uint32_t count,
                          bool heads)
 {
-    const struct rb_msgstore_home *home = store->home;
+    struct rb_msgstore_home *home = store->home;
+    const uint64_t now_ns = rb_env_now(home->env);
+    if (now_ns >= home->ahead_round_ns) { /* invariant 3 */
+        home->ahead_round_ns = now_ns + AHEAD_ROUND_NS;
+        home->ahead_round = home->ahead_round % UINT32_MAX + 1;
+        home->ahead_bytes = 0;
+    }
     struct want wants[WHOLE_MESSAGES], want;
     uint32_t at = 0, held = 0;
     for (; at < count && home->ahead_bytes <= home->cache_max / STORE_AHEAD_PARTS; at++) {

@@ -160,8 +160,7 @@ void rb_store_block_drop(struct store_block *block)
     if (segment->blocks[block->number] == block) {
         segment->blocks[block->number] = NULL;
     }
-    home->ahead_bytes -= block->ahead ? block->cap : 0;
-    block->ahead = false;
+    rb_store_end_ahead(home, &block->ahead, block->cap);
     bool marked = block->mark > 0;
     block->mark = 0;
     rb_store_end_waits(home, &block->waits);

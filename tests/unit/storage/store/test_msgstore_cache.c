@@ -279,6 +279,21 @@ static void listing_reads_no_large_bodies(void **state)
     assert_int_equal(stats_of(s).load_bytes - before, 9 * 4096);
 }
 
+static void a_reader_that_left_stops_no_read_ahead(void **state)
+{
+    struct shard *s = &((struct fixture *)*state)->shards[0];
+    fill(s, 4 * MIB, 100000);
+    for (uint64_t seq = 1; seq < 30; seq += 10) {
+        struct rb_msgstore_ahead ahead = { 0 };
+        const uint64_t seqs[] = { seq, seq + 3, seq + 6 };
+        const uint64_t before = stats_of(s).load_bytes;
+        rb_msgstore_read_ahead(s->store, &ahead, seqs, 3);
+        store_rig_settle(&s->rig);
+        assert_true(stats_of(s).load_bytes > before + 100000);
+        s->rig.now_ns += SECOND_NS;
+    }
+}
+
 static void damaged_headers_are_not_listed(void **state)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
@@ -295,10 +310,15 @@ static void damaged_headers_are_not_listed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(what_fits_is_read_once),        TEST(writing_fills_no_cache),
-        TEST(a_scan_leaves_hot_keys),        TEST(an_idle_cache_goes_to_the_shard_that_reads),
-        TEST(the_cache_gives_way),           TEST(a_sleeping_shard_returns_index_memory),
-        TEST(listing_reads_no_large_bodies), TEST(damaged_headers_are_not_listed),
+        TEST(what_fits_is_read_once),
+        TEST(writing_fills_no_cache),
+        TEST(a_scan_leaves_hot_keys),
+        TEST(an_idle_cache_goes_to_the_shard_that_reads),
+        TEST(the_cache_gives_way),
+        TEST(a_sleeping_shard_returns_index_memory),
+        TEST(listing_reads_no_large_bodies),
+        TEST(a_reader_that_left_stops_no_read_ahead),
+        TEST(damaged_headers_are_not_listed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
