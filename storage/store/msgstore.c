@@ -310,7 +310,9 @@ static inline enum rb_err get(struct rb_msgstore *store, uint64_t seq,
     if (err != RB_ERR_MISSING) {
         return err;
     }
-    err = get_from(store, segment, &entry, ret_head != NULL && !segment->packs, wait, &record);
+    const bool alone = ret_head != NULL && !segment->packs &&
+                       segment->live_bytes / (STORE_LARGE_BODY_BYTES / 2) >= segment->live_count;
+    err = get_from(store, segment, &entry, alone, wait, &record);
     if (err != RB_OK) {
         return err == RB_ERR_CORRUPT ? rb_store_mended(store, seq, wait, ret_message) : err;
     }
