@@ -4,8 +4,7 @@
  *                   ^------take------'
  *
  * 1. A bare page has no memory, so the holes between used pages cost only addresses.
- * 2. Huge pages are asked for only while a region is filled. Otherwise the kernel would fill its
- *    holes again.
+ * 2. Regions have no huge pages: the kernel would keep and fill their holes.
  * 3. A page gets its memory when it is first written, so when a read starts.
  */
 #include "storage/store/frames.h"
@@ -15,14 +14,12 @@
 
 #define PAGE 4096u
 #define PAGES (RB_FRAMES_BYTES_MAX / PAGE)
-#define HUGE_BYTES ((size_t)2 << 20)
 #define LOOKS_MAX 16u /* regions that are searched before a new one is mapped */
 
 struct rb_frames_region {
     struct rb_list open, spare;
     uint8_t *bytes;
     uint32_t free_count, spare_count;
-    bool huge;
     uint64_t free_bits[PAGES / 64], spare_bits[PAGES / 64]; /* spare pages are free, too */
 };
 
@@ -77,51 +74,24 @@ void rb_frames_init(struct rb_frames *frames, struct rb_budget *budget)
     rb_list_init(&frames->spare);
 }
 
-/* Invariant 2. */
-static void end_filling(struct rb_frames *frames)
-{
-    if (frames->filling != NULL) {
-        (void)madvise(frames->filling->bytes, RB_FRAMES_BYTES_MAX, MADV_NOHUGEPAGE);
-        frames->filling = NULL;
-    }
-}
-
-/* Aligned to huge pages. NULL: refused. */
-static uint8_t *map_region(void)
-{
-    uint8_t *const begin = mmap(NULL, RB_FRAMES_BYTES_MAX + HUGE_BYTES, PROT_READ | PROT_WRITE,
-                                MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
-    if (begin == MAP_FAILED) {
-        return NULL;
-    }
-    const size_t before = HUGE_BYTES - (uintptr_t)begin % HUGE_BYTES;
-    (void)munmap(begin, before);
-    if (before < HUGE_BYTES) {
-        (void)munmap(begin + before + RB_FRAMES_BYTES_MAX, HUGE_BYTES - before);
-    }
-    return begin + before;
-}
-
-static struct rb_frames_region *begin_region(struct rb_frames *frames, bool ample)
+static struct rb_frames_region *begin_region(struct rb_frames *frames)
 {
     struct rb_frames_region *const region = rb_alloc(frames->budget, sizeof(*region));
-    if (region == NULL || (region->bytes = map_region()) == NULL) {
+    if (region == NULL) {
+        return NULL;
+    }
+    region->bytes = mmap(NULL, RB_FRAMES_BYTES_MAX, PROT_READ | PROT_WRITE,
+                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+    if (region->bytes == MAP_FAILED) {
         rb_free(frames->budget, region, sizeof(*region));
         return NULL;
     }
+    (void)madvise(region->bytes, RB_FRAMES_BYTES_MAX, MADV_NOHUGEPAGE); /* invariant 2 */
+    rb_mem_poison(region->bytes, RB_FRAMES_BYTES_MAX);
     rb_list_init(&region->spare);
     rb_list_prepend(&frames->open, &region->open);
     region->free_count = PAGES;
     flip(region->free_bits, 0, PAGES);
-    region->huge = ample && rb_budget_take(frames->budget, RB_FRAMES_BYTES_MAX);
-    if (region->huge) {
-        end_filling(frames);
-        frames->filling = region;
-        set_spare(frames, region, 0, PAGES, true);
-    }
-    (void)madvise(region->bytes, RB_FRAMES_BYTES_MAX,
-                  region->huge ? MADV_HUGEPAGE : MADV_NOHUGEPAGE);
-    rb_mem_poison(region->bytes, RB_FRAMES_BYTES_MAX);
     return region;
 }
 
@@ -158,8 +128,7 @@ static struct rb_frames_region *find(struct rb_frames *frames, uint32_t count, u
     return NULL;
 }
 
-bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, bool ample,
-                    struct rb_frame *ret_frame)
+bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, struct rb_frame *ret_frame)
 {
     rb_assert(bytes > 0 && bytes % PAGE == 0 && bytes <= RB_FRAMES_BYTES_MAX);
     const uint32_t count = bytes / PAGE;
@@ -167,7 +136,7 @@ bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, bool ample,
     struct rb_frames_region *region = find(frames, count, &at);
     if (region == NULL) {
         at = 0;
-        region = begin_region(frames, ample);
+        region = begin_region(frames);
     }
     if (region == NULL) {
         return false;
@@ -217,14 +186,9 @@ static void release(const struct rb_frames_region *region, uint32_t at, uint32_t
     const uint32_t first = at / unit * unit, last = (end + unit - 1) / unit * unit;
     at = next_bit(region->free_bits, first, false) >= at ? first : first + unit;
     end = next_bit(region->free_bits, end, false) >= last ? last : last - unit;
-    if (at >= end) {
-        return;
+    if (at < end) {
+        (void)madvise(region->bytes + (size_t)at * PAGE, (size_t)(end - at) * PAGE, MADV_DONTNEED);
     }
-    uint8_t *const bytes = region->bytes + (size_t)at * PAGE;
-    if (region->huge) { /* splits a huge page at once; else the kernel keeps all of it for now */
-        (void)madvise(bytes, (size_t)(end - at) * PAGE, MADV_COLD);
-    }
-    (void)madvise(bytes, (size_t)(end - at) * PAGE, MADV_DONTNEED);
 }
 
 void rb_frames_trim(struct rb_frames *frames)
@@ -232,9 +196,6 @@ void rb_frames_trim(struct rb_frames *frames)
     struct rb_frames_region *const region =
         RB_CONTAINER(frames->spare.next, struct rb_frames_region, spare);
     rb_assert(frames->spare_bytes > 0);
-    if (region == frames->filling) {
-        end_filling(frames);
-    }
     rb_budget_give(frames->budget, (uint64_t)region->spare_count * PAGE);
     for (uint32_t at = 0; (at = next_bit(region->spare_bits, at, true)) < PAGES;) {
         const uint32_t end = next_bit(region->spare_bits, at, false);

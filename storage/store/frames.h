@@ -1,7 +1,7 @@
 /* frames.h - memory for what is read from the disk: runs of 4 KiB pages in mapped regions.
  *
  * The C library would keep freed memory from other shards and from the machine, or map each block by
- * itself: that costs a fault per page, and a large cache would exceed the kernel's number of maps.
+ * itself: then a large cache would exceed the kernel's number of maps.
  */
 #pragma once
 
@@ -16,7 +16,6 @@ struct rb_frames {
     struct rb_budget *budget; /* counts used_bytes and spare_bytes */
     struct rb_list open;      /* regions with free pages, the last one that got some back first */
     struct rb_list spare;     /* regions with spare pages, the oldest first */
-    struct rb_frames_region *filling; /* the one that gets huge pages; NULL: none */
     uint64_t used_bytes;
     uint64_t spare_bytes; /* free pages that have memory */
 };
@@ -27,11 +26,8 @@ struct rb_frame {
 };
 
 void rb_frames_init(struct rb_frames *frames, struct rb_budget *budget);
-/**
- * Takes whole pages, at most RB_FRAMES_BYTES_MAX; not zeroed. `ample`: a new region may get all its
- * memory at once, in huge pages. False: refused.
- */
-RB_MUST_CHECK bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, bool ample,
+/** Takes whole pages, at most RB_FRAMES_BYTES_MAX; not zeroed. False: refused. */
+RB_MUST_CHECK bool rb_frames_take(struct rb_frames *frames, uint32_t bytes,
                                   struct rb_frame *ret_frame);
 /** The pages become spare. */
 void rb_frames_give(struct rb_frames *frames, struct rb_frame frame, uint32_t bytes);

@@ -60,9 +60,7 @@ bool rb_store_cache_take(struct rb_msgstore_home *home, uint32_t bytes, size_t h
         cache->heap_bytes += ret_frame->bytes == NULL ? 0 : bytes + heap_bytes;
         return ret_frame->bytes != NULL;
     }
-    const bool ample =
-        cache->keep_bytes / 2 >= RB_FRAMES_BYTES_MAX && cache->frames.used_bytes >= KEEP_MAX / 2;
-    const bool taken = rb_frames_take(&cache->frames, bytes, ample, ret_frame);
+    const bool taken = rb_frames_take(&cache->frames, bytes, ret_frame);
     cache->heap_bytes += taken ? heap_bytes : 0;
     return taken;
 }

@@ -37,7 +37,7 @@ static void frames_keep_their_bytes(void **state)
             sizes[i] = 0;
         } else if (step < 3000) {
             const uint32_t bytes = (step % 200 == 0 ? 1024 : 1 + (random >> 26)) * PAGE;
-            sizes[i] = rb_frames_take(&frames, bytes, step % 3 == 0, &held[i]) ? bytes : 0;
+            sizes[i] = rb_frames_take(&frames, bytes, &held[i]) ? bytes : 0;
             for (uint32_t at = 0; at < sizes[i]; at += PAGE) {
                 held[i].bytes[at] = (uint8_t)(i + 1);
             }
@@ -58,8 +58,8 @@ static void a_hole_has_no_memory(void **state)
     struct rb_frame hole, stays, again;
     unsigned char resident[64];
     rb_frames_init(&frames, NULL);
-    assert_true(rb_frames_take(&frames, 64 * PAGE, true, &hole));
-    assert_true(rb_frames_take(&frames, PAGE, true, &stays));
+    assert_true(rb_frames_take(&frames, 64 * PAGE, &hole));
+    assert_true(rb_frames_take(&frames, PAGE, &stays));
     memset(hole.bytes, 1, (size_t)64 * PAGE);
     rb_frames_give(&frames, hole, 64 * PAGE);
     trim_all(&frames);
@@ -67,7 +67,7 @@ static void a_hole_has_no_memory(void **state)
     for (long i = 0; i < 64L * PAGE / sysconf(_SC_PAGESIZE); i++) {
         assert_int_equal(resident[i] & 1, 0);
     }
-    assert_true(rb_frames_take(&frames, 64 * PAGE, true, &again));
+    assert_true(rb_frames_take(&frames, 64 * PAGE, &again));
     assert_ptr_equal(again.bytes, hole.bytes);
     rb_frames_give(&frames, again, 64 * PAGE);
     rb_frames_give(&frames, stays, PAGE);
