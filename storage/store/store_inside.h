@@ -571,7 +571,7 @@ static inline bool rb_store_was_checked(const struct store_block *block, uint32_
 }
 /** Starts to read a block that is not in memory; NULL: no memory now. */
 struct store_block *rb_store_load(struct store_segment *segment, uint32_t number);
-/** Starts to read the next block, for a caller that reads in order. */
+/** Starts to read the next blocks, for a caller that reads in order. */
 void rb_store_read_ahead(const struct store_block *block);
 /**
  * The whole block, in memory and not being written; NULL: not yet (the store is woken), or

@@ -13,6 +13,7 @@
 #include "storage/store/store_inside.h"
 
 #define LOOKED_AT_MAX 64u
+#define AHEAD_BLOCKS 4u /* for a reader that has crossed a block, if the cache has room */
 
 /* ---- files ---- */
 
@@ -384,21 +385,25 @@ void rb_store_read_ahead(const struct store_block *block)
 {
     struct store_segment *segment = block->segment;
     const struct rb_msgstore *store = segment->store;
+    const bool far = block->next && block->cap <= STORE_BLOCK_BYTES &&
+                     rb_budget_could_cache(store->home->budget, store->live_bytes);
     uint32_t number = block->number + 1;
-    if (number == segment->block_count) {
-        uint32_t at =
-            segment->dead ? store->segment_count : rb_store_segment_number(store, segment) + 1;
-        if (at >= store->segment_count) {
-            return;
+    for (uint32_t left = far ? AHEAD_BLOCKS : 1; left > 0; left--, number++) {
+        if (number >= segment->block_count) {
+            uint32_t at =
+                segment->dead ? store->segment_count : rb_store_segment_number(store, segment) + 1;
+            if (at >= store->segment_count) {
+                return;
+            }
+            segment = store->segments[at];
+            number = 0;
         }
-        segment = store->segments[at];
-        number = 0;
-    }
-    if (number < segment->block_count && segment->blocks[number] == NULL && !segment->missing &&
-        !segment->shy) {
-        struct store_block *next = rb_store_load(segment, number);
-        if (next != NULL) { /* without memory there is no reading ahead */
-            next->next = true;
+        if (number < segment->block_count && segment->blocks[number] == NULL && !segment->missing &&
+            !segment->shy) {
+            struct store_block *next = rb_store_load(segment, number);
+            if (next != NULL) { /* without memory there is no reading ahead */
+                next->next = true;
+            }
         }
     }
 }

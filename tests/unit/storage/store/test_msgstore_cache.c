@@ -148,6 +148,17 @@ static void what_fits_is_read_once(void **state)
     assert_int_equal(get(f, 0, s->count, 1777), 0);
 }
 
+static void a_reader_in_order_has_four_blocks_ahead(void **state)
+{
+    struct fixture *f = *state;
+    struct shard *s = &f->shards[0];
+    fill(s, 3 * MIB, 100000);
+    const uint64_t before = stats_of(s).loads;
+    (void)get(f, 0, 2, 1); /* the first blocks of a store have one such message each */
+    store_rig_settle(&s->rig);
+    assert_int_equal(stats_of(s).loads - before, 6);
+}
+
 static void writing_fills_no_cache(void **state)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
@@ -311,6 +322,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(what_fits_is_read_once),
+        TEST(a_reader_in_order_has_four_blocks_ahead),
         TEST(writing_fills_no_cache),
         TEST(a_scan_leaves_hot_keys),
         TEST(an_idle_cache_goes_to_the_shard_that_reads),
