@@ -11,6 +11,8 @@
  * 4. `finishing` counts callers inside rb_work_finish: the home may take the last job and destroy
  *    the pool while the finishing thread is still on its way out. Its decrement is the last thing
  *    that thread does to the pool.
+ * 5. With idle_ns a thread that ends takes itself out of `threads`, under the lock and unless the pool
+ *    stops. While the system refuses the only thread, a job runs inside rb_work_submit.
  */
 #include "base/work.h"
 
@@ -19,9 +21,12 @@
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "ringbus/check.h"
 #include "base/thread.h"
+
+#define NS_PER_S 1000000000u
 
 struct job_list {
     struct rb_job *first, *last;
@@ -40,7 +45,7 @@ struct rb_work {
     struct job_list queue;
     bool stopping;
     _Atomic uint32_t queued_count, finishing;
-    uint32_t thread_count; /* running */
+    uint32_t thread_count, idle_count; /* running; of them waiting for a job */
     pthread_t *threads;
     struct home homes[];
 };
@@ -82,17 +87,48 @@ static void hand_over(struct rb_work *work, struct rb_job *job, bool finished)
     }
 }
 
+/* Under the lock. False: idle_ns have passed. */
+static bool wait_for_job(struct rb_work *work)
+{
+    if (work->options.idle_ns == 0) {
+        return pthread_cond_wait(&work->filled, &work->lock) == 0;
+    }
+    struct timespec until;
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    const uint64_t ns = (uint64_t)until.tv_nsec + work->options.idle_ns;
+    until.tv_sec += (time_t)(ns / NS_PER_S);
+    until.tv_nsec = (long)(ns % NS_PER_S);
+    return pthread_cond_timedwait(&work->filled, &work->lock, &until) == 0;
+}
+
+/* Invariant 5. */
+static void retire(struct rb_work *work)
+{
+    uint32_t at = 0;
+    while (!pthread_equal(work->threads[at], pthread_self())) {
+        at++;
+    }
+    work->threads[at] = work->threads[--work->thread_count];
+    (void)pthread_detach(pthread_self());
+}
+
+/* NULL: the thread ends. */
 static struct rb_job *take_queued(struct rb_work *work)
 {
     pthread_mutex_lock(&work->lock);
     struct rb_job *job;
-    while ((job = list_pop(&work->queue)) == NULL && !work->stopping) {
-        pthread_cond_wait(&work->filled, &work->lock);
+    bool waits = true;
+    work->idle_count++;
+    while ((job = list_pop(&work->queue)) == NULL && !work->stopping && waits) {
+        waits = wait_for_job(work);
     }
-    pthread_mutex_unlock(&work->lock);
+    work->idle_count--;
     if (job != NULL) {
         atomic_fetch_sub_explicit(&work->queued_count, 1, memory_order_relaxed);
+    } else if (!work->stopping) {
+        retire(work);
     }
+    pthread_mutex_unlock(&work->lock);
     return job;
 }
 
@@ -108,13 +144,13 @@ static void *run_thread(void *arg)
 }
 
 /* The program's own threads take the signals. */
-static enum rb_err start_threads(struct rb_work *work)
+static enum rb_err start_threads(struct rb_work *work, uint32_t count)
 {
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     enum rb_err err = RB_OK;
-    while (err == RB_OK && work->thread_count < work->options.thread_count) {
+    while (err == RB_OK && work->thread_count < count) {
         pthread_t *thread = &work->threads[work->thread_count];
         if (!rb_thread_start(thread, run_thread, work)) {
             err = RB_ERR_LIMIT;
@@ -141,11 +177,15 @@ enum rb_err rb_work_create(const struct rb_work_options *options, struct rb_work
         return RB_ERR_MEMORY;
     }
     pthread_mutex_init(&work->lock, NULL); /* default attributes: these do not fail on Linux */
-    pthread_cond_init(&work->filled, NULL);
+    pthread_condattr_t attributes;
+    pthread_condattr_init(&attributes);
+    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    pthread_cond_init(&work->filled, &attributes);
+    pthread_condattr_destroy(&attributes);
     for (uint32_t i = 0; i < options->home_count; i++) {
         pthread_mutex_init(&work->homes[i].lock, NULL);
     }
-    enum rb_err err = start_threads(work);
+    enum rb_err err = start_threads(work, options->idle_ns == 0 ? options->thread_count : 0);
     if (err != RB_OK) {
         rb_work_destroy(work);
         return err;
@@ -194,6 +234,14 @@ bool rb_work_submit(struct rb_work *work, struct rb_job *job)
     bool accepted =
         !work->stopping &&
         atomic_load_explicit(&work->queued_count, memory_order_relaxed) < RB_WORK_QUEUE_MAX;
+    if (accepted && work->thread_count < work->options.thread_count &&
+        atomic_load_explicit(&work->queued_count, memory_order_relaxed) >= work->idle_count &&
+        start_threads(work, work->thread_count + 1) != RB_OK && work->thread_count == 0) {
+        pthread_mutex_unlock(&work->lock);
+        job->run(job); /* invariant 5 */
+        hand_over(work, job, true);
+        return true;
+    }
     if (accepted) {
         atomic_fetch_add_explicit(&work->queued_count, 1, memory_order_relaxed);
         if (work->options.thread_count > 0) {

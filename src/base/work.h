@@ -29,6 +29,8 @@ struct rb_job {
 
 struct rb_work_options {
     uint32_t thread_count, home_count;
+    /** Threads start with the jobs that need them, and end after this time without one. 0: all run always. */
+    uint64_t idle_ns;
     /**
      * Wakes `home` when it gets its first finished job; called on helper threads and inside
      * rb_work_finish (without threads also rb_work_submit). NULL: no wake-ups.

@@ -7,6 +7,7 @@
 #include "ringbus/disk.h"
 
 #define DISK_OPS_MAX_DEFAULT 1024u
+#define DISK_HELPER_IDLE_NS UINT64_C(3000000000) /* a helper thread ends after this time */
 
 struct rb_disk_file {
     struct rb_list link;
@@ -41,7 +42,7 @@ RB_MUST_CHECK enum rb_err rb_disk_base_init(struct disk_base *base, const char *
                                             char why[128]);
 /** Closes every file. */
 void rb_disk_base_deinit(struct disk_base *base);
-/** True if O_DIRECT and O_DSYNC writes work in the directory. */
+/** True if O_DIRECT writes work in the directory. */
 bool rb_disk_direct_works(struct disk_base *base, char why[128]);
 /** rb_disk_read_now of drivers that have a disk_base: opens, reads, closes. */
 RB_MUST_CHECK enum rb_err rb_disk_file_read_now(struct rb_disk *disk, const char *name,

@@ -117,6 +117,7 @@ enum rb_err rb_posix_disk_create(const struct rb_posix_disk_options *options,
     struct rb_work_options work = {
         .thread_count = options->thread_count == 0 ? THREADS_DEFAULT : options->thread_count,
         .home_count = 1,
+        .idle_ns = DISK_HELPER_IDLE_NS,
         .wake = wake,
         .wake_ctx = d,
     };

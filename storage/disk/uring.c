@@ -289,9 +289,11 @@ static enum rb_err start_helper(struct uring_disk *d)
     if (d->wake_fd < 0) {
         return rb_disk_err(errno);
     }
-    struct rb_work_options work = {
-        .thread_count = 1, .home_count = 1, .wake = wake, .wake_ctx = d
-    };
+    struct rb_work_options work = { .thread_count = 1,
+                                    .home_count = 1,
+                                    .idle_ns = DISK_HELPER_IDLE_NS,
+                                    .wake = wake,
+                                    .wake_ctx = d };
     enum rb_err err = rb_work_create(&work, &d->work);
     if (err != RB_OK) {
         close(d->wake_fd);

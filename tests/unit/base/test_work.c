@@ -1,6 +1,7 @@
 /* test_work.c - helper threads: every job comes back once, to its home, also while stopping. */
 #include "base/work.h"
 
+#include <dirent.h>
 #include <pthread.h>
 #include <sched.h>
 #include <setjmp.h>
@@ -11,6 +12,7 @@
 
 #include <cmocka.h>
 
+#include "limit.h"
 #include "ringbus/check.h"
 
 enum { HOMES = 3, JOBS = 3000 };
@@ -239,6 +241,41 @@ static void destroy_waits_for_the_finisher(void **state)
     rb_work_destroy(NULL);
 }
 
+static uint32_t count_threads(void)
+{
+    uint32_t count = 0;
+    DIR *const tasks = opendir("/proc/self/task");
+    assert_non_null(tasks);
+    while (readdir(tasks) != NULL) {
+        count++;
+    }
+    closedir(tasks);
+    return count;
+}
+
+static void idle_threads_end_and_jobs_start_new_ones(void **state)
+{
+    struct rb_work *work = NULL;
+    const struct rb_work_options options = { .thread_count = 4,
+                                             .home_count = HOMES,
+                                             .idle_ns = 100000 };
+    const uint32_t before = count_threads();
+    assert_int_equal(rb_work_create(&options, &work), RB_OK);
+    assert_true(count_threads() <= before);
+    for (uint32_t round = 0; round < 20; round++) {
+        _Atomic bool gate = false;
+        struct item *const items = create_items(2);
+        items[0].gate = &gate;
+        assert_true(rb_work_submit(work, &items[0].job) && rb_work_submit(work, &items[1].job));
+        WAIT_UNTIL(rb_work_done(work, 1) == &items[1].job); /* beside the first */
+        gate = true;
+        WAIT_UNTIL(rb_work_done(work, 0) == &items[0].job);
+        WAIT_UNTIL(round % 2 == 1 || count_threads() <= before);
+        free(items);
+    }
+    rb_work_destroy(work);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -248,6 +285,7 @@ int main(void)
         cmocka_unit_test(each_job_comes_home_once),
         cmocka_unit_test(stop_runs_what_is_queued),
         cmocka_unit_test(destroy_waits_for_the_finisher),
+        cmocka_unit_test(idle_threads_end_and_jobs_start_new_ones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
