@@ -4,13 +4,15 @@
  *    its steps when it is started and after completions.
  * 2. A request waits only for something that another one holds while it has an operation in flight.
  *    So a completion always follows, and no timer is needed.
- * 3. Buffers are allocated once. They also bound the bytes that a poll encrypts and decrypts.
+ * 3. Buffers are allocated once. They also bound the bytes that a poll encrypts and decrypts. Their
+ *    pages take memory when they are used, or when as many were used as they have: then they are pinned.
  */
 #include "storage/crypt/crypt_inside.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 
 #include "ringbus/check.h"
 
@@ -18,6 +20,7 @@
 #define PIECE_PAGES_MIN 32u
 #define LOG_INTERVAL_NS UINT64_C(10000000000)
 #define LOG_BURST 5u
+#define SYSTEM_PAGE_MAX (64u << 10) /* madvise() rounds its length up to one */
 
 enum { TAG_MAIN, TAG_SIDE };
 
@@ -44,6 +47,11 @@ bool rb_crypt_take_buffer(struct crypt_disk *d, struct request *r, uint32_t page
     if (free_count < pages) {
         pool->waiting = true;
         return false;
+    }
+    const bool pinned = pool->used_pages >= pool_pages(d);
+    pool->used_pages += pages;
+    if (!pinned && pool->used_pages >= pool_pages(d)) {
+        rb_disk_pin(d->options.inner, pool->bytes, (size_t)pool_pages(d) * PAGE);
     }
     memset(pool->taken + end - pages, true, pages);
     r->pool = pool;
@@ -315,13 +323,15 @@ enum rb_err rb_crypt_disk_create(const struct rb_crypt_disk_options *options,
     d->sealer = rb_sealer_create(options->keys, options->env);
     d->now_buffer = crypt_alloc(&d->disk, (size_t)rb_crypt_now_pages(d) * PAGE);
     bool good = d->sealer != NULL && d->now_buffer != NULL;
-    for (uint32_t i = 2; i-- > 0 && good;) { /* that of the log first: pinning has a limit */
+    for (uint32_t i = 0; i < 2 && good; i++) {
         struct pool *pool = &d->pools[i];
         pool->bytes = crypt_alloc(&d->disk, (size_t)pool_pages(d) * PAGE);
         pool->taken = calloc(pool_pages(d), sizeof(*pool->taken));
         good = pool->bytes != NULL && pool->taken != NULL;
-        if (good) {
-            rb_disk_pin(options->inner, pool->bytes, (size_t)pool_pages(d) * PAGE);
+        if (good) { /* invariant 3 */
+            (void)madvise(pool->bytes,
+                          (size_t)pool_pages(d) * PAGE / SYSTEM_PAGE_MAX * SYSTEM_PAGE_MAX,
+                          MADV_DONTNEED);
         }
     }
     if (!good) {

@@ -39,6 +39,7 @@ struct seals {
 
 /** Buffers for encrypted bytes. */
 struct pool {
+    uint64_t used_pages; /* by all requests so far */
     uint8_t *bytes;
     bool *taken;  /* for each page */
     bool waiting; /* an earlier request has got no buffer, so later ones wait behind it */
