@@ -52,6 +52,10 @@ RB_MUST_CHECK enum rb_err rb_js_home_draw(struct rb_js *js);
 RB_MUST_CHECK enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record);
 RB_MUST_CHECK enum rb_err rb_js_home_remove(struct rb_js *js, uint64_t group, uint8_t type,
                                             uint64_t key);
+/** Once a turn: gives the log the states for which it had no room. */
+void rb_js_home_write_queued(struct rb_js *js);
+/** True while there are such states. */
+bool rb_js_home_queues(const struct rb_js *js);
 /** RB_OK: all that this file wrote is durable. RB_ERR_BUSY: not yet. */
 RB_MUST_CHECK enum rb_err rb_js_home_durable(const struct rb_js *js);
 

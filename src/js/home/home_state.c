@@ -13,6 +13,7 @@
 
 struct rb_js_home_writes {
     struct rb_list writes, orphans;
+    struct rb_list queue;    /* struct queued_state */
     uint32_t decision_count; /* decisions being written */
     bool decided, damaged, ids_waiting;
     enum rb_err failed; /* the first write that did */
@@ -23,6 +24,13 @@ struct home_write {
     struct rb_list link;
     struct rb_wal_write write;
     enum home_kind kind;
+};
+/** A state whose writer cannot try again, while the log answers RB_ERR_FULL. */
+struct queued_state {
+    struct rb_list link;
+    enum home_kind kind;
+    struct rb_wal_record record;
+    uint8_t body[];
 };
 /** Files of a group that was deleted, or of a temporary store. */
 struct orphan {
@@ -42,6 +50,7 @@ static struct rb_js_home_writes *home_of(struct rb_js *js)
         if (js->home_writes != NULL) {
             rb_list_init(&js->home_writes->writes);
             rb_list_init(&js->home_writes->orphans);
+            rb_list_init(&js->home_writes->queue);
         }
     }
     return js->home_writes;
@@ -73,6 +82,69 @@ static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t g
     const struct rb_wal_record record = { kind == REMOVED ? RB_WAL_STATE_REMOVE : RB_WAL_STATE,
                                           type, group, .index = key, .body = body };
     return write_record(js, kind, &record);
+}
+
+bool rb_js_home_queues(const struct rb_js *js)
+{
+    return js->home_writes != NULL && !rb_list_empty(&js->home_writes->queue);
+}
+
+/* As write_state(), but a log that has no room in this turn gets the state in a later one. */
+static enum rb_err queue_state(struct rb_js *js, enum home_kind kind, uint64_t group, uint8_t type,
+                               uint64_t key, struct rb_slice body)
+{
+    const enum rb_err err =
+        rb_js_home_queues(js) ? RB_ERR_FULL : write_state(js, kind, group, type, key, body);
+    if (err != RB_ERR_FULL) {
+        return err;
+    }
+    struct queued_state *const queued = rb_alloc(js->budget, sizeof(*queued) + body.len);
+    if (queued == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    memcpy(queued->body, body.ptr, body.len);
+    queued->kind = kind;
+    queued->record = (struct rb_wal_record){ RB_WAL_STATE, type, group, .index = key,
+                                             .body = rb_slice_of(queued->body, body.len) };
+    rb_list_append(&js->home_writes->queue, &queued->link);
+    return RB_OK;
+}
+
+static void free_queued(struct rb_js *js, struct queued_state *queued)
+{
+    rb_list_remove(&queued->link);
+    rb_free(js->budget, queued, sizeof(*queued) + queued->record.body.len);
+}
+
+/* A home that serves may have deleted the stream meanwhile, or written a newer record of it. */
+static bool is_outdated(struct rb_js *js, const struct rb_wal_record *record)
+{
+    struct rb_wal_group_info info;
+    return js->start == NULL && record->group != RB_JS_HOME_GROUP &&
+           (!rb_wal_group(js->log, record->group, &info) ||
+            (record->type == RB_JS_STATE_STREAM &&
+             rb_js_has_state(js->log, record->group, record->type, record->index)));
+}
+
+void rb_js_home_write_queued(struct rb_js *js)
+{
+    struct rb_js_home_writes *const home = js->home_writes;
+    while (rb_js_home_queues(js)) {
+        struct queued_state *const queued =
+            RB_CONTAINER(home->queue.next, struct queued_state, link);
+        const enum rb_err err = is_outdated(js, &queued->record)
+                                    ? RB_ERR_STALE
+                                    : write_record(js, queued->kind, &queued->record);
+        if (err == RB_ERR_FULL) {
+            return;
+        }
+        if (err != RB_OK && queued->kind == DECISION) { /* the next start decides anew */
+            home->decision_count--;
+            home->damaged = true;
+            home->decided = false;
+        }
+        free_queued(js, queued);
+    }
 }
 
 enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record)
@@ -183,7 +255,7 @@ void rb_js_recover_remove_offline(struct rb_js *js, uint64_t group)
 static void write_decision(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
                            struct rb_slice body)
 {
-    enum rb_err err = write_state(js, DECISION, group, type, key, body);
+    enum rb_err err = queue_state(js, DECISION, group, type, key, body);
     if (err == RB_OK) {
         js->home_writes->decision_count++;
     } else { /* the next start finds the damage again and decides anew */
@@ -219,7 +291,7 @@ void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, st
         write_decision(js, group, RB_JS_STATE_STREAM, key, body);
         return;
     }
-    enum rb_err err = write_state(js, RECORD, group, RB_JS_STATE_STREAM, key, body);
+    enum rb_err err = queue_state(js, RECORD, group, RB_JS_STATE_STREAM, key, body);
     if (err != RB_OK) { /* one copy exists; the next start tries again */
         rb_log_dbg(js->text_log, "JetStream group %llu: record not written: %s",
                    (unsigned long long)group, rb_err_text(err));
@@ -230,6 +302,12 @@ enum rb_err rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t typ
                                    struct rb_slice body)
 {
     return write_state(js, RECORD, group, type, key, body);
+}
+
+void rb_js_recover_queue_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                              struct rb_slice body)
+{
+    (void)queue_state(js, RECORD, group, type, key, body);
 }
 
 void rb_js_recover_decided(struct rb_js *js)
@@ -329,7 +407,8 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
 
 bool rb_js_home_settled(const struct rb_js *js)
 {
-    return js->home_writes == NULL || rb_list_empty(&js->home_writes->writes);
+    const struct rb_js_home_writes *const home = js->home_writes;
+    return home == NULL || (rb_list_empty(&home->writes) && rb_list_empty(&home->queue));
 }
 
 /* ---- files to be removed ---- */
@@ -443,8 +522,8 @@ void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
 
 bool rb_js_home_idle(const struct rb_js *js)
 {
-    return js->home_writes == NULL ||
-           (rb_list_empty(&js->home_writes->writes) && rb_list_empty(&js->home_writes->orphans));
+    return rb_js_home_settled(js) &&
+           (js->home_writes == NULL || rb_list_empty(&js->home_writes->orphans));
 }
 
 void rb_js_home_deinit(struct rb_js *js)
@@ -455,6 +534,9 @@ void rb_js_home_deinit(struct rb_js *js)
     }
     for (struct rb_list *link; (link = rb_list_pop(&home->writes)) != NULL;) {
         rb_free(js->budget, RB_CONTAINER(link, struct home_write, link), sizeof(struct home_write));
+    }
+    RB_LIST_EACH_SAFE (struct queued_state, queued, &home->queue, link) {
+        free_queued(js, queued);
     }
     for (struct rb_list *link; (link = rb_list_pop(&home->orphans)) != NULL;) {
         struct orphan *orphan = RB_CONTAINER(link, struct orphan, link);

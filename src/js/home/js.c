@@ -322,6 +322,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_room_open(js, true);    /* commands from the log are applied */
     worked |= take_log(js);
     rb_js_room_open(js, false);
+    rb_js_home_write_queued(js);
     worked |= rb_js_take_stores(js);
     look_at_disk(js);
     begin(js);

@@ -461,7 +461,7 @@ static bool recover_own(struct rb_js *js)
             return false;
         }
     }
-    if (look_for_stores(js) || !run_jobs(js)) {
+    if (look_for_stores(js) || !run_jobs(js) || rb_js_home_queues(js)) {
         return false;
     }
     if (js->meta != NULL && js->options.home == 0) {
@@ -517,7 +517,7 @@ static bool take_step(struct rb_js *js)
     case RB_JS_START_SETTLES_MOVES:
         return rb_js_arrivals_settle(js);
     case RB_JS_START_RECOVERS_MOVED:
-        return run_jobs(js) && has_retired(js) &&
+        return run_jobs(js) && !rb_js_home_queues(js) && has_retired(js) &&
                rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_ARRIVED);
     case RB_JS_START_RECORDS_SIBLINGS:
         return record_siblings(js);

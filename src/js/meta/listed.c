@@ -46,8 +46,8 @@ void rb_js_listed_note(const struct rb_js_assignment *assignment)
         stream->group.options.log != NULL && stream->inside->growth == NULL &&
         rb_wal_group(js->log, stream->group.options.id, &info) &&
         note_of(js->meta, stream) != NOTE_OF_THIS) {
-        (void)rb_js_recover_put_note(js, stream->group.options.id, RB_JS_STATE_LISTED,
-                                     js->meta->identity.cluster, RB_S("l"));
+        rb_js_recover_queue_note(js, stream->group.options.id, RB_JS_STATE_LISTED,
+                                 js->meta->identity.cluster, RB_S("l"));
     }
 }
 

@@ -109,8 +109,8 @@ void rb_js_name_record(struct rb_js_meta *meta)
 {
     struct rb_js *js = meta->js;
     if (meta->identity.cluster != 0 && recorded_number(js) == 0) {
-        rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, js->node,
-                               rb_js_feed_options(meta->feed)->server_name);
+        rb_js_recover_queue_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, js->node,
+                                 rb_js_feed_options(meta->feed)->server_name);
     }
 }
 

@@ -58,8 +58,8 @@ void rb_js_outline_write(struct rb_js_stream *stream)
     /* The log knows a stream only from its record on. */
     if (made ? state_bytes(stream, RB_JS_STATE_STREAM) > 0
              : state_bytes(stream, RB_JS_STATE_OUTLINE) > 8) {
-        (void)rb_js_recover_put_note(stream->account->js, stream->group.options.id,
-                                     RB_JS_STATE_OUTLINE, 0, made ? rb_out_slice(outline) : NONE);
+        rb_js_recover_queue_note(stream->account->js, stream->group.options.id, RB_JS_STATE_OUTLINE,
+                                 0, made ? rb_out_slice(outline) : NONE);
     }
 }
 

@@ -701,6 +701,9 @@ void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, st
 /** Writes a state for which nobody waits. After an error it is missing, and the caller tries again. */
 enum rb_err rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
                                    struct rb_slice body);
+/** The same for a caller that does not try again: a state that meets RB_ERR_FULL is written later. */
+void rb_js_recover_queue_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                              struct rb_slice body);
 /** True if the log has this state, with its body. */
 bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t key);
 /** Removes the record that a group is offline. */
