@@ -167,9 +167,9 @@ RB_MUST_CHECK static inline enum rb_err rb_disk_sync(struct rb_disk *disk, struc
 }
 
 /**
- * Makes the file `size` bytes long, zeroes and durable, so that later writes inside it change no
- * metadata and need no space. For new files: what it held is gone. RB_ERR_SPACE when that much is
- * not free; the file is empty then.
+ * Makes the file `size` bytes long, zeroes and durable, so that later writes inside it need no space.
+ * The first write of each block may still change metadata. For new files: what it held is gone.
+ * RB_ERR_SPACE when that much is not free; the file is empty then.
  */
 RB_MUST_CHECK static inline enum rb_err rb_disk_preallocate(struct rb_disk *disk,
                                                             struct rb_disk_op *op,

@@ -20,6 +20,8 @@ struct rb_space {
 struct rb_space_share {
     struct rb_space *space;
     uint64_t owed_bytes, claimed_bytes;
+    /* the home's log keeps files of this size at least, as its reserve for a full disk */
+    uint64_t log_file_bytes;
     bool known; /* the disk has told its free space */
 };
 

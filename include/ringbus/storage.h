@@ -153,7 +153,9 @@ struct rb_wal_stats {
     uint64_t position;
     uint64_t oldest_write_ns; /* when the oldest write in flight was started; 0: none */
     uint64_t entry_count, state_bytes, index_bytes;
-    uint64_t file_bytes; /* of all files that are used or ready */
+    uint64_t file_bytes;     /* of all files that are used or ready */
+    uint64_t older_bytes;    /* of those in use, without the one that is written to */
+    uint64_t file_bytes_max; /* of one file, unless a record needs more */
     uint32_t file_count, files_max, damaged_files;
     uint32_t body_max;   /* longest body for which this log needs no extra memory */
     enum rb_err failure; /* of an operation that is being repeated; RB_OK: none */

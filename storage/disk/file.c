@@ -121,8 +121,7 @@ static enum rb_err run_open(struct disk_base *base, struct rb_disk_op *op)
     return RB_OK;
 }
 
-/* Writes real zeroes: later writes inside the file then change no metadata, whose journal would be
- * part of every durable write. */
+/* For file systems that reserve space in no other way. */
 static enum rb_err write_zeroes(int fd, uint64_t size)
 {
     void *zeroes = NULL;
@@ -145,11 +144,10 @@ static enum rb_err run_preallocate(struct rb_disk_op *op)
     if (ftruncate(fd, 0) != 0) {
         return rb_disk_err(errno);
     }
-    if (fallocate(fd, 0, 0, (off_t)op->size) != 0 && errno != EOPNOTSUPP) {
-        enum rb_err err = rb_disk_err(errno);
-        return ftruncate(fd, 0) == 0 ? err : RB_ERR_IO;
+    enum rb_err err = RB_OK;
+    if (fallocate(fd, 0, 0, (off_t)op->size) != 0) {
+        err = errno == EOPNOTSUPP ? write_zeroes(fd, op->size) : rb_disk_err(errno);
     }
-    enum rb_err err = write_zeroes(fd, op->size);
     err = err == RB_OK && fsync(fd) != 0 ? rb_disk_err(errno) : err;
     if (err != RB_OK && ftruncate(fd, 0) != 0) {
         return RB_ERR_IO;
@@ -361,8 +359,7 @@ bool rb_disk_direct_works(struct disk_base *base, char why[128])
 {
     const char *name = ".direct-probe";
     void *block = NULL;
-    int fd =
-        openat(base->root_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_DIRECT | O_DSYNC, FILE_MODE);
+    int fd = openat(base->root_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_DIRECT, FILE_MODE);
     if (fd < 0) {
         snprintf(why, 128, "no direct writes here: %s", strerror(errno));
         return false;

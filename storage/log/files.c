@@ -1,6 +1,6 @@
 /* files.c - the log's files: created, written, reused, set aside.
  *
- *   new.tmp, allocated --renamed--> next --rotate--> current --> older
+ *   new.tmp, allocated, filled --renamed--> next --rotate--> current --> older
  *   older --no live records--> spare --renamed--> next
  *   older --damaged--> set aside, never used again
  *
@@ -15,7 +15,7 @@
  * 4. Beside `next`, one spare is kept. Entries may not begin a new file without it, so that records
  *    that free space can be written on a full disk, even after a restart, which begins a file.
  * 5. After opening, the log creates no file before the first write, because reads of the owner come
- *    first.
+ *    first. One that may shrink also waits while it has only a few states of one group, as an idle home.
  * 6. One operation about files is in flight at a time (files_op). A failure stops the log, except
  *    on a full disk, which is tried again after retry_ns; some file systems need room even for a
  *    new name. A log that repeats failed writes also repeats these operations, but for a sync.
@@ -25,10 +25,15 @@
  * 8. With FILES_NEEDED files a log can go on by reusing them. It claims any further one (space.h),
  *    because the checkpoints that free its files need room, too; but not the one without which records
  *    that free space could not be written.
- * 9. A record above half a file gets a larger file, which takes the place of `next`. The other files
- *    stay, so a disk without room for that one refuses only such records.
+ * 9. A long record, or a change of size (sizes.c), gets a file that takes the place of `next`. Spares of
+ *    the former size stay until there is a new one, so a disk without room refuses only such records,
+ *    and the log goes on with the size that it has.
  * 10. After a rotation the marker (newest.c) is renamed first. So it does not wait for a new file to be
  *    filled, and the sync of that file's name covers it.
+ * 11. A file of a new size becomes the current one at once. Releases up to 0.3.0 take a small unused
+ *    file for a truncated one, unless it has the size of the newest used one or a lower serial.
+ * 12. The first write of an allocated block also commits the file system's journal. So a new file is
+ *    filled with zeroes, but only while batches are small and no writer is about to need it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -38,7 +43,13 @@
 #include "storage/log/wal_inside.h"
 
 #define BUSY_NS UINT64_C(1000000000)
-#define FILES_NEEDED 3u /* the current one, the next, and a spare */
+#define FILES_NEEDED 3u         /* the current one, the next, and a spare */
+#define GROWTH_PARTS 16u        /* files grow only where so many more of them would fit */
+#define FILL_BYTES (256u << 10) /* a commit may have to wait for one such write */
+#define LARGE_BATCH_BYTES (64u << 10)
+
+/* Never written; a constant would take room in the program's file. */
+static _Alignas(RB_DISK_ALIGN) uint8_t fill_zeroes[FILL_BYTES];
 
 void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *suffix)
 {
@@ -62,7 +73,7 @@ void rb_wal_file_init(struct wal *w, uint16_t slot, uint64_t serial, uint64_t si
 
 uint16_t rb_wal_slot_take(struct wal *w)
 {
-    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+    for (uint16_t slot = 0; slot < w->slot_count; slot++) {
         if (w->files[slot].serial == 0) {
             return slot;
         }
@@ -126,7 +137,8 @@ void rb_wal_rotate(struct wal *w)
     w->write_offset = 0;
     w->tail_closed = false;
     w->next = SLOT_NONE;
-    w->next_ready = false;
+    w->next_ready = w->switches = false;
+    rb_wal_sizes_rotated(w);
     uint64_t now_ns = rb_wal_now(w);
     w->busy_until_ns = now_ns < w->rotated_ns + BUSY_NS ? now_ns + BUSY_NS : 0;
     w->rotated_ns = now_ns;
@@ -135,7 +147,44 @@ void rb_wal_rotate(struct wal *w)
 /* Invariant 7. */
 static uint32_t spares_max(struct wal *w)
 {
-    return rb_wal_now(w) < w->busy_until_ns ? SPARES_BUSY_MAX : SPARES_MAX;
+    return rb_wal_now(w) < w->busy_until_ns ? SPARES_BUSY_MAX : w->sizes.spare_count;
+}
+
+bool rb_wal_spare_fits(const struct wal *w, uint16_t slot)
+{
+    const uint64_t size = w->files[slot].size;
+    return size == w->sizes.file_bytes || size > w->options.file_bytes;
+}
+
+/* The position of the last spare that fits, or of the last that does not; spare_count: none. */
+static uint32_t find_spare(const struct wal *w, bool fits)
+{
+    for (uint32_t at = w->spare_count; at-- > 0;) {
+        if (rb_wal_spare_fits(w, w->spares[at]) == fits) {
+            return at;
+        }
+    }
+    return w->spare_count;
+}
+
+/* The spare at this position is gone if an operation on it has begun. */
+static void take_spare(struct wal *w, uint32_t at)
+{
+    if (w->files_step != FILES_IDLE) {
+        w->spare_count--;
+        memmove(w->spares + at, w->spares + at + 1, (w->spare_count - at) * sizeof(w->spares[0]));
+    }
+}
+
+/* Invariant 9. False: there is no spare of another size. */
+static bool return_to_spare_size(struct wal *w)
+{
+    if (w->spare_count == 0 || find_spare(w, true) < w->spare_count) {
+        return false;
+    }
+    w->sizes.file_bytes = w->files[w->spares[w->spare_count - 1]].size;
+    rb_wal_sizes_refused(w);
+    return true;
 }
 
 /* ---- one operation at a time ---- */
@@ -172,6 +221,11 @@ static void remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slo
 {
     rb_wal_name(w, w->files_from, w->files[slot].serial, ".wal");
     began(w, step, slot, rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
+    if (w->files_step ==
+        step) { /* so that the removal frees its blocks, and not the shard's close */
+        rb_disk_close(w->options.disk, w->files[slot].file);
+        w->files[slot].file = NULL;
+    }
 }
 
 /* Turns the oldest files without live records into spares, as far as invariant 2 allows. */
@@ -184,8 +238,9 @@ static void reuse_oldest(struct wal *w)
         if (lives(file) || file->read_count > 0 || file->serial >= w->durable_oldest) {
             return;
         }
-        if (file->damaged || file->size != w->options.file_bytes ||
-            w->spare_count >= spares_max(w)) {
+        const bool usable = file->size == w->sizes.file_bytes ||
+                            (w->spare_count == 0 && rb_wal_may_spare(w, file->size));
+        if (file->damaged || !usable || w->spare_count >= spares_max(w)) {
             if (w->files_step != FILES_IDLE) {
                 return;
             }
@@ -226,8 +281,17 @@ static void refuse_space(struct wal *w)
 {
     w->full = true;
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
-    if (w->making_bytes > w->options.file_bytes) {
-        w->long_retry_ns = w->retry_due_ns;
+}
+
+/* The disk has no room for the file that is being made. */
+static void give_up_making(struct wal *w)
+{
+    if (w->making == MAKING_RESIZED) {
+        rb_wal_sizes_refused(w);
+    } else if (w->making == MAKING_LONG) {
+        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
+    } else if (!return_to_spare_size(w)) {
+        refuse_space(w);
     }
 }
 
@@ -242,82 +306,149 @@ static void start_again(struct wal *w)
     }
 }
 
-static void create_file(struct wal *w, uint16_t slot)
+static void create_file(struct wal *w, enum wal_making making, uint64_t bytes)
 {
+    w->making = making;
+    w->making_bytes = bytes;
     snprintf(w->files_from, sizeof(w->files_from), "%s/new.tmp", w->options.directory);
-    began(w, FILES_CREATE, slot,
+    began(w, FILES_CREATE, rb_wal_slot_take(w),
           rb_disk_open(w->options.disk, &w->files_op, w->files_from,
                        RB_DISK_CREATE | RB_DISK_DURABLE));
+}
+
+static bool may_replace_next(struct wal *w)
+{
+    return w->order_count + 2 <= w->options.files_max && rb_wal_slot_take(w) != SLOT_NONE;
 }
 
 /* Invariant 9. */
 static void make_long_file(struct wal *w)
 {
-    if (w->long_bytes == 0 || w->long_retry_ns != 0 || w->spare_count > SPARES_BUSY_MAX) {
-        return;
-    }
-    const uint16_t slot = rb_wal_slot_take(w);
-    w->making_bytes = w->long_bytes;
-    w->making_spare = false;
-    if (w->order_count + 2 > w->options.files_max || slot == SLOT_NONE ||
-        !rb_space_claim(w->space, w->long_bytes, w->options.file_bytes)) {
-        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
+    if (may_replace_next(w) && rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes)) {
+        create_file(w, MAKING_LONG, w->long_bytes);
     } else {
-        create_file(w, slot);
+        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
+        w->wants_turn = true;
     }
 }
 
-/* Creates files until one is ready and one is spare, which is the reserve that entries may not use
- * up. */
-static void make_files(struct wal *w)
+/* Smaller files free space, so they need no claim. */
+static void make_resized_file(struct wal *w)
 {
-    if (w->next != SLOT_NONE && w->spare_count > 0) {
+    const uint64_t present_bytes = w->sizes.file_bytes;
+    uint64_t bytes = may_replace_next(w) ? w->sizes.wanted_bytes : present_bytes;
+    while (bytes > present_bytes && !rb_space_claim(w->space, bytes, GROWTH_PARTS * bytes)) {
+        const uint64_t half_bytes = rb_wal_size_for(w, bytes / 2);
+        bytes = half_bytes < bytes ? wal_max(half_bytes, present_bytes) : present_bytes;
+    }
+    if (bytes == present_bytes) {
+        rb_wal_sizes_refused(w);
+    } else {
+        create_file(w, MAKING_RESIZED, bytes);
+    }
+}
+
+static void replace_next(struct wal *w)
+{
+    if (w->full || w->limited || w->phase != WAL_OPEN) {
+        return;
+    }
+    if (w->long_bytes != 0 && w->long_retry_ns == 0) {
+        if (w->next != SLOT_NONE && w->spare_count > 0) { /* the reserve comes first */
+            make_long_file(w);
+        }
+    } else if (w->sizes.wanted_bytes != 0 && !w->sizes.refused) {
+        make_resized_file(w);
+    }
+}
+
+/* Invariant 5. */
+static bool needs_no_file(struct wal *w)
+{
+    if (w->phase != WAL_OPEN || w->refused || w->zeroes != NULL || w->spare_count > 0) {
+        return false;
+    }
+    return (w->last_records == 0 && w->open == NULL) ||
+           (wal_is_elastic(w) && w->groups.count <= 1 && w->stats.entry_count == 0 &&
+            !rb_wal_is_cramped(w));
+}
+
+/* Invariant 8. A file that replaces a larger spare frees space. */
+static bool may_take_space(struct wal *w, uint32_t count)
+{
+    const uint64_t bytes = w->sizes.file_bytes;
+    return count < FILES_NEEDED || rb_wal_is_cramped(w) ||
+           (w->spare_count > 0 && w->files[w->spares[0]].size > bytes) ||
+           rb_space_claim(w->space, bytes, bytes);
+}
+
+/* Creates files until one is ready and one is spare, which is the reserve that entries may not use
+ * up. True: the log has returned to the size of its spares; call again. */
+static bool make_files(struct wal *w)
+{
+    const uint32_t at = find_spare(w, true);
+    const bool complete = w->next != SLOT_NONE && at < w->spare_count;
+    if (complete) {
         w->full = w->limited = false;
-        make_long_file(w);
-        return;
+    } else if (!w->full && rb_wal_newest_is_near(w)) {
+        return false; /* invariant 10 */
     }
-    if (!w->full && rb_wal_newest_is_near(w)) {
-        return; /* invariant 10 */
+    replace_next(w);
+    if (complete || w->files_step != FILES_IDLE) {
+        return false;
     }
-    w->making_bytes = w->options.file_bytes;
-    if (w->next == SLOT_NONE && w->spare_count > 0) {
-        uint16_t slot = w->spares[w->spare_count - 1];
-        rb_wal_name(w, w->files_from, w->files[slot].serial, ".wal");
+    if (at < w->spare_count) {
+        rb_wal_name(w, w->files_from, w->files[w->spares[at]].serial, ".wal");
         rb_wal_name(w, w->files_to, w->next_serial, ".wal");
-        began(w, FILES_RENAME_SPARE, slot,
+        began(w, FILES_RENAME_SPARE, w->spares[at],
               rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
-        w->spare_count -= w->files_step == FILES_RENAME_SPARE;
-        return;
+        take_spare(w, at);
+        return false;
     }
-    if (w->phase == WAL_OPEN && w->last_records == 0 && w->open == NULL && !w->refused &&
-        w->zeroes == NULL) {
-        w->full = false; /* the disk is not tried (invariant 5) */
-        return;
+    if (needs_no_file(w)) {
+        w->full = false; /* the disk is not tried */
+        return false;
     }
-    uint16_t slot = rb_wal_slot_take(w);
     uint32_t count = w->order_count + (w->next != SLOT_NONE);
     w->limited = count + 1 > w->options.files_max;
+    if ((w->limited || w->full) && return_to_spare_size(w)) {
+        return true;
+    }
     /* Records that free space must always find room, so entries never begin a file beyond the limit
      * (invariant 4). */
     const struct wal_file *last = rb_wal_current(w);
     /* otherwise the last file continues */
     bool beyond = w->next == SLOT_NONE && (w->phase == WAL_OPEN || (last != NULL && last->damaged));
     uint32_t most = w->options.files_max + (beyond ? FILES_BEYOND : 0);
-    if (count + 1 > most || slot == SLOT_NONE) {
+    if (count + 1 > most || rb_wal_slot_take(w) == SLOT_NONE) {
         w->full = false; /* the disk is not tried */
-        return;
+        return false;
     }
     if (w->full && rb_wal_now(w) < w->retry_due_ns) {
-        return;
+        return false;
     }
-    if (count >= FILES_NEEDED && !rb_wal_is_cramped(w) &&
-        !rb_space_claim(w->space, w->options.file_bytes, w->options.file_bytes)) {
+    if (!may_take_space(w, count)) {
+        if (return_to_spare_size(w)) {
+            return true;
+        }
         refuse_space(w);
-        return;
+        return false;
     }
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
-    w->making_spare = w->next != SLOT_NONE;
-    create_file(w, slot);
+    create_file(w, w->next == SLOT_NONE ? MAKING_NEXT : MAKING_SPARE, w->sizes.file_bytes);
+    return false;
+}
+
+/* Removes a spare of a former size once there is a new one, or one that is too many. */
+static void remove_spare(struct wal *w)
+{
+    uint32_t at = find_spare(w, false);
+    const bool replaced = at < w->spare_count && find_spare(w, true) < w->spare_count;
+    if (replaced || (w->spare_count > w->sizes.spare_count && w->spare_count > spares_max(w))) {
+        at = replaced ? at : w->spare_count - 1;
+        remove_file(w, FILES_REMOVE_SPARE, w->spares[at]);
+        take_spare(w, at);
+    }
 }
 
 void rb_wal_files_step(struct wal *w)
@@ -344,13 +475,13 @@ void rb_wal_files_step(struct wal *w)
     if (rb_wal_newest_blocks(w)) {
         return;
     }
-    if (w->files_step == FILES_IDLE) {
-        make_files(w);
+    if (w->files_step == FILES_IDLE && w->spare_count > SPARES_BUSY_MAX) {
+        remove_spare(w); /* a new file may add one */
     }
-    if (w->files_step == FILES_IDLE && w->spare_count > SPARES_MAX &&
-        w->spare_count > spares_max(w)) {
-        remove_file(w, FILES_REMOVE_SPARE, w->spares[w->spare_count - 1]);
-        w->spare_count -= w->files_step == FILES_REMOVE_SPARE;
+    while (w->files_step == FILES_IDLE && w->spare_count <= SPARES_BUSY_MAX && make_files(w)) {
+    }
+    if (w->files_step == FILES_IDLE) {
+        remove_spare(w);
     }
     if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0 &&
         w->long_bytes == 0) {
@@ -359,8 +490,20 @@ void rb_wal_files_step(struct wal *w)
     }
 }
 
-static void name_next(struct wal *w)
+/* Invariant 12: goes on with the zeroes behind `offset`, or names the file. */
+static void fill_file(struct wal *w, uint64_t offset)
 {
+    const struct wal_sizes *const s = &w->sizes;
+    const bool pays = s->span_bytes <= s->span_batches * LARGE_BATCH_BYTES;
+    if (offset < w->making_bytes && w->files_op.err == RB_OK && pays && rb_wal_has_leeway(w)) {
+        began(w, FILES_FILL, w->files_slot,
+              rb_disk_write(w->options.disk, &w->files_op, w->files[w->files_slot].file, offset,
+                            fill_zeroes, (uint32_t)wal_min(w->making_bytes - offset, FILL_BYTES)));
+        return;
+    }
+    w->files[w->files_slot].size = w->making_bytes;
+    w->stats.created++;
+    w->full = false;
     rb_wal_name(w, w->files_to, w->next_serial, ".wal");
     began(w, FILES_NAME_NEW, w->files_slot,
           rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
@@ -370,7 +513,7 @@ void rb_wal_spare_next(struct wal *w)
 {
     w->spares[w->spare_count++] = w->next;
     w->next = SLOT_NONE;
-    w->next_ready = false;
+    w->next_ready = w->switches = false;
 }
 
 /* The file of files_op has got the next serial as its name. */
@@ -395,6 +538,16 @@ static void sync_name(struct wal *w)
           rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
 }
 
+/* Invariants 9 and 11; `next` is the file that was made. */
+static void take_size(struct wal *w)
+{
+    struct wal_sizes *const s = &w->sizes;
+    s->file_bytes = wal_min(w->making_bytes, w->options.file_bytes);
+    w->switches = w->making_bytes == s->file_bytes && wal_is_elastic(w);
+    const bool grows_on = s->wanted_bytes > s->file_bytes && w->making == MAKING_LONG;
+    s->wanted_bytes = grows_on ? s->wanted_bytes : 0;
+}
+
 static void add_spare(struct wal *w)
 {
     take_serial(w);
@@ -417,7 +570,7 @@ static void drop_failed(struct wal *w)
 {
     rb_disk_close(w->options.disk, w->files[w->files_slot].file);
     w->files[w->files_slot] = (struct wal_file){ 0 };
-    refuse_space(w);
+    give_up_making(w);
     began(w, FILES_DROP_FAILED, w->files_slot,
           rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
 }
@@ -457,7 +610,8 @@ static void sync_marker(struct wal *w, enum rb_err err)
 void rb_wal_files_complete(struct wal *w)
 {
     enum rb_wal_files_step step = w->files_step;
-    enum rb_err err = w->files_op.err;
+    /* zeroes that were not written leave zeroes */
+    enum rb_err err = step == FILES_FILL ? RB_OK : w->files_op.err;
     if (step == FILES_MARK_NEWEST || step == FILES_BIND_MARKER) {
         rb_wal_newest_complete(w);
         w->files_step = FILES_IDLE;
@@ -481,7 +635,7 @@ void rb_wal_files_complete(struct wal *w)
     }
     w->files_step = FILES_IDLE;
     if (err != RB_OK && step == FILES_CREATE && is_space(err)) {
-        refuse_space(w);
+        give_up_making(w);
         return;
     }
     if (step == FILES_CREATE && err == RB_OK) {
@@ -494,16 +648,16 @@ void rb_wal_files_complete(struct wal *w)
     } else if (err != RB_OK) {
         rb_wal_stop(w, err);
         return;
-    } else if (step == FILES_ALLOCATE) {
-        w->files[w->files_slot].size = w->making_bytes;
-        w->stats.created++;
-        w->full = false;
-        name_next(w);
-    } else if (step == FILES_NAME_NEW && w->making_spare) {
+    } else if (step == FILES_ALLOCATE || step == FILES_FILL) {
+        fill_file(w, step == FILES_FILL ? w->files_op.offset + w->files_op.len : 0);
+    } else if (step == FILES_NAME_NEW && w->making == MAKING_SPARE) {
         add_spare(w);
         return;
     } else if (step == FILES_NAME_NEW || step == FILES_RENAME_SPARE) {
         sync_name(w);
+        if (step == FILES_NAME_NEW && w->making != MAKING_NEXT) {
+            take_size(w);
+        }
     } else if (step == FILES_SYNC_NAME) {
         rb_wal_newest_step(w);
         return;
@@ -541,7 +695,7 @@ void rb_wal_files_complete(struct wal *w)
 
 void rb_wal_files_close(struct wal *w)
 {
-    for (uint16_t slot = 0; slot < SLOT_COUNT; slot++) {
+    for (uint16_t slot = 0; slot < w->slot_count; slot++) {
         if (w->files[slot].file != NULL) {
             rb_disk_close(w->options.disk, w->files[slot].file);
             w->files[slot].file = NULL;

@@ -1,4 +1,4 @@
-/* read.c - reads entries and states, and copies states forward so that their file can be reused.
+/* read.c - reads entries and states.
  *
  * 1. Only released places are read, and no byte after them, so a read never overlaps a write.
  * 2. A file with a read in flight is not reused (wal_file.read_count).
@@ -8,7 +8,7 @@
 #include "ringbus/check.h"
 #include "storage/log/wal_inside.h"
 
-static bool released(const struct wal *w, wal_place place)
+bool rb_wal_is_released(const struct wal *w, wal_place place)
 {
     uint64_t serial = w->files[wal_place_slot(place)].serial;
     return serial < w->released_serial ||
@@ -32,7 +32,7 @@ static enum rb_err find_place(struct wal *w, const struct rb_wal_read *read, wal
         if (state == NULL) {
             return RB_ERR_MISSING;
         }
-        bool moving = state->carried_from != 0 && !released(w, state->place);
+        bool moving = state->carried_from != 0 && !rb_wal_is_released(w, state->place);
         *ret_place = moving ? state->carried_from : state->place;
     }
     return wal_place_lost(*ret_place) ? RB_ERR_CORRUPT : RB_OK;
@@ -60,7 +60,7 @@ static uint64_t wanted_end(struct wal *w, const struct rb_wal_read *read, wal_pl
     return wal_pad(wal_place_offset(last) + WAL_RECORD_BYTES + wal_place_body(last));
 }
 
-static enum rb_err start_read(struct wal *w, struct rb_wal_read *read, wal_place place)
+enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place place)
 {
     struct wal_file *file = &w->files[wal_place_slot(place)];
     uint64_t offset = wal_place_offset(place);
@@ -74,7 +74,8 @@ static enum rb_err start_read(struct wal *w, struct rb_wal_read *read, wal_place
         return RB_ERR_FULL;
     }
     if (read->kind == RB_WAL_STATE) {
-        len = need;
+        /* carry.c takes the next ones too, unless a bad block among them has failed its last read */
+        len = read->internal && read->op.err == RB_OK ? wal_min(len, read->len) : need;
     } else {
         uint64_t wanted = wanted_end(w, read, place) - from;
         uint64_t room = read->len / RB_DISK_ALIGN * RB_DISK_ALIGN;
@@ -107,10 +108,10 @@ enum rb_err rb_wal_read(struct rb_wal *log, struct rb_wal_read *read)
     if (err != RB_OK) {
         return err;
     }
-    if (!released(w, place)) {
+    if (!rb_wal_is_released(w, place)) {
         return w->stopped ? RB_ERR_IO : RB_ERR_BUSY;
     }
-    return start_read(w, read, place);
+    return rb_wal_read_at(w, read, place);
 }
 
 /* Decodes the record at `place` from the bytes read; RB_ERR_FULL if they do not have all of it. */
@@ -206,6 +207,12 @@ static enum rb_err judge(struct wal *w, struct rb_wal_read *read)
     return RB_OK;
 }
 
+bool rb_wal_read_again(struct wal *w, struct rb_wal_read *read, wal_place place)
+{
+    read->place = place;
+    return decode_at(w, read, place, read->index, &read->records[0]) == RB_OK;
+}
+
 void rb_wal_read_complete(struct wal *w, struct rb_disk_op *op)
 {
     struct rb_wal_read *read = RB_CONTAINER(op, struct rb_wal_read, op);
@@ -229,77 +236,4 @@ void rb_wal_read_complete(struct wal *w, struct rb_disk_op *op)
         w->read_last->next = read;
     }
     w->read_last = read;
-}
-
-/* ---- states carried forward ---- */
-
-static void carry_prefixes(struct wal *w, struct wal_file *file)
-{
-    while (!rb_list_empty(&file->prefixes)) {
-        struct wal_group *g = RB_CONTAINER(file->prefixes.next, struct wal_group, in_file);
-        struct rb_wal_record record = {
-            .kind = RB_WAL_PREFIX, .group = g->id, .index = g->base, .term = g->base_term
-        };
-        if (rb_wal_put(w, NULL, &record) != RB_OK) {
-            return;
-        }
-        w->stats.carried++;
-    }
-}
-
-static void carry_loaded_state(struct wal *w)
-{
-    struct rb_wal_read *read = &w->carry_read;
-    struct wal_state *state = rb_wal_state_find(w, read->group, read->type, read->index);
-    if (state != NULL && state->place == read->place) {
-        if (rb_wal_put(w, NULL, &w->carry_record) != RB_OK) {
-            return; /* no room now: the next poll tries again */
-        }
-        w->stats.carried++;
-        state->carried_from = read->place;
-    }
-    w->carry_loaded = false;
-}
-
-static void load_state(struct wal *w, const struct wal_state *state)
-{
-    struct rb_wal_read *read = &w->carry_read;
-    uint32_t need = rb_wal_read_bytes(wal_place_body(state->place));
-    if (read->len < need) {
-        void *bytes = rb_disk_alloc(w->options.disk, need);
-        if (bytes == NULL) {
-            return; /* the next poll tries again */
-        }
-        rb_disk_free(w->options.disk, read->bytes, read->len);
-        read->bytes = bytes;
-        read->len = need;
-    }
-    read->kind = RB_WAL_STATE;
-    read->group = state->group;
-    read->type = state->type;
-    read->index = state->key;
-    if (released(w, state->place)) {
-        (void)!start_read(w, read, state->place);
-    }
-}
-
-void rb_wal_carry_step(struct wal *w)
-{
-    if (w->stopped || w->close_wanted || w->carry_read.in_flight) {
-        return;
-    }
-    if (w->carry_loaded) {
-        carry_loaded_state(w);
-    }
-    struct wal_file *oldest = w->order_count == 0 ? NULL : &w->files[w->order[0]];
-    /* a write waits for room, which files with only states can give */
-    uint32_t kept = w->refused || (oldest != NULL && oldest->stale) ? 1 : FILES_KEPT;
-    if (w->carry_loaded || w->order_count <= kept || oldest->entry_count > 0 ||
-        rb_wal_now(w) < w->carry_pause_ns) {
-        return;
-    }
-    carry_prefixes(w, oldest);
-    if (!rb_list_empty(&oldest->states)) {
-        load_state(w, RB_CONTAINER(oldest->states.next, struct wal_state, in_file));
-    }
 }

@@ -27,6 +27,7 @@
 #include "ringbus/check.h"
 #include "storage/log/recover_inside.h"
 
+#define LIST_BYTES_FIRST 1024u
 #define LIST_BYTES (256u << 10)
 
 void rb_recover_fail(struct wal *w, enum rb_err err)
@@ -221,14 +222,15 @@ static bool not_needed(const struct found *prev, const struct found *last)
            (last->oldest == 0 || last->oldest == prev->oldest);
 }
 
-/* Frees files of the chain after the truncated end, which have no acknowledged records, and a last
- * one without records. */
+/* Frees files of the chain after the truncated end, which have no acknowledged records, or else a last
+ * one without records. Not the one before that: if a crash left only its successor, that would miss it. */
 static void end_chain(struct wal *w)
 {
     struct wal_recover *r = w->recover;
     uint32_t keep = r->chain_count == 0 ? 0 : r->chain_at + 1;
     w->write_offset = r->offset;
-    while (keep > 1 && not_needed(chain_file(r, keep - 2), chain_file(r, keep - 1))) {
+    if (keep > 1 && keep == r->chain_count &&
+        not_needed(chain_file(r, keep - 2), chain_file(r, keep - 1))) {
         struct found *f = chain_file(r, keep - 1);
         r->expect = f->header.file_first;
         keep--;
@@ -359,6 +361,7 @@ static void settle(struct wal *w)
     end_chain(w);
     report_missing(w);
     settle_groups(w);
+    rb_wal_sizes_begin(w, r->newest == SLOT_COUNT ? 0 : r->found[r->newest].size);
     w->sequence = r->expect == 0 ? 1 : r->expect;
     w->released = w->sequence - 1;
     w->found = w->recorded = r->last_records;
@@ -440,7 +443,7 @@ static bool step_names(struct wal *w)
             rb_wal_name(w, r->name_to, f->serial, ".wal.aside");
             w->kept_damaged += f->marked ? 0 : 1;
             err = rb_disk_rename(w->options.disk, &r->op, r->name, r->name_to);
-        } else if (f->size == w->options.file_bytes && w->spare_count < SPARES_MAX) {
+        } else if (rb_wal_may_spare(w, f->size) && w->spare_count < SPARES_MAX) {
             uint16_t slot = rb_wal_slot_take(w);
             rb_wal_file_init(w, slot, f->serial, f->size, handle);
             w->spares[w->spare_count++] = slot;
@@ -553,7 +556,7 @@ static enum rb_err start_op(struct wal *w)
     case SYNC_PARENT:
         return rb_disk_sync_directory(disk, &r->op, parent_of(w));
     case LIST:
-        return rb_disk_list(disk, &r->op, w->options.directory, r->names, LIST_BYTES);
+        return rb_disk_list(disk, &r->op, w->options.directory, r->names, r->names_cap);
     case SYNC_NAMES:
         return rb_disk_sync_directory(disk, &r->op, w->options.directory);
     default:
@@ -575,7 +578,7 @@ static bool step_open(struct wal *w)
         f++;
         r->started = false;
     }
-    if (r->count == SLOT_COUNT) {
+    if (r->count == r->cap) {
         rb_recover_fail(w, RB_ERR_LIMIT);
         return false;
     }
@@ -600,7 +603,7 @@ static bool run_step(struct wal *w)
     case SYNC_PARENT:
     case LIST:
     case SYNC_NAMES:
-        if (!r->started) {
+        if (!r->started && (r->step != SYNC_NAMES || r->names_bytes > 0)) {
             r->started = true;
             enum rb_err err = start_op(w);
             if (err != RB_OK) {
@@ -633,6 +636,34 @@ static bool run_step(struct wal *w)
     return false;
 }
 
+/* False: the memory was refused. */
+static bool make_room_for_names(struct wal *w, uint32_t bytes)
+{
+    struct wal_recover *const r = w->recover;
+    rb_free(w->options.budget, r->names, r->names_cap);
+    r->names = rb_alloc(w->options.budget, bytes);
+    r->names_cap = bytes;
+    return r->names != NULL;
+}
+
+/* The directory may have more files than files_max allows now. */
+static bool make_room_for_files(struct wal *w)
+{
+    struct wal_recover *const r = w->recover;
+    struct rb_budget *const budget = w->options.budget;
+    r->cap = 1;
+    for (uint64_t at = 0; at < r->names_bytes && r->cap < SLOT_COUNT; at++) {
+        r->cap += r->names[at] == '\0';
+    }
+    const uint32_t count =
+        (uint32_t)wal_min(wal_max(r->cap, w->options.files_max) + SLOTS_MORE, SLOT_COUNT);
+    r->found = rb_alloc(budget, r->cap * sizeof(*r->found));
+    r->chain = rb_alloc(budget, r->cap * sizeof(*r->chain));
+    w->files = rb_alloc(budget, count * sizeof(*w->files));
+    w->slot_count = w->files == NULL ? 0 : count;
+    return r->found != NULL && r->chain != NULL && w->files != NULL;
+}
+
 static void next_step(struct wal *w)
 {
     struct wal_recover *r = w->recover;
@@ -640,11 +671,17 @@ static void next_step(struct wal *w)
     case LIST:
         r->names_bytes = r->op.size;
         go(r, OPEN);
+        if (!make_room_for_files(w)) {
+            rb_recover_fail(w, RB_ERR_MEMORY);
+        }
         break;
     case OPEN:
         go(r, PROBE);
         r->at = r->count;
         r->offset = 0;
+        if (rb_recover_window_create(w) != RB_OK) {
+            rb_recover_fail(w, RB_ERR_MEMORY);
+        }
         break;
     case PROBE:
         begin_scan(w);
@@ -672,6 +709,11 @@ void rb_wal_recover_step(struct wal *w)
     }
     if (r->step == PROBE || r->step == SCAN) {
         rb_recover_window_read(w);
+    } else if (r->step == LIST && r->op.err == RB_ERR_FULL && r->names_cap < LIST_BYTES) {
+        go(r, LIST);
+        if (!make_room_for_names(w, 16 * r->names_cap)) {
+            rb_recover_fail(w, RB_ERR_MEMORY);
+        }
     } else if (r->step == CLEAR_TAIL && r->op.err == RB_ERR_SPACE) {
         go(r, FIRST_BATCH); /* it copies on write: the log waits for a new file */
     } else if (r->step != NEW_FILE && r->step != FIRST_BATCH && r->step != DONE &&
@@ -701,7 +743,9 @@ void rb_wal_recover_free(struct wal *w)
         }
     }
     rb_recover_window_free(w);
-    rb_free(w->options.budget, r->names, LIST_BYTES);
+    rb_free(w->options.budget, r->names, r->names_cap);
+    rb_free(w->options.budget, r->found, r->cap * sizeof(*r->found));
+    rb_free(w->options.budget, r->chain, r->cap * sizeof(*r->chain));
     rb_free(w->options.budget, r, sizeof(*r));
     w->recover = NULL;
 }
@@ -717,8 +761,7 @@ enum rb_err rb_wal_recover_start(struct wal *w)
     r->newest = SLOT_COUNT;
     r->op.owner = w;
     r->op.tag = TAG_RECOVER;
-    r->names = rb_alloc(w->options.budget, LIST_BYTES);
-    if (r->names == NULL || rb_recover_window_create(w) != RB_OK) {
+    if (!make_room_for_names(w, LIST_BYTES_FIRST)) {
         return RB_ERR_MEMORY;
     }
     go(r, MAKE_DIRECTORY);

@@ -65,9 +65,10 @@ struct wal_recover {
     bool started;    /* the operation of this step was started */
     char *names;
     uint64_t names_bytes, names_at;
+    uint32_t names_cap;
     char name[NAME_BYTES], name_to[NAME_BYTES];
-    struct found found[SLOT_COUNT];
-    uint32_t count, at;
+    struct found *found; /* `cap` of them, and as many in `chain` */
+    uint32_t count, cap, at;
 
     /* recover_window.c */
     struct recover_window window, ahead;
@@ -82,7 +83,7 @@ struct wal_recover {
     uint64_t oldest;                  /* of the batches known to be durable */
     uint64_t recent_sequence[RECENT_COUNT], recent_oldest[RECENT_COUNT]; /* of the last batches */
     uint32_t recent_at;
-    uint32_t chain[SLOT_COUNT];
+    uint32_t *chain;
     uint32_t chain_count;
 
     uint32_t chain_at;
@@ -110,6 +111,7 @@ static inline struct found *chain_file(struct wal_recover *r, uint32_t at)
 void rb_recover_fail(struct wal *w, enum rb_err err);
 
 /* recover_window.c */
+/** Call when the files are open. */
 RB_MUST_CHECK enum rb_err rb_recover_window_create(struct wal *w);
 void rb_recover_window_free(struct wal *w);
 /**

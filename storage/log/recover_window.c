@@ -205,10 +205,14 @@ enum rb_err rb_recover_window_create(struct wal *w)
     struct wal_recover *r = w->recover;
     const struct rb_wal_options *options = &w->options;
     r->window_bytes = options->batch_bytes > WINDOW_BYTES ? options->batch_bytes : WINDOW_BYTES;
-    if (options->file_bytes < r->window_bytes) {
-        r->window_bytes = (uint32_t)options->file_bytes;
+    uint64_t largest_bytes = RB_DISK_ALIGN;
+    for (uint32_t i = 0; i < r->count; i++) {
+        largest_bytes = wal_max(largest_bytes, r->found[i].size);
     }
-    r->slack = options->batch_bytes < WINDOW_BYTES ? options->batch_bytes : WINDOW_BYTES;
+    r->window_bytes =
+        (uint32_t)wal_min(r->window_bytes, wal_min(options->file_bytes, largest_bytes));
+    r->slack =
+        r->window_bytes < largest_bytes ? (uint32_t)wal_min(options->batch_bytes, WINDOW_BYTES) : 0;
     r->window.bytes = rb_disk_alloc(options->disk, r->window_bytes + r->slack);
     r->window.cap = r->window_bytes + r->slack;
     r->ahead_op.owner = w;

@@ -22,6 +22,9 @@
 #include "storage/log/wal_inside.h"
 
 #define URGENT_PARTS 2u /* relative to the reserve */
+#define RESERVE_MIN (2 * RB_DISK_ALIGN)
+#define MEMORY_MIN (4 * RB_DISK_ALIGN) /* of a batch */
+#define MEMORY_GROWTH 8u
 
 uint64_t rb_wal_now(struct wal *w)
 {
@@ -82,13 +85,20 @@ void rb_wal_damage(struct wal *w, const struct rb_wal_damage *damage)
     }
 }
 
-static void drop_long_memory(struct wal *w, struct wal_batch *batch)
+static void free_memory(struct wal *w, struct wal_batch *batch)
 {
-    if (batch->bytes != batch->own_bytes) {
-        rb_disk_free(w->options.disk, batch->bytes, batch->cap);
+    rb_disk_free(w->options.disk, batch->bytes, batch->cap);
+    batch->bytes = NULL;
+    batch->cap = 0;
+}
+
+void rb_wal_free_batches(struct wal *w)
+{
+    for (uint32_t i = 0; i < w->batch_count; i++) {
+        if (w->batches[i].state == BATCH_FREE) {
+            free_memory(w, &w->batches[i]);
+        }
     }
-    batch->bytes = batch->own_bytes;
-    batch->cap = w->options.batch_bytes;
 }
 
 static void release(struct wal *w)
@@ -101,7 +111,9 @@ static void release(struct wal *w)
         w->flying_head = (w->flying_head + 1) % RB_WAL_WRITES_MAX;
         w->flying_count--;
         batch->state = BATCH_FREE;
-        drop_long_memory(w, batch);
+        if (batch->cap > w->options.batch_bytes) {
+            free_memory(w, batch);
+        }
         if (w->stopped) {
             continue; /* invariant 5 */
         }
@@ -222,7 +234,6 @@ static void open_batch(struct wal *w)
 {
     struct wal_batch *batch = free_batch(w);
     rb_assert(w->open == NULL && batch != NULL);
-    drop_long_memory(w, batch);
     batch->state = BATCH_OPEN;
     batch->failure = RB_OK;
     batch->used = WAL_HEADER_BYTES;
@@ -233,6 +244,34 @@ static void open_batch(struct wal *w)
     batch->first = batch->last = NULL;
     w->next_flags = 0;
     w->open = batch;
+}
+
+/* Gives the open batch memory for `bytes`, a multiple of RB_DISK_ALIGN. */
+static enum rb_err take_memory(struct wal *w, uint64_t bytes)
+{
+    struct wal_batch *const batch = w->open;
+    if (bytes <= batch->cap) {
+        return RB_OK;
+    }
+    uint64_t cap = MEMORY_MIN;
+    while (cap < bytes) {
+        cap *= MEMORY_GROWTH;
+    }
+    cap = wal_max(wal_min(cap, w->options.batch_bytes), bytes);
+    uint8_t *const larger = rb_disk_alloc(w->options.disk, cap);
+    if (larger == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    if (batch->record_count > 0) {
+        memcpy(larger, batch->bytes, batch->used);
+    }
+    free_memory(w, batch);
+    batch->bytes = larger;
+    batch->cap = (uint32_t)cap;
+    if (cap <= w->options.batch_bytes) {
+        rb_disk_pin(w->options.disk, larger, cap);
+    }
+    return RB_OK;
 }
 
 static void fill_header(struct wal *w, struct wal_batch *batch)
@@ -260,11 +299,10 @@ static void fill_header(struct wal *w, struct wal_batch *batch)
     rb_wal_encode_header(batch->bytes, &header);
 }
 
-/* Writes the open batch; false: the log or the disk has no room for another write. */
-static bool submit(struct wal *w)
+bool rb_wal_submit(struct wal *w)
 {
     struct wal_batch *batch = w->open;
-    if (w->flying_count >= w->options.writes_max) {
+    if (w->flying_count >= w->options.writes_max || take_memory(w, RB_DISK_ALIGN) != RB_OK) {
         return false;
     }
     uint32_t padded = (uint32_t)wal_pad(batch->used);
@@ -286,6 +324,7 @@ static bool submit(struct wal *w)
     w->stats.records += batch->record_count;
     w->stats.bytes += padded;
     w->marked = w->released;
+    rb_wal_sizes_count(w, batch);
     if (batch->record_count > 0) {
         w->last_records = batch->sequence;
     }
@@ -295,8 +334,9 @@ static bool submit(struct wal *w)
 static void wal_flush(struct rb_wal *log)
 {
     struct wal *w = wal_of(log);
-    if (!w->stopped && w->open != NULL && w->open->record_count > 0) {
-        (void)submit(w);
+    if (!w->stopped && w->open != NULL && w->open->record_count > 0 &&
+        (w->open->first != NULL || !w->carry_read.in_flight)) { /* carry.c, invariant 1 */
+        (void)rb_wal_submit(w);
     }
     if (w->refused && w->phase == WAL_OPEN && w->files_step == FILES_IDLE) {
         rb_wal_files_step(w); /* a refused writer may wait only for files */
@@ -319,14 +359,30 @@ static enum rb_err refuse(struct wal *w)
     return w->full || w->limited || rb_wal_lacks_room(w) ? RB_ERR_SPACE : RB_ERR_FULL;
 }
 
+bool rb_wal_has_leeway(struct wal *w)
+{
+    const uint64_t room = w->spare_count > 0 ? room_known(w) : room_in_file(w);
+    return w->phase == WAL_OPEN && !w->refused && !w->close_wanted && !w->stopped &&
+           w->order_count > 0 && room >= rb_wal_current(w)->size / 2;
+}
+
+static uint64_t reserve_of(uint64_t file_bytes)
+{
+    return wal_max(file_bytes / 8, RESERVE_MIN);
+}
+
+/* The size of the next file, or of later ones if that is less. */
+static uint64_t coming_bytes(const struct wal *w)
+{
+    return wal_min(w->sizes.file_bytes, w->next == SLOT_NONE ? UINT64_MAX : w->files[w->next].size);
+}
+
 /* Room that a record leaves free: entries leave some for states, states for drops and truncations,
  * all of them a block for a seal. */
 static uint64_t reserve_from(const struct wal *w, enum rb_wal_record_kind kind)
 {
-    if (kind == RB_WAL_ENTRY) {
-        return 2 * w->options.reserve_bytes;
-    }
-    return kind == RB_WAL_STATE ? w->options.reserve_bytes : 0;
+    const uint64_t parts = kind == RB_WAL_ENTRY ? 2 : kind == RB_WAL_STATE ? 1 : 0;
+    return parts * reserve_of(coming_bytes(w));
 }
 
 /* True if the room is kept for urgent entries: while there is no next file, they alone may use the
@@ -338,14 +394,14 @@ static bool for_urgent(struct wal *w, uint64_t bytes, const struct rb_wal_record
     }
     uint64_t room = room_in_file(w);
     room -= w->open == NULL ? 0 : wal_pad(w->open->used);
-    uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes) + URGENT_PARTS * w->options.reserve_bytes;
+    uint64_t need = wal_pad(WAL_HEADER_BYTES + bytes) + URGENT_PARTS * reserve_of(coming_bytes(w));
     return room < need || room_known(w) < need + RB_DISK_ALIGN + reserve_from(w, RB_WAL_ENTRY);
 }
 
 bool rb_wal_is_cramped(struct wal *w)
 {
     return w->phase == WAL_OPEN && w->next == SLOT_NONE &&
-           room_in_file(w) < reserve_from(w, RB_WAL_ENTRY) + w->options.reserve_bytes;
+           room_in_file(w) < reserve_from(w, RB_WAL_ENTRY) + reserve_of(coming_bytes(w));
 }
 
 /* True if a record of this kind may begin a new file. Entries may not use the last spare, nor
@@ -358,10 +414,12 @@ static bool may_rotate(const struct wal *w, enum rb_wal_record_kind kind)
     return kind != RB_WAL_STATE || w->order_count < w->options.files_max + FILES_BEYOND / 2;
 }
 
-/* A record above half a file needs a larger file (files.c, invariant 9). True: it has to wait for one. */
+/* A long record may need a larger file (files.c, invariant 9). True: it has to wait for one. */
 static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
 {
-    if (2 * need <= w->options.file_bytes) {
+    const uint64_t bytes = 2 * need > w->options.file_bytes ? need + w->options.file_bytes
+                                                            : rb_wal_size_for(w, 4 * need);
+    if (wal_min(bytes, need + keep) <= coming_bytes(w)) {
         return false;
     }
     const uint64_t open_bytes = w->open == NULL ? 0 : wal_pad(w->open->used);
@@ -370,23 +428,26 @@ static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
         room_known(w) >= need + keep) {
         return false;
     }
-    const uint64_t bytes = need + w->options.file_bytes;
     if (w->next == SLOT_NONE || w->files[w->next].size < bytes) {
-        w->long_bytes = bytes > w->long_bytes ? bytes : w->long_bytes;
+        w->long_bytes = wal_max(wal_max(bytes, w->long_bytes), w->sizes.file_bytes);
     }
     return true;
 }
 
-/* Gives the open batch, which is empty, memory for a record above batch_bytes. */
-static enum rb_err take_long_memory(struct wal *w, uint64_t need)
+/* files.c, invariant 11. */
+static bool may_switch(const struct wal *w)
 {
-    uint8_t *const bytes = rb_disk_alloc(w->options.disk, need);
-    if (bytes == NULL) {
-        return RB_ERR_MEMORY;
+    return w->switches && w->next_ready && !w->stopped && w->order_count < w->options.files_max;
+}
+
+/* True: the first batch of a file of a new size is on its way. */
+static bool switch_when_idle(struct wal *w)
+{
+    if (!may_switch(w) || w->open != NULL || w->flying_count > 0) {
+        return false;
     }
-    w->open->bytes = bytes;
-    w->open->cap = (uint32_t)need;
-    return RB_OK;
+    rb_wal_rotate(w);
+    return rb_wal_submit_mark(w, WAL_FLAG_SEAL);
 }
 
 /* Provides an open batch with room for `bytes` more. If it is refused, nothing has changed, but
@@ -399,7 +460,7 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
     if (rb_wal_lacks_room(w) && kind == RB_WAL_ENTRY && !record->urgent) {
         return refuse(w);
     }
-    if (need > w->options.batch_bytes && lacks_long_file(w, need, keep)) {
+    if (4 * need > coming_bytes(w) && lacks_long_file(w, need, keep)) {
         const enum rb_err err = refuse(w);
         return w->long_retry_ns != 0 ? RB_ERR_SPACE : err;
     }
@@ -412,13 +473,13 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
     if (w->open != NULL) {
         uint64_t used = wal_pad(w->open->used + bytes);
         if (used <= w->options.batch_bytes && used <= room_in_file(w)) {
-            return RB_OK;
+            return take_memory(w, used);
         }
         if (w->open->record_count == 0) {
             w->next_flags |= w->open->flags;
             w->open->state = BATCH_FREE;
             w->open = NULL;
-        } else if (!submit(w)) {
+        } else if (!rb_wal_submit(w)) {
             return RB_ERR_FULL;
         }
     }
@@ -427,9 +488,11 @@ static enum rb_err make_room(struct wal *w, uint64_t bytes, const struct rb_wal_
             return refuse(w);
         }
         rb_wal_rotate(w);
+    } else if (may_switch(w) && need + keep <= w->files[w->next].size) {
+        rb_wal_rotate(w);
     }
     open_batch(w);
-    return need > w->options.batch_bytes ? take_long_memory(w, need) : RB_OK;
+    return take_memory(w, need);
 }
 
 static enum rb_err check_write(struct wal *w, const struct rb_wal_record *r)
@@ -523,7 +586,7 @@ bool rb_wal_submit_mark(struct wal *w, uint32_t flags)
     } else {
         w->open->flags |= flags;
     }
-    return submit(w);
+    return rb_wal_submit(w);
 }
 
 void rb_wal_opened(struct wal *w, enum rb_err err)
@@ -569,10 +632,14 @@ static void close_step(struct wal *w)
         release(w);
     }
     if (w->phase == WAL_OPEN) {
-        if (!w->stopped && w->open != NULL && w->open->record_count > 0 && !submit(w)) {
+        if (!w->stopped && w->open != NULL && w->open->record_count > 0 && !rb_wal_submit(w)) {
             return;
         }
-        if (w->flying_count > 0) {
+        if (w->switches && w->flying_count == 0) {
+            rb_wal_newest_step(w);
+        }
+        if (w->flying_count > 0 || switch_when_idle(w) ||
+            (w->files_op.in_flight && wal_is_elastic(w))) {
             return;
         }
         w->phase = WAL_CLOSING;
@@ -648,10 +715,13 @@ static uint32_t wal_poll(struct rb_wal *log, struct rb_wal_event **ret_events)
     struct wal *w = wal_of(log);
     uint64_t now = rb_wal_now(w);
     uint32_t count = 0;
+    w->wants_turn = false;
     write_stuck(w, now);
     if (w->phase == WAL_OPEN) {
-        rb_wal_carry_step(w);
+        rb_wal_sizes_step(w, now);
+        (void)switch_when_idle(w);
         rb_wal_files_step(w);
+        rb_wal_carry_step(w);
         seal_when_idle(w, now);
     }
     if (w->close_wanted) {
@@ -688,7 +758,7 @@ static uint64_t wal_due(struct rb_wal *log)
     struct wal *w = wal_of(log);
     uint64_t due = UINT64_MAX;
     if (w->done_first != NULL || w->read_first != NULL || w->damage_count > 0 || w->tell_opened ||
-        w->tell_stopped || w->tell_room || w->tell_closed) {
+        w->tell_stopped || w->tell_room || w->tell_closed || w->wants_turn) {
         return rb_wal_now(w);
     }
     if (w->phase != WAL_OPEN || w->stopped) {
@@ -700,8 +770,8 @@ static uint64_t wal_due(struct rb_wal *log)
     if (w->files_again_ns != 0 && w->files_again_ns < due) {
         due = w->files_again_ns;
     }
-    if (w->spare_count > SPARES_MAX && w->files_step == FILES_IDLE && !w->close_wanted &&
-        w->busy_until_ns < due) {
+    if (w->spare_count > w->sizes.spare_count && w->files_step == FILES_IDLE && !w->close_wanted &&
+        w->busy_until_ns < due && w->busy_until_ns > rb_wal_now(w)) {
         due = w->busy_until_ns;
     }
     if (w->long_retry_ns != 0 && w->long_retry_ns < due && !w->close_wanted) {
@@ -710,7 +780,8 @@ static uint64_t wal_due(struct rb_wal *log)
     if (w->stuck_count > 0 && w->stuck_due_ns < due) {
         due = w->stuck_due_ns;
     }
-    if (w->flying_count == 0 && w->last_records > w->marked &&
+    due = wal_min(due, rb_wal_sizes_due(w));
+    if (w->flying_count == 0 && w->last_records > w->marked && !w->carry_read.in_flight &&
         (room_in_file(w) > 0 || w->next_ready)) {
         uint64_t seal = w->last_write_ns + w->options.seal_ns;
         due = seal < due ? seal : due;
@@ -727,13 +798,13 @@ static void wal_destroy(struct rb_wal *log)
     rb_assert(!w->files_op.in_flight && !w->carry_read.op.in_flight);
     for (uint32_t i = 0; i < w->batch_count; i++) {
         rb_assert(!w->batches[i].op.in_flight);
-        drop_long_memory(w, &w->batches[i]);
-        rb_disk_free(disk, w->batches[i].own_bytes, w->options.batch_bytes);
+        free_memory(w, &w->batches[i]);
     }
     rb_disk_free(disk, w->carry_read.bytes, w->carry_read.len);
     rb_wal_wipe_end(w);
     rb_wal_recover_free(w);
     rb_wal_index_deinit(w);
+    rb_free(w->options.budget, w->files, w->slot_count * sizeof(*w->files));
     rb_free(w->options.budget, w, sizeof(*w));
 }
 
@@ -786,19 +857,10 @@ enum rb_err rb_wal_create(const struct rb_wal_options *options, struct rb_wal **
     w->carry_read.record_max = 1;
     rb_wal_index_init(w);
     own(w, &w->files_op, TAG_FILES);
-    enum rb_err err = RB_OK;
-    for (uint32_t i = 0; i <= filled.writes_max && err == RB_OK; i++) {
-        w->batches[i].bytes = w->batches[i].own_bytes =
-            rb_disk_alloc(filled.disk, filled.batch_bytes);
-        w->batch_count++;
-        own(w, &w->batches[i].op, TAG_BATCH);
-        if (w->batches[i].bytes == NULL) {
-            err = RB_ERR_MEMORY;
-        } else {
-            rb_disk_pin(filled.disk, w->batches[i].bytes, filled.batch_bytes);
-        }
+    while (w->batch_count <= filled.writes_max) {
+        own(w, &w->batches[w->batch_count++].op, TAG_BATCH);
     }
-    err = err == RB_OK ? rb_wal_recover_start(w) : err;
+    const enum rb_err err = rb_wal_recover_start(w);
     if (err != RB_OK) {
         wal_destroy(&w->base);
         return err;

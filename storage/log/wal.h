@@ -26,14 +26,15 @@ struct rb_wal_options {
     struct rb_wal_metrics *metrics; /* outlives the log; NULL: not measured */
     /* in the disk's directory; created if missing, its parent must exist; borrowed */
     const char *directory;
-    uint64_t file_bytes; /* a multiple of RB_DISK_ALIGN, at least twice batch_bytes; 0: 64 MiB */
+    /* of a busy log; a multiple of RB_DISK_ALIGN, at least twice batch_bytes; 0: 64 MiB */
+    uint64_t file_bytes;
+    /* of a quiet one; a multiple of RB_DISK_ALIGN, from 8 of them to file_bytes; 0: file_bytes */
+    uint64_t file_bytes_min;
+    uint64_t rest_ns; /* files shrink after this time with few writes; 0: 10 s */
     /* longest write, but for a longer record; a multiple of RB_DISK_ALIGN, at least 2 of them; 0: 1 MiB */
     uint32_t batch_bytes;
-    uint32_t writes_max; /* in flight at once, at most RB_WAL_WRITES_MAX; 0: 4 */
-    uint32_t files_max;  /* at least 4, at most RB_WAL_FILES_MAX; 0: 64 */
-    /* room that entries leave to states, and as much that states leave free (rule 5); 0: an eighth
-     * of a file */
-    uint64_t reserve_bytes;
+    uint32_t writes_max;      /* in flight at once, at most RB_WAL_WRITES_MAX; 0: 4 */
+    uint32_t files_max;       /* at least 4, at most RB_WAL_FILES_MAX; 0: 64 */
     uint64_t state_bytes_max; /* all states together; 0: a quarter of all files */
     uint64_t retry_ns;        /* interval of attempts on a full disk; 0: 1 s */
     /* after this idle time, the log records that everything is durable; 0: 100 ms */

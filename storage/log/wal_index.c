@@ -438,6 +438,8 @@ static void apply_state(struct wal *w, const struct rb_wal_record *record, wal_p
     rb_assert(state != NULL); /* reserved */
     w->stats.state_bytes -= wal_record_bytes(wal_place_body(state->place));
     w->stats.state_bytes += wal_record_bytes(wal_place_body(place));
+    w->longest_state_bytes =
+        wal_max(w->longest_state_bytes, wal_record_bytes(wal_place_body(place)));
     state->place = place;
     state->carried_from = 0;
     rb_list_remove(&state->in_file);

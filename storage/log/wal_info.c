@@ -123,7 +123,13 @@ void rb_wal_info_stats(struct rb_wal *log, struct rb_wal_stats *ret_stats)
     ret_stats->index_bytes = w->index_bytes;
     ret_stats->file_count = w->order_count + w->spare_count + (w->next != SLOT_NONE);
     ret_stats->files_max = w->options.files_max;
-    ret_stats->file_bytes = ret_stats->file_count * w->options.file_bytes;
+    ret_stats->file_bytes_max = w->options.file_bytes;
+    ret_stats->file_bytes = ret_stats->older_bytes = rb_wal_older_bytes(w);
+    ret_stats->file_bytes += w->order_count == 0 ? 0 : rb_wal_current(w)->size;
+    ret_stats->file_bytes += w->next == SLOT_NONE ? 0 : w->files[w->next].size;
+    for (uint32_t i = 0; i < w->spare_count; i++) {
+        ret_stats->file_bytes += w->files[w->spares[i]].size;
+    }
     ret_stats->damaged_files = w->kept_damaged;
     uint32_t body_max = w->options.batch_bytes - WAL_HEADER_BYTES - WAL_RECORD_BYTES;
     ret_stats->body_max = body_max < RB_WAL_BODY_MAX ? body_max : RB_WAL_BODY_MAX;

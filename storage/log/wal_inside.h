@@ -1,5 +1,5 @@
 /* wal_inside.h - declarations shared by the files of the log: wal.c (writes), wal_index.c (places
- * of records), files.c (use of files), read.c, recover.c. Only storage/log includes it. */
+ * of records), files.c (use of files), sizes.c, read.c, carry.c, recover.c. Only storage/log includes it. */
 #pragma once
 
 #include "base/list.h"
@@ -12,17 +12,28 @@
 #define SLOT_COUNT 1024u
 #define SPARES_MAX 2u
 #define SPARES_BUSY_MAX 10u /* while files fill quickly (files.c, invariant 7) */
-/* with more files in use, or little room, states are copied to newer files */
-#define FILES_KEPT 3u
-#define FILES_BEYOND 8u /* files beyond files_max, for records that are not entries */
+#define FILES_BEYOND 8u     /* files beyond files_max, for records that are not entries */
+#define FILE_BYTES_MIN (8 * RB_DISK_ALIGN) /* has the reserve, and a record of a quarter of it */
 #define READS_MAX 256u
 /* of the marker's name (newest.c); it sorts first, so a copy that ends early has it */
 #define NEWEST_PREFIX "0000000000000000.newest-"
 /* Added to a serial, it stands for whichever files a missing marker named. */
 #define SERIAL_UNKNOWN (UINT64_C(1) << 62)
 
-_Static_assert(RB_WAL_FILES_MAX + SPARES_BUSY_MAX + FILES_BEYOND + 2 <= SLOT_COUNT,
-               "a slot for every file");
+/* slots for files beside those of files_max */
+#define SLOTS_MORE (SPARES_BUSY_MAX + FILES_BEYOND + 4)
+
+_Static_assert(RB_WAL_FILES_MAX + SLOTS_MORE <= SLOT_COUNT, "a slot for every file");
+
+static inline uint64_t wal_min(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static inline uint64_t wal_max(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
 
 /**
  * Place of a record: slot of its file (10 bits), offset / 8 (29), size of the body / 8 (25). No
@@ -116,9 +127,8 @@ enum wal_batch_state { BATCH_FREE, BATCH_OPEN, BATCH_FLYING, BATCH_STUCK, BATCH_
 
 struct wal_batch {
     enum wal_batch_state state;
-    uint8_t *bytes;
-    uint8_t *own_bytes; /* batch_bytes; `bytes` is other memory while the batch has a long record */
-    uint32_t cap;       /* of `bytes` */
+    uint8_t *bytes; /* grows with the batches that use it; NULL: none yet */
+    uint32_t cap;   /* of `bytes`; above batch_bytes only while it has a long record */
     uint32_t used, record_count, flags;
     uint16_t slot;
     enum rb_err failure; /* of its last write, which is repeated; not for lack of room */
@@ -137,6 +147,7 @@ enum rb_wal_files_step {
     FILES_RENAME_SPARE,
     FILES_CREATE,
     FILES_ALLOCATE,
+    FILES_FILL,
     FILES_NAME_NEW,
     FILES_SYNC_NAME,
     FILES_DROP_FAILED,
@@ -157,6 +168,21 @@ struct wal_marker {
     uint64_t recorded, current, next;
 };
 
+/* What a new file is for. */
+enum wal_making { MAKING_NEXT, MAKING_SPARE, MAKING_LONG, MAKING_RESIZED };
+
+/* sizes.c */
+struct wal_sizes {
+    uint64_t file_bytes;   /* of new files */
+    uint64_t wanted_bytes; /* the size to change to; 0: none */
+    bool refused;          /* the disk had no room for a change in this period */
+    uint32_t spare_count;  /* worth keeping */
+    uint64_t owner_bytes;  /* rb_space_share.log_file_bytes, as last seen */
+    uint64_t span_end_ns, span_bytes, span_batches;
+    uint64_t period_end_ns;            /* 0: the log rests */
+    uint64_t period_bytes, peak_bytes; /* of all its spans, and of the fullest */
+};
+
 struct wal_recover; /* recover.c */
 
 struct wal {
@@ -171,10 +197,12 @@ struct wal {
     struct wal_group *last_group;
     struct rb_pool group_pool, state_pool;
     uint64_t index_bytes;
+    uint64_t longest_state_bytes; /* of the records of states since the opening began */
 
     /* files.c: slots in use, oldest first; the last one is written to (`current`). Spares and
      * `next` are not among them. */
-    struct wal_file files[SLOT_COUNT];
+    struct wal_file *files;
+    uint32_t slot_count;
     uint16_t order[SLOT_COUNT];
     uint32_t order_count;
     uint16_t spares[SPARES_BUSY_MAX + 1];
@@ -183,7 +211,8 @@ struct wal {
     bool next_ready;
     bool full, limited; /* the disk is full; files_max is reached */
     bool refused;       /* a write was refused for want of room */
-    bool making_spare;
+    bool switches;      /* `next` has a new size, and becomes the current file at once */
+    enum wal_making making;
     uint64_t making_bytes;  /* size of the file that is being created */
     uint64_t long_bytes;    /* size of the file that a long record waits for; 0: none does */
     uint64_t long_retry_ns; /* the disk had no room for that: the next attempt; 0: none failed */
@@ -201,6 +230,8 @@ struct wal {
     enum rb_err files_failure; /* of the last operation, if it is repeated */
     char files_from[NAME_BYTES], files_to[NAME_BYTES];
     uint32_t kept_damaged; /* files with the suffix .damaged or .aside */
+
+    struct wal_sizes sizes;
 
     /* wal.c */
     struct wal_batch batches[RB_WAL_WRITES_MAX + 1];
@@ -250,6 +281,7 @@ struct wal {
     struct rb_wal_damage damages[RB_WAL_DAMAGES_MAX], told_damages[RB_WAL_DAMAGES_MAX];
     uint32_t damage_count;
     bool tell_opened, tell_stopped, tell_room, tell_closed;
+    bool wants_turn; /* a writer that got RB_ERR_FULL would get RB_ERR_SPACE now */
     enum rb_err opened_err, stopped_err;
     struct rb_wal_stats stats;
     struct rb_wal_event events[RB_WAL_EVENTS_MAX];
@@ -298,6 +330,25 @@ void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *su
 
 /** Makes `next` a spare; there is room for one. */
 void rb_wal_spare_next(struct wal *w);
+/** False: the log has changed its size, and removes this spare when it has another. */
+bool rb_wal_spare_fits(const struct wal *w, uint16_t slot);
+
+/* sizes.c */
+/** The smallest size of files that is at least `bytes`, or else the largest. */
+uint64_t rb_wal_size_for(const struct wal *w, uint64_t bytes);
+/** True if a file of this size can serve as a spare, where there is no better one. */
+bool rb_wal_may_spare(const struct wal *w, uint64_t size);
+/** Size of the files in use, without the current one. */
+uint64_t rb_wal_older_bytes(const struct wal *w);
+/** Call when the log is read. `newest_bytes`: the size of its newest file; 0: it has none. */
+void rb_wal_sizes_begin(struct wal *w, uint64_t newest_bytes);
+/** Call when the write of a batch has started. */
+void rb_wal_sizes_count(struct wal *w, const struct wal_batch *batch);
+void rb_wal_sizes_rotated(struct wal *w);
+void rb_wal_sizes_step(struct wal *w, uint64_t now_ns);
+uint64_t rb_wal_sizes_due(struct wal *w);
+/** The disk has no room for files of another size; no change is tried before a period has ended. */
+void rb_wal_sizes_refused(struct wal *w);
 
 /* newest.c */
 /** True while the marker has to change before a file is used, reused or removed. */
@@ -321,6 +372,13 @@ void rb_wal_wipe_synced(struct wal *w);
 /* read.c */
 enum rb_err rb_wal_read(struct rb_wal *log, struct rb_wal_read *read);
 void rb_wal_read_complete(struct wal *w, struct rb_disk_op *op);
+/** Starts the read of the record at `place`, which is released. */
+enum rb_err rb_wal_read_at(struct wal *w, struct rb_wal_read *read, wal_place place);
+/** Takes the record at `place` from the bytes that `read` has. False: they do not have it, or not intact. */
+bool rb_wal_read_again(struct wal *w, struct rb_wal_read *read, wal_place place);
+bool rb_wal_is_released(const struct wal *w, wal_place place);
+
+/* carry.c */
 /** Starts to copy the states of the oldest file to the current one, if that is worthwhile. */
 void rb_wal_carry_step(struct wal *w);
 
@@ -336,6 +394,12 @@ void rb_wal_damage(struct wal *w, const struct rb_wal_damage *damage);
 uint64_t rb_wal_now(struct wal *w);
 enum rb_err rb_wal_put(struct wal *w, struct rb_wal_write *write,
                        const struct rb_wal_record *record);
+/** Writes the open batch; false: the log or the disk has no room for another write. */
+bool rb_wal_submit(struct wal *w);
+/** Frees the memory of the batches that are not in use. */
+void rb_wal_free_batches(struct wal *w);
+/** True while a writer has enough room to go on for a while without a new file. */
+bool rb_wal_has_leeway(struct wal *w);
 /** Ends recovery: from here on the log may be written. */
 void rb_wal_opened(struct wal *w, enum rb_err err);
 /** Writes a batch that records that everything before it is durable. False: not possible now. */
@@ -349,6 +413,11 @@ void rb_wal_recover_free(struct wal *w);
 static inline struct wal *wal_of(struct rb_wal *log)
 {
     return (struct wal *)log;
+}
+
+static inline bool wal_is_elastic(const struct wal *w)
+{
+    return w->options.file_bytes_min < w->options.file_bytes;
 }
 
 /* wal_info.c: calls of struct rb_wal_ops */

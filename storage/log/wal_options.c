@@ -9,7 +9,7 @@
 #define BATCH_BYTES_DEFAULT (1u << 20)
 #define WRITES_DEFAULT 4
 #define FILES_DEFAULT 64
-#define RESERVE_MIN (2 * RB_DISK_ALIGN)
+#define REST_NS_DEFAULT UINT64_C(10000000000)
 #define RETRY_NS_DEFAULT 1000000000u
 #define SEAL_NS_DEFAULT 100000000u
 
@@ -19,9 +19,8 @@ void rb_wal_options_fill(struct rb_wal_options *o)
     o->batch_bytes = o->batch_bytes == 0 ? BATCH_BYTES_DEFAULT : o->batch_bytes;
     o->writes_max = o->writes_max == 0 ? WRITES_DEFAULT : o->writes_max;
     o->files_max = o->files_max == 0 ? FILES_DEFAULT : o->files_max;
-    if (o->reserve_bytes == 0) {
-        o->reserve_bytes = o->file_bytes / 8 > RESERVE_MIN ? o->file_bytes / 8 : RESERVE_MIN;
-    }
+    o->file_bytes_min = o->file_bytes_min == 0 ? o->file_bytes : o->file_bytes_min;
+    o->rest_ns = o->rest_ns == 0 ? REST_NS_DEFAULT : o->rest_ns;
     o->state_bytes_max =
         o->state_bytes_max == 0 ? o->file_bytes * o->files_max / 4 : o->state_bytes_max;
     o->retry_ns = o->retry_ns == 0 ? RETRY_NS_DEFAULT : o->retry_ns;
@@ -34,6 +33,8 @@ bool rb_wal_options_sound(const struct rb_wal_options *o)
            o->batch_bytes % RB_DISK_ALIGN == 0 && o->batch_bytes >= 2 * RB_DISK_ALIGN &&
            o->batch_bytes <= WAL_BATCH_MAX && o->file_bytes >= 2 * (uint64_t)o->batch_bytes &&
            o->writes_max <= RB_WAL_WRITES_MAX && o->files_max >= 4 &&
-           o->files_max <= RB_WAL_FILES_MAX && o->reserve_bytes < o->file_bytes &&
+           o->files_max <= RB_WAL_FILES_MAX && o->file_bytes_min % RB_DISK_ALIGN == 0 &&
+           o->file_bytes_min <= o->file_bytes &&
+           o->file_bytes_min >= wal_min(FILE_BYTES_MIN, o->file_bytes) &&
            strlen(o->directory) <= RB_DISK_NAME_MAX - 32;
 }

@@ -22,7 +22,7 @@ enum rb_err rb_wal_wipe_begin(struct rb_wal *log)
     if (w->zeroes == NULL) {
         return RB_ERR_MEMORY;
     }
-    for (struct wal_file *file = w->files; file < w->files + SLOT_COUNT; file++) {
+    for (struct wal_file *file = w->files; file < w->files + w->slot_count; file++) {
         file->stale = file->dirty_bytes > 0 || file == rb_wal_current(w);
     }
     return RB_OK;
@@ -46,12 +46,13 @@ enum rb_err rb_wal_wipe_file(struct wal *w, struct wal_file *file)
                          w->zeroes, len);
 }
 
-/* Puts a stale spare last, where the next file is taken from. False: there is none. */
+/* Puts a stale spare last, where the next file is taken from. False: there is none, or it is
+ * to be removed for its size. */
 static bool prefer_stale_spare(struct wal *w)
 {
     for (uint32_t i = 0; i < w->spare_count; i++) {
         const uint16_t slot = w->spares[i];
-        if (w->files[slot].stale) {
+        if (w->files[slot].stale && rb_wal_spare_fits(w, slot)) {
             w->spares[i] = w->spares[w->spare_count - 1];
             w->spares[w->spare_count - 1] = slot;
             return true;
@@ -62,7 +63,7 @@ static bool prefer_stale_spare(struct wal *w)
 
 static bool has_stale_file(const struct wal *w)
 {
-    for (const struct wal_file *file = w->files; file < w->files + SLOT_COUNT; file++) {
+    for (const struct wal_file *file = w->files; file < w->files + w->slot_count; file++) {
         if (file->stale) {
             return true;
         }
@@ -93,7 +94,7 @@ void rb_wal_wipe_step(struct wal *w)
     if (w->flying_count == 0 && w->order_count > 0 && rb_wal_oldest_serial(w) > w->durable_oldest) {
         (void)rb_wal_submit_mark(w, WAL_FLAG_SEAL); /* files.c, invariant 2 */
     }
-    if (w->next_ready && w->spare_count <= SPARES_BUSY_MAX && w->long_bytes == 0 &&
+    if (w->next_ready && w->spare_count <= SPARES_BUSY_MAX && w->long_bytes == 0 && !w->switches &&
         (w->files[w->next].stale || prefer_stale_spare(w))) {
         rb_wal_spare_next(w);
     }

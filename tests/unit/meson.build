@@ -37,6 +37,7 @@ unit_tests = {
     'wal_damage': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
     'wal_repeat': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
     'wal_room': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
+    'wal_sizes': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
   },
   'storage/index': {
     'index': [lib_storage, files('../support/index_rig.c')],

@@ -31,6 +31,10 @@
 #define BATCH_SLACK (32u * 1024)
 #define FILE_BYTES (UINT64_C(16) << 20)
 #define FILES_MAX 256
+/* The smallest files of all homes together, and the bounds of one. */
+#define QUIET_BYTES (UINT64_C(4) << 20)
+#define QUIET_FILE_BYTES_MAX (UINT64_C(256) << 10)
+#define QUIET_FILE_BYTES_MIN (UINT64_C(64) << 10)
 #define TEMPORARY_FILE_BYTES (UINT64_C(4) << 20)
 #define SIMULATED_BATCH_BYTES (64u * 1024)
 #define PROGRESS_FIRST_NS UINT64_C(1000000000)
@@ -113,14 +117,25 @@ static uint32_t batch_bytes_for(uint32_t max_payload)
     return bytes < BATCH_BYTES_MIN ? BATCH_BYTES_MIN : (uint32_t)bytes;
 }
 
+static uint64_t quiet_file_bytes(uint32_t shard_count)
+{
+    uint64_t bytes = QUIET_FILE_BYTES_MAX;
+    while (bytes > QUIET_FILE_BYTES_MIN && bytes * shard_count > QUIET_BYTES) {
+        bytes /= 2;
+    }
+    return bytes;
+}
+
 static enum rb_err open_log(struct home *home, char why[128])
 {
     struct rb_core *core = home->part->core;
     const struct rb_config *config = home->part->jetstream->options.config;
     uint32_t batch = batch_bytes_for(config->max_payload);
     uint64_t file = config->jetstream.temporary ? TEMPORARY_FILE_BYTES : FILE_BYTES;
+    uint64_t quiet = quiet_file_bytes(home->part->jetstream->options.shard_count);
     if (home->part->jetstream->keys.given[RB_SEAL_KEY]) {
         file /= 2; /* as large on the disk as without a key, and as soon filled with zeroes */
+        quiet /= 2;
     }
     struct rb_wal_options options = { .disk = home->disk,
                                       .budget = core->budget,
@@ -130,10 +145,12 @@ static enum rb_err open_log(struct home *home, char why[128])
                                       .batch_bytes = batch,
                                       .file_bytes =
                                           file < 4 * (uint64_t)batch ? 4 * (uint64_t)batch : file,
+                                      .file_bytes_min = quiet,
                                       .files_max = FILES_MAX };
     if (home->part->jetstream->options.simulated) {
         options.batch_bytes = SIMULATED_BATCH_BYTES;
         options.file_bytes = 4 * (uint64_t)SIMULATED_BATCH_BYTES;
+        options.file_bytes_min = SIMULATED_BATCH_BYTES / 2;
     }
     enum rb_err err = rb_wal_create(&options, &home->log);
     if (err != RB_OK) {

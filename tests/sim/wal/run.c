@@ -46,6 +46,8 @@ struct run {
     uint64_t next_event; /* number of the write whose event comes next */
 
     struct rb_sim_disk_options disk;
+    struct rb_space space;
+    struct rb_space_share share;
     uint32_t body_max, group_count, busy_permille;
     bool clean; /* the last session was closed in order */
     bool flipped;
@@ -150,6 +152,18 @@ static struct model_op draw_op(struct run *r)
     return op;
 }
 
+/* A writer that is told to try again gets a turn without waiting for a timer. */
+static void expect_progress(struct run *r)
+{
+    rb_wal_flush(r->rig.log);
+    struct rb_wal_stats stats;
+    rb_wal_stats(r->rig.log, &stats);
+    if (rb_sim_disk_in_flight(r->rig.disk) == 0 && rb_wal_due(r->rig.log) > r->rig.now_ns &&
+        !stats.full && stats.failure == RB_OK) {
+        seed_fail(&r->seed, "a write is to be tried again, but the log does nothing");
+    }
+}
+
 static void write_one(struct run *r)
 {
     struct pending *p = free_pending(r);
@@ -174,6 +188,9 @@ static void write_one(struct run *r)
         p->number = r->op_count;
         r->pending_count++;
         return;
+    }
+    if (err == RB_ERR_FULL && r->rig.options.file_bytes_min != 0) {
+        expect_progress(r);
     }
     r->totals->spaces += err == RB_ERR_SPACE;
     bool states_full = err == RB_ERR_LIMIT && op.kind == RB_WAL_STATE;
@@ -540,11 +557,45 @@ static void wipe_now_and_then(struct run *r, uint32_t turn)
     }
 }
 
+/* Without writes and faults the log ends all that it does, unless it waits for room. */
+static void come_to_rest(struct run *r)
+{
+    struct rb_wal_stats stats = { .full = false };
+    faults(r, false);
+    for (uint32_t turns = 0; !stats.full && rig_turn(&r->rig) && !r->seed.failed; turns++) {
+        rb_wal_stats(r->rig.log, &stats);
+        if (turns == 5000) {
+            seed_fail(&r->seed, "the log does not come to rest");
+        }
+    }
+    faults(r, true);
+}
+
+/* Pauses shrink the files, and the owner's figures change their least size or refuse claims. */
+static void resize_now_and_then(struct run *r)
+{
+    if (r->rig.options.file_bytes_min == 0 || !seed_chance(&r->seed, 20)) {
+        return;
+    }
+    const uint64_t file_bytes = r->rig.options.file_bytes;
+    r->share.known = seed_chance(&r->seed, 300);
+    r->share.log_file_bytes =
+        seed_chance(&r->seed, 300) ? seed_below(&r->seed, (uint32_t)file_bytes) : 0;
+    r->space.free_bytes = file_bytes * seed_below(&r->seed, 20);
+    r->space.claimed_bytes = 0;
+    if (r->disk.stuck_permille == 0 && seed_chance(&r->seed, 300)) {
+        come_to_rest(r);
+    } else {
+        r->rig.now_ns += r->rig.options.rest_ns + UINT64_C(1000000000);
+    }
+}
+
 static void work(struct run *r)
 {
     uint32_t turns = seed_below(&r->seed, seed_chance(&r->seed, 300) ? 30 : 600);
     faults(r, true);
     rb_wal_repeat_failed(r->rig.log, seed_chance(&r->seed, 500));
+    rb_wal_share_space(r->rig.log, &r->share);
     for (uint32_t i = 0; i < turns && !r->seed.failed && !r->rig.stopped; i++) {
         for (uint32_t n = seed_chance(&r->seed, r->busy_permille) ? seed_below(&r->seed, 40)
                                                                   : seed_below(&r->seed, 3);
@@ -556,6 +607,7 @@ static void work(struct run *r)
         }
         rig_turn(&r->rig);
         wipe_now_and_then(r, i);
+        resize_now_and_then(r);
     }
     r->wiped_below = 0;
     r->totals->stops += r->rig.stopped;
@@ -692,6 +744,13 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.on_written = on_written;
     draw_plan(r);
     r->wipes = seed % 2 == 1;
+    r->share.space = &r->space;
+    if (seed % 5 >= 2) { /* files of changing sizes */
+        r->rig.options.file_bytes_min = 32u << 10;
+        r->rig.options.file_bytes += 64u << 10;
+        r->rig.options.rest_ns = 1 + seed_below(&r->seed, 50000000);
+        r->disk.capacity_bytes *= 2;
+    }
     if (seed % 3 == 0) { /* records above a batch, and above a file */
         r->body_max = BODY_MAX - MODEL_BODY_MIN;
     }

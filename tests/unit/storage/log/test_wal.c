@@ -193,6 +193,10 @@ static void the_newest_state_counts(void **state)
 static void no_acknowledgement_before_the_write(void **state)
 {
     struct fixture *f = *state;
+    append_some(f, 2, 1, 1, 128); /* so that the log has its files */
+    while (rig_turn(&f->rig)) {
+    }
+    f->rig.written_count = 0;
     rb_sim_disk_hold(f->rig.disk, true);
     uint32_t accepted = 0;
     for (uint64_t i = 1; i <= 2000; i++) {
