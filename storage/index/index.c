@@ -38,6 +38,7 @@ void rb_index_destroy(struct rb_index *index)
         return;
     }
     struct rb_budget *budget = index->pages.budget;
+    rb_index_destroy(index->heir);
     rb_index_past_free(index);
     rb_pages_deinit(&index->pages);
     rb_free(budget, index, sizeof(*index));
@@ -193,6 +194,9 @@ bool rb_index_remove(struct rb_index *index, uint64_t seq)
     if (entry == NULL) {
         return false;
     }
+    if (index->heir != NULL) {
+        (void)rb_index_remove(index->heir, seq);
+    }
     index->message_bytes -= entry->bytes;
     bool gone;
     uint32_t moved = rb_subjects_remove(&index->pages, &index->subjects, entry->leaf, seq, &gone);
@@ -236,6 +240,9 @@ void rb_index_set_place(struct rb_index *index, uint64_t seq, uint32_t place)
     struct rb_sequences_entry *entry = rb_sequences_edit(&index->pages, &index->table, seq);
     if (entry != NULL) {
         entry->place = place;
+    }
+    if (index->heir != NULL) {
+        rb_index_set_place(index->heir, seq, place);
     }
 }
 

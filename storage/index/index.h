@@ -140,6 +140,17 @@ RB_MUST_CHECK enum rb_err rb_index_clear(struct rb_index *index, uint64_t keep);
  * for rb_index_thaw.
  */
 bool rb_index_sweep(struct rb_index *index);
+/** Bytes of the pages in frames that have blocks; *ret_free_bytes: in those that had some once. */
+uint64_t rb_index_used_bytes(const struct rb_index *index, uint64_t *ret_free_bytes);
+/**
+ * Begins to copy the messages into new pages, while the index is used. The last step lets these take the
+ * place of the old ones, which rb_index_sweep frees. Refused memory or a clear end that without effect.
+ */
+void rb_index_rebuild_begin(struct rb_index *index);
+/** Copies at most `count` messages. */
+void rb_index_rebuild_step(struct rb_index *index, uint32_t count);
+void rb_index_rebuild_stop(struct rb_index *index);
+bool rb_index_rebuilds(const struct rb_index *index);
 /** Looks a message up; false: it does not exist. The subject is not set. */
 bool rb_index_find(const struct rb_index *index, uint64_t seq,
                    struct rb_index_message *ret_message);

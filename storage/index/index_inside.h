@@ -15,6 +15,8 @@ struct rb_index_past {
 struct rb_index {
     struct rb_pages pages;
     struct rb_index_past *past; /* pages to be freed (index_clear.c) */
+    /* index_clear.c: has the same messages, up to its last sequence; NULL: none is being built */
+    struct rb_index *heir;
     struct rb_sequences table;
     struct rb_subjects subjects;
     uint64_t message_bytes;       /* sum of the messages' sizes */

@@ -43,7 +43,7 @@ static bool small(const struct store_segment *segment)
                          : segment->bytes <= store->home->options.segment_bytes / 8;
 }
 
-static void choose(struct store_segment *segment)
+void rb_store_compact_choose(struct store_segment *segment)
 {
     if (rb_list_empty(&segment->candidate)) {
         rb_list_append(&segment->store->candidates, &segment->candidate);
@@ -56,7 +56,7 @@ void rb_store_compact_consider(struct store_segment *segment)
     if (segment->sealed && !segment->dead && !segment->missing &&
         segment != segment->store->target &&
         (segment->condemned || segment->exposed || sparse(segment))) {
-        choose(segment);
+        rb_store_compact_choose(segment);
     }
 }
 
@@ -70,7 +70,7 @@ void rb_store_compact_small(struct rb_msgstore *store)
     }
     if (run >= SMALL_RUN && !store->memory && store->segments[at]->sealed &&
         !store->segments[at]->missing) {
-        choose(store->segments[at]);
+        rb_store_compact_choose(store->segments[at]);
     }
 }
 
@@ -200,7 +200,7 @@ static void go_on(struct rb_msgstore *store, uint32_t at)
             ? target->tail != NULL && target->tail->cap - target->tail->used >= next->live_bytes
             : (uint64_t)target->bytes + next->live_bytes + STORE_BLOCK_BYTES <=
                   store->home->options.segment_bytes) {
-        choose(next);
+        rb_store_compact_choose(next);
     }
 }
 

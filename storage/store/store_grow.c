@@ -33,7 +33,8 @@ bool rb_store_grow(struct store_segment *segment, uint64_t end)
     if (segment->busy == SEGMENT_RESIZING) {
         return false;
     }
-    uint64_t bytes = 2 * store->appended; /* so holes never exceed the stored bytes */
+    uint64_t bytes =
+        2 * (store->appended - store->tidied_at); /* so holes never exceed the stored bytes */
     uint64_t most = store->home->options.segment_bytes;
     bytes = (bytes < most ? bytes : most) / RB_DISK_ALIGN * RB_DISK_ALIGN;
     return bytes < (uint64_t)segment->bytes + STORE_BLOCK_BYTES || !resize(segment, bytes);

@@ -74,13 +74,6 @@ enum rb_err rb_msgstore_home_create(const struct rb_msgstore_home_options *optio
     home->ready_end = &home->ready;
     home->index.cache_pages = o->index_cache_bytes / RB_PAGE_BYTES;
     rb_list_init(&home->index.queue);
-    if (home->disk != NULL) {
-        home->page_room = rb_store_take_aligned(home, RB_PAGE_BYTES);
-        if (home->page_room == NULL) {
-            rb_free(options->budget, home, sizeof(*home));
-            return RB_ERR_MEMORY;
-        }
-    }
     rb_budget_add_user(home->budget, &home->user);
     set_limits(home);
     rb_store_cache_init(home);
@@ -350,6 +343,7 @@ static bool step(struct rb_msgstore *store)
         }
         bool again = rb_store_erase_step(store);
         again = rb_store_clear_step(store) || again;
+        again = rb_store_tidy_step(store) || again;
         again = rb_store_compact_step(store) || again;
         again = rb_store_checkpoint_step(store) || again;
         /* after the checkpoint, whose syncs go first */

@@ -293,6 +293,7 @@ struct rb_msgstore {
     uint64_t memo_from, memo_to;
     /* bytes of live messages; bytes appended since the store was opened */
     uint64_t live_bytes, appended;
+    uint64_t tidied_at;    /* `appended` at the last rb_msgtidy_begin() */
     uint64_t compacted_at; /* `appended` at the last step of compaction */
     uint64_t clear_below;  /* segments that begin below this may be empty (store_clear.c) */
     uint64_t behind_bytes; /* sum for all its segments */
@@ -375,8 +376,8 @@ struct rb_msgstore_home {
     uint32_t store_count;
     uint32_t relieve_count;     /* stores that the clock has yet to visit, since the limit fell */
     struct rb_pages_home index; /* pages of all indexes */
-    uint8_t *page_room;         /* aligned memory for one page; NULL without a disk */
-    uint64_t index_stalls;      /* pages that were read while the shard stood still */
+    uint8_t *page_room;    /* aligned memory for one page, from the first store with files on */
+    uint64_t index_stalls; /* pages that were read while the shard stood still */
     struct store_fetch fetches[STORE_FETCHES];
     uint64_t load_total, load_bytes, write_total, write_errors, checkpoints;
     bool disk_full;
@@ -796,6 +797,8 @@ bool rb_store_compact_step(struct rb_msgstore *store);
 void rb_store_compact_consider(struct store_segment *segment);
 /** Has compaction merge a run of small files at the end of the table into one. */
 void rb_store_compact_small(struct rb_msgstore *store);
+/** Has a sealed segment emptied in any case. */
+void rb_store_compact_choose(struct store_segment *segment);
 void rb_store_erase(struct store_segment *segment, uint32_t offset);
 bool rb_store_erase_step(struct rb_msgstore *store);
 bool rb_store_wipe_step(struct rb_msgstore *store);
@@ -803,6 +806,11 @@ bool rb_store_wipe_step(struct rb_msgstore *store);
 bool rb_store_unreferred(const struct store_segment *segment);
 bool rb_store_dead_step(struct rb_msgstore *store);
 bool rb_store_clear_step(struct rb_msgstore *store);
+
+/* ---- store_tidy.c ---- */
+
+/** True: again in the next poll. */
+bool rb_store_tidy_step(struct rb_msgstore *store);
 bool rb_store_end_step(struct rb_msgstore *store);
 void rb_store_end_done(struct rb_msgstore *store, struct rb_disk_op *op);
 /** Frees the blob that was restored. */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "storage/store/store_inside.h"
+#include "storage/store/store_opening.h"
 
 #define NAMES_BYTES (16u << 10)
 #define NAMES_BYTES_MAX (64u << 20)
@@ -69,6 +70,10 @@ enum rb_err rb_msgstore_open(struct rb_msgstore_home *home,
     }
     if (err == RB_OK) {
         rb_index_join(store->index, &home->index, rb_store_read_page, store);
+    }
+    if (err == RB_OK && !store->memory && home->page_room == NULL) {
+        home->page_room = rb_store_take_aligned(home, RB_PAGE_BYTES);
+        err = home->page_room == NULL ? RB_ERR_MEMORY : RB_OK;
     }
     if (err == RB_OK && !store->memory) {
         err = rb_store_open_begin(store);

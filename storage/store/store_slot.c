@@ -212,10 +212,14 @@ enum rb_err rb_store_cut_slot(struct rb_msgstore *store, struct store_writing *w
 {
     struct store_slot *const slot = &store->slots[w->slot];
     const uint64_t end = w->header.table_offset + rb_store_pad((size_t)w->header.table_bytes);
-    if (w->wipe_step != WIPE_SLOTS) {
+    if (w->wipe_step != WIPE_SLOTS &&
+        (w->viewing || slot->file_bytes < end + end / 8 + 2 * RB_DISK_ALIGN)) {
         return RB_ERR_MISSING;
     }
-    store->home->disk_bytes -= slot->file_bytes - end;
-    slot->file_bytes = end;
-    return rb_disk_resize(store->home->disk, &store->op, w->file, end);
+    const enum rb_err err = rb_disk_resize(store->home->disk, &store->op, w->file, end);
+    if (err == RB_OK) {
+        store->home->disk_bytes -= slot->file_bytes - end;
+        slot->file_bytes = end;
+    }
+    return err;
 }

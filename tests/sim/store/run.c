@@ -21,6 +21,7 @@
 
 #include "ringbus/check.h"
 #include "model.h"
+#include "ringbus/msgtidy.h"
 #include "run_inside.h"
 #include "seed.h"
 #include "store_rig.h"
@@ -94,6 +95,15 @@ static bool any_lost(struct run *r)
     return lost;
 }
 
+/* It draws nothing, so it leaves the other choices of a seed as they are. */
+static void tidy_now_and_then(struct run *r, struct subject_store *s)
+{
+    uint64_t moved_bytes;
+    if (r->seed.digest % 8 == 0 && rb_msgtidy_waste(s->store, &moved_bytes) > 0) {
+        rb_msgtidy_begin(s->store);
+    }
+}
+
 static void work(struct run *r)
 {
     uint32_t turns = seed_below(&r->seed, seed_chance(&r->seed, 300) ? 30 : 500);
@@ -147,6 +157,7 @@ static void work(struct run *r)
             run_mend_turn(r);
         }
         run_wipe_turn(s);
+        tidy_now_and_then(r, s);
         if (!any_lost(r)) {
             run_check_owed(r);
         }

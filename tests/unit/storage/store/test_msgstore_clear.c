@@ -1,4 +1,5 @@
-/* test_msgstore_clear.c - all messages of a store go at once, but for the newest few. */
+/* test_msgstore_clear.c - all messages of a store go at once, but for the newest few; and
+ * a sparse index is built anew. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -7,8 +8,9 @@
 
 #include <cmocka.h>
 
-#include "ringbus/msgstore.h"
 #include "msgstore_rig.h"
+#include "ringbus/msgstore.h"
+#include "ringbus/msgtidy.h"
 
 #define MANY 50000u
 
@@ -142,6 +144,47 @@ static void memory_comes_back_in_parts(void **state)
     assert_in_range(most, 1, before / 8);
 }
 
+static uint64_t disk_bytes(struct fixture *f)
+{
+    struct rb_msgstore_home_stats stats;
+    rb_msgstore_home_stats(f->rig.home, &stats);
+    return stats.disk_bytes;
+}
+
+/* Meanwhile messages come, go and move, before and behind the place of the copying. */
+static void a_sparse_index_is_built_anew_while_it_changes(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t first = MANY / 2 - 4000, last = MANY / 2, moved, turns = 0;
+    open_store(f, "stream");
+    append_own(f, 1, last);
+    assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
+    assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 2, RB_S("")), RB_OK);
+    const uint64_t full_bytes = disk_bytes(f);
+    for (uint64_t seq = 1; seq < first; seq++) {
+        assert_true(rb_msgstore_remove(f->store, seq, false));
+    }
+    assert_in_range(rb_msgtidy_waste(f->store, &moved), full_bytes / 2, full_bytes);
+    for (rb_msgtidy_begin(f->store); rb_msgtidy_works(f->store); turns++) {
+        assert_true(turns < 1000);
+        store_rig_turn(&f->rig);
+        assert_true(rb_msgstore_remove(f->store, first++, false));
+        last++;
+        append_own(f, last, last);
+    }
+    assert_true(turns >= 3);
+    check_whole(f, first, last);
+    assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 3, RB_S("")), RB_OK);
+    assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 4, RB_S("")), RB_OK);
+    settle(f);
+    assert_in_range(disk_bytes(f), 1, full_bytes / 4);
+    assert_int_equal(rb_msgtidy_waste(f->store, &moved), 0);
+    store_rig_cut(&f->rig, true);
+    open_store(f, "stream");
+    check_whole(f, first, last);
+    assert_int_equal(f->rig.damage_count, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -149,6 +192,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(in_files_it_goes_on_and_is_found_again, setup, teardown),
         cmocka_unit_test_setup_teardown(memory_comes_back_in_parts, setup, teardown),
         cmocka_unit_test_setup_teardown(checkpoint_under_way_keeps_what_it_had, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_sparse_index_is_built_anew_while_it_changes, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

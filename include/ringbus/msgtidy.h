@@ -1,0 +1,19 @@
+/* msgtidy.h - a store (msgstore.h) gives back the disk space that it would keep until more messages came.
+ *
+ * By itself a store compacts only segments that are sealed and at least half empty, and its index keeps
+ * the size that it once had. After rb_msgtidy_begin() and two checkpoints, its segments take at most
+ * one and a half times their messages, and its index about twice what it needs.
+ */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct rb_msgstore;
+
+/** The bytes that this would free, and those that it would move for that. 0 for a store in memory. */
+uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes);
+/** Begins to compact sparse segments, also the open one, and to build a sparse index anew. */
+void rb_msgtidy_begin(struct rb_msgstore *store);
+/** True until that has ended. Two checkpoints then free the space. */
+bool rb_msgtidy_works(const struct rb_msgstore *store);
