@@ -13,12 +13,14 @@ struct rb_js_erasure {
     struct rb_timer timer; /* RB_JS_TIMER_ERASURE; armed while there is work */
     bool looked;           /* for the state that an earlier start has left */
     bool joined;           /* it has heard of the server's first erasure since the start */
+    bool noted;            /* the last step has left work, or a state in the log */
     bool log_due;          /* the log needs a wipe that has not begun */
     uint64_t log_begun_ns;
     uint64_t begin_ns, warn_ns; /* no wipe begins, and no warning is logged, before these */
 };
 
-/** Call once a second while the home serves, and when the timer fires. */
+/** Call once a second while the home has streams or `noted`, `log_due` or an erasure to hear of; and when the
+ * timer fires. */
 void rb_js_erasure_step(struct rb_js *js);
 /** Call before the log records that a store's files are to be removed. Errors as of the log's writes. */
 RB_MUST_CHECK enum rb_err rb_js_erasure_keep(struct rb_js *js);

@@ -30,6 +30,7 @@
 #include "js/erasure.h"
 #include "js/homes.h"
 #include "js/notes.h"
+#include "js/tidy.h"
 #include "ringbus/disk.h"
 #include "ringbus/log.h"
 #include "ringbus/metric.h"
@@ -306,6 +307,7 @@ struct rb_js {
     struct rb_js_pace pace;
     struct rb_js_room room;
     struct rb_js_erasure erasure;
+    struct rb_js_tidy tidy;
     bool disk_full;     /* as far as stores and room.c know */
     bool barriers_left; /* more requests could run than one turn takes */
     bool log_waits;     /* it is open, and the home has yet to know its incarnation */
@@ -327,6 +329,7 @@ enum rb_js_timer {
     RB_JS_TIMER_SCHEDULE, /* schedule.c: one is due */
     RB_JS_TIMER_ASSIGN,   /* meta/assign.c: a decision is looked at again */
     RB_JS_TIMER_ERASURE,
+    RB_JS_TIMER_TIDY,
 };
 
 /** read->tag of the log's reads for meta/identity.c. */

@@ -218,6 +218,7 @@ void js_rig_start(struct js_rig *rig)
                                   .directory = "log",
                                   .file_bytes =
                                       rig->wal_file_bytes == 0 ? 4u << 20 : rig->wal_file_bytes,
+                                  .file_bytes_min = rig->wal_file_bytes_min,
                                   .batch_bytes = rig->wal_batch_bytes,
                                   .files_max = rig->wal_files_max };
     enum rb_err err = rb_wal_create(&wal, &log);

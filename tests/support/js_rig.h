@@ -37,12 +37,13 @@ struct js_rig {
     struct rb_js_settings settings; /* to be changed before js_rig_open() */
     struct rb_js_limits limits;     /* of every account; after a change js_rig_accounts_changed() */
     struct rb_js_shared shared;
-    uint64_t wal_file_bytes;  /* 0: 4 MiB */
-    uint32_t wal_batch_bytes; /* 0: the log's default */
-    uint32_t wal_files_max;   /* 0: 64 */
-    uint32_t turn_steps_max;  /* of base/steps.h; 0: RB_TURN_STEPS_MAX */
-    bool replicated;          /* streams have other replicas: they follow after a start */
-    uint64_t alone_group;     /* but this one has none; 0: each has */
+    uint64_t wal_file_bytes;     /* 0: 4 MiB */
+    uint64_t wal_file_bytes_min; /* 0: the same */
+    uint32_t wal_batch_bytes;    /* 0: the log's default */
+    uint32_t wal_files_max;      /* 0: 64 */
+    uint32_t turn_steps_max;     /* of base/steps.h; 0: RB_TURN_STEPS_MAX */
+    bool replicated;             /* streams have other replicas: they follow after a start */
+    uint64_t alone_group;        /* but this one has none; 0: each has */
     const struct rb_js_peers_options *peers; /* homes of other servers; NULL: there are none */
     struct rb_js_feed *feed;              /* of the meta group; NULL: the server is in no cluster */
     struct rb_js_peers_options own_peers; /* js_rig_cluster() */

@@ -11,6 +11,7 @@
 
 #include "msgstore_model_inside.h"
 #include "ringbus/msgmend.h"
+#include "ringbus/msgtidy.h"
 #include "ringbus/msgview.h"
 #include "ringbus/msgwipe.h"
 
@@ -591,6 +592,22 @@ void rb_msgstore_scan_until(struct rb_msgstore *store, uint64_t last_seq)
 void rb_msgstore_compact_open(struct rb_msgstore *store)
 {
     /* The model has no segments. */
+}
+
+uint64_t rb_msgtidy_waste(const struct rb_msgstore *store, uint64_t *ret_moved_bytes)
+{
+    *ret_moved_bytes = 0;
+    return 0;
+}
+
+void rb_msgtidy_begin(struct rb_msgstore *store)
+{
+    rb_unreachable("the model wastes nothing");
+}
+
+bool rb_msgtidy_works(const struct rb_msgstore *store)
+{
+    return false;
 }
 
 void rb_msgstore_home_claim_again(struct rb_msgstore_home *home)

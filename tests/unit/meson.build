@@ -233,6 +233,7 @@ unit_tests = {
     'js_recover': [lib_js_rig, []],
     'js_move': [lib_js_rig_real, []],
     'js_erasure': [lib_js_rig_real, []],
+    'js_tidy': [lib_js_rig_real, []],
     'js_damage': [lib_js_rig_real, files('../support/disk_copy.c')],
   },
   'server/text': {

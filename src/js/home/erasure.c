@@ -132,8 +132,10 @@ static void step_log(struct rb_js *js, bool may_begin)
 /* Invariant 4. */
 static void join(struct rb_js *js, bool works)
 {
-    if (works) {
-        js->homes->erased = true;
+    if (works && !atomic_exchange(&js->homes->erased, true)) {
+        for (uint32_t home = 0; home < js->homes->options.shard_count; home++) {
+            rb_js_homes_wake(js->homes, home); /* one without streams has no timer */
+        }
     }
     if (js->homes->erased && !js->erasure.joined) {
         js->erasure.joined = true;
@@ -155,6 +157,7 @@ void rb_js_erasure_step(struct rb_js *js)
     const bool noted = is_noted(js), stores = rb_msgwipe_any(js->store_home);
     erasure->log_due |= noted && !erasure->looked;
     erasure->looked = true;
+    erasure->noted = noted;
     join(js, stores || erasure->log_due);
     if (!stores && !erasure->log_due && !log_wipes(js)) {
         if (all_have_joined(js) && noted) { /* after an error: in the next step */
@@ -162,6 +165,7 @@ void rb_js_erasure_step(struct rb_js *js)
         }
         return;
     }
+    erasure->noted = true;
     rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + STEP_NS);
     if (note(js) == RB_OK && rb_js_home_durable(js) == RB_OK) {
         const bool may_begin = js->now_ns >= erasure->begin_ns;

@@ -219,6 +219,7 @@ struct rb_js_start {
     uint32_t missing_count;
     uint32_t expiring; /* streams from which expired messages are being removed */
     char *names;       /* names of the stores' directories, while they are listed */
+    uint32_t names_cap;
     /* home states were read; groups of the log were listed; the stores' directories were
      * searched */
     bool home_read, listed, looked;

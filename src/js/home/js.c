@@ -222,6 +222,9 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
             rb_js_erasure_step(js);
         }
         break;
+    case RB_JS_TIMER_TIDY:
+        rb_js_tidy_step(js);
+        break;
     case RB_JS_TIMER_API:
         rb_js_api_timer(js, timer);
         break;
@@ -345,6 +348,7 @@ bool rb_js_turn(struct rb_js *js)
     worked |= rb_js_barriers_turn(js, worked);
     rb_js_brakes_turn(js);
     worked |= rb_js_close_turn(js);
+    rb_js_checkpoint_wake(js);
     rb_msgstore_home_flush(js->store_home);
     if (!js->log_closed && !js->log_closing) {
         rb_wal_flush(js->log);
@@ -444,6 +448,7 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     rb_timer_init(&js->checkpoint_alarm.timer, RB_JS_TIMER_CHECKPOINT);
     js->checkpoint_alarm.owner = js;
     rb_timer_init(&js->erasure.timer, RB_JS_TIMER_ERASURE);
+    rb_js_tidy_init(js);
     js->still_limit = (struct rb_log_limit){ .interval_ns = UINT64_C(1000000000) };
     js->republish_limit = js->letter_limit = js->still_limit;
     js->next_group = RB_JS_HOME_GROUP + 1;

@@ -30,6 +30,7 @@
 #include "ringbus/check.h"
 
 #define JOBS_MAX 8u
+#define NAMES_BYTES_FIRST 1024u
 #define NAMES_BYTES (1u << 20)
 
 void rb_js_start_fail(struct rb_js *js, const char *what, enum rb_err err)
@@ -90,9 +91,20 @@ static void take_names(struct rb_js *js, uint64_t bytes)
             break;
         }
     }
-    rb_free(js->budget, start->names, NAMES_BYTES);
+    rb_free(js->budget, start->names, start->names_cap);
     start->names = NULL;
     start->looked = true;
+}
+
+/* False: the listing has not begun. */
+static bool list_stores(struct rb_js *js, uint32_t bytes)
+{
+    struct rb_js_start *const start = js->start;
+    rb_free(js->budget, start->names, start->names_cap);
+    start->names = rb_alloc(js->budget, bytes);
+    start->names_cap = bytes;
+    return start->names != NULL &&
+           rb_disk_list(js->disk, &start->op, "streams", start->names, bytes) == RB_OK;
 }
 
 /* Lists the directory of stores if needed. True: that is under way. */
@@ -102,12 +114,7 @@ static bool look_for_stores(struct rb_js *js)
     if (start->looked || (start->damages == 0 && start->group_count > 0)) {
         return false;
     }
-    if (start->names != NULL) {
-        return true;
-    }
-    start->names = rb_alloc(js->budget, NAMES_BYTES);
-    if (start->names != NULL &&
-        rb_disk_list(js->disk, &start->op, "streams", start->names, NAMES_BYTES) == RB_OK) {
+    if (start->names != NULL || list_stores(js, NAMES_BYTES_FIRST)) {
         return true;
     }
     take_names(js, 0);
@@ -145,7 +152,10 @@ void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op)
         return;
     }
     if (op->kind == RB_DISK_LIST) {
-        take_names(js, err == RB_OK ? op->size : 0);
+        if (err != RB_ERR_FULL || js->start->names_cap == NAMES_BYTES ||
+            !list_stores(js, NAMES_BYTES)) {
+            take_names(js, err == RB_OK ? op->size : 0);
+        }
         return;
     }
     if (err == RB_OK && op->kind == RB_DISK_MAKE_DIRECTORY) {
@@ -624,7 +634,7 @@ void rb_js_recover_deinit(struct rb_js *js)
         rb_js_moves_end(js);
         rb_js_arrivals_end(js);
         rb_free(js->budget, js->start->groups, js->start->group_cap * sizeof(*js->start->groups));
-        rb_free(js->budget, js->start->names, NAMES_BYTES);
+        rb_free(js->budget, js->start->names, js->start->names_cap);
         rb_free(js->budget, js->start, sizeof(*js->start));
     }
     rb_js_home_deinit(js);

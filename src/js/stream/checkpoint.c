@@ -4,8 +4,8 @@
  * between two checkpoints determine the time of a restart. A stream is checkpointed
  * - when that is LOG_BYTES, but not before it is 1 / COST_PARTS of what the checkpoint writes: that
  *   bounds the writing;
- * - when its entries keep the log's oldest file from being reused: from PINNED_FILES_CHEAP files on
- *   when that costs little, from PINNED_FILES on in any case;
+ * - when its entries keep the log's oldest file from being reused: from the size of
+ *   PINNED_FILES_CHEAP large files on when that costs little, from PINNED_FILES on in any case;
  * - when the log has more than ENTRIES_MAX entries, many of them its own, and the writing stays
  *   within that bound: each entry takes memory in the log and in a store's index until two
  *   checkpoints have it;
@@ -13,6 +13,7 @@
  * - when the disk is full, and the stream has changed or keeps files without messages;
  * - when it begins and ends to stage large messages (staging.c);
  * - when a message of its home is erased (home/erasure.c);
+ * - when its store or the log keeps disk space that it does not need (tidy.c);
  * - at the end.
  * The state of a stream beside its messages may be long; then it is written in slices, and
  * meanwhile no command is applied. The log drops entries up to the checkpoint before the newest
@@ -356,8 +357,33 @@ static void checkpoint_twice(struct rb_js_stream *stream)
 {
     if (!stream->inside->checkpointing) {
         rb_js_checkpoint(stream, true);
-        stream->inside->checkpoint_again = stream->inside->checkpointing;
+        stream->inside->checkpoint_again =
+            stream->inside->checkpointing || stream->inside->saving.wanted;
     }
+}
+
+bool rb_js_checkpoint_twice(struct rb_js_stream *stream)
+{
+    if (!may_begin(stream) || failed_lately(stream)) {
+        return false;
+    }
+    checkpoint_twice(stream);
+    return true;
+}
+
+bool rb_js_checkpoint_trim(struct rb_js_stream *stream)
+{
+    struct rb_wal_group_info info;
+    if (!may_begin(stream) ||
+        !rb_wal_group(stream->account->js->log, stream->group.options.id, &info)) {
+        return false;
+    }
+    const uint64_t durable = rb_msgstore_durable_index(stream->store);
+    if (durable > info.base) { /* a follower may hold them: further checkpoints would not help */
+        drop_prefix(stream);
+        return false;
+    }
+    return durable < stream->group.applied - rb_js_parts_open(stream);
 }
 
 static void unpin(struct rb_js *js, bool cheap)
@@ -380,18 +406,9 @@ const struct rb_js_stream *rb_js_checkpoint_unpin(struct rb_js *js)
     const struct rb_js_stream *found = NULL;
     for (uint32_t i = 0; i < count; i++) {
         struct rb_js_stream *const stream = stream_of_group(js, groups[i]);
-        struct rb_wal_group_info info;
         found = stream != NULL ? stream : found;
-        if (stream == NULL || !may_begin(stream) || !rb_wal_group(js->log, groups[i], &info)) {
-            continue;
-        }
-        const uint64_t durable = rb_msgstore_durable_index(stream->store);
-        if (durable >
-            info.base) { /* a follower may hold them: further checkpoints would not help */
-            drop_prefix(stream);
-        } else if (durable < stream->group.applied - rb_js_parts_open(stream) &&
-                   !failed_lately(stream)) {
-            checkpoint_twice(stream);
+        if (stream != NULL && rb_js_checkpoint_trim(stream)) {
+            (void)rb_js_checkpoint_twice(stream);
         }
     }
     return found;
@@ -458,12 +475,30 @@ static void release_pages(struct rb_js *js)
     }
 }
 
+/* Other homes count this one's claims and debts until it has asked the disk again (room.c). */
+static bool needs_timer(const struct rb_js *js)
+{
+    const struct rb_space_share *const share = &js->room.share;
+    return js->tidy.stream_count > 0 || js->disk_full || js->room.memory_spent ||
+           (share->claimed_bytes | share->owed_bytes | share->log_file_bytes) != 0 ||
+           js->erasure.noted || js->erasure.log_due || (js->homes->erased && !js->erasure.joined);
+}
+
+void rb_js_checkpoint_wake(struct rb_js *js)
+{
+    if (!rb_timer_armed(&js->checkpoint_alarm.timer) && js->ready_to_serve && needs_timer(js)) {
+        rb_js_room_ask(js);
+        rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
+    }
+}
+
 void rb_js_checkpoint_timer(struct rb_js *js)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
-    if (!js->closing && (stats.file_count >= PINNED_FILES_CHEAP || stats.full)) {
-        unpin(js, stats.file_count < PINNED_FILES && !stats.full);
+    const uint64_t file_count = stats.file_bytes / stats.file_bytes_max;
+    if (!js->closing && (file_count >= PINNED_FILES_CHEAP || stats.full)) {
+        unpin(js, file_count < PINNED_FILES && !stats.full);
     }
     if (!js->closing && stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);
@@ -477,7 +512,7 @@ void rb_js_checkpoint_timer(struct rb_js *js)
     if (!js->closing) {
         rb_js_stagings_timer(js);
         rb_js_erasure_step(js);
+        rb_js_tidy_step(js);
     }
-    rb_js_room_ask(js);
-    rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
+    rb_js_checkpoint_wake(js);
 }

@@ -69,6 +69,7 @@ static enum rb_err name_stream(struct rb_js_stream *stream)
     }
     rb_list_append(at->next, &stream->link); /* before the one that follows */
     account->stream_count++;
+    rb_js_tidy_add(account->js, &stream->inside->tidied);
     account->ledger->streams++;
     atomic_fetch_add_explicit(&account->js->shared->streams, !account->hidden,
                               memory_order_relaxed);
@@ -116,6 +117,7 @@ void rb_js_stream_unname(struct rb_js_stream *stream)
     rb_list_remove(&stream->link);
     account->js->api.tell_state(account, stream->name);
     account->stream_count--;
+    rb_js_tidy_remove(account->js, &stream->inside->tidied);
     account->ledger->streams--;
     atomic_fetch_sub_explicit(&account->js->shared->streams, !account->hidden,
                               memory_order_relaxed);

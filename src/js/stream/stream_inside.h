@@ -252,6 +252,7 @@ struct rb_js_stream_inside {
     bool checkpointing, checkpoint_again;
     bool lacked_space; /* its last checkpoint; a full disk is tried each second, and logged once */
     struct rb_js_saving saving;
+    struct rb_js_tidied tidied;
     struct rb_chore role_chore; /* role.c: opens or shuts consumers after a change of role */
     struct rb_list *changing;   /* the next one; NULL: that is not under way */
     uint64_t log_bytes_before, checkpoint_failed_ns;
@@ -778,7 +779,14 @@ void rb_js_stagings_timer(struct rb_js *js);
 void rb_js_staging_free(struct rb_js_stream *stream);
 
 /* checkpoint.c */
+/** Runs once a second, while the home has streams or other work for it. */
 void rb_js_checkpoint_timer(struct rb_js *js);
+/** Once a turn: starts that timer again if it is needed. */
+void rb_js_checkpoint_wake(struct rb_js *js);
+/** Has the log drop the stream's entries that no checkpoint needs. True: two checkpoints would free more. */
+bool rb_js_checkpoint_trim(struct rb_js_stream *stream);
+/** False: none has begun, as one is under way or has failed in the last seconds. */
+bool rb_js_checkpoint_twice(struct rb_js_stream *stream);
 /** Begins a checkpoint if it is due; `force`: in any case. */
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force);
 /** Has streams drop the entries that hold the log's oldest file. Returns one of them; NULL: none. */

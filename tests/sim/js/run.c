@@ -87,6 +87,7 @@ static void draw_plan(struct run *r)
     r->body_max = bodies[seed_below(&r->seed, 4)];
     r->rig.wal_file_bytes = seed_chance(&r->seed, 700) ? 2u << 20 : 4u << 20;
     r->rig.wal_files_max = seed_chance(&r->seed, 300) ? 4 + seed_below(&r->seed, 8) : 0;
+    r->rig.wal_file_bytes_min = r->rig.wal_files_max == 0 ? 64u << 10 : 0;
 }
 
 /* ---- the disk ---- */

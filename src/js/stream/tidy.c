@@ -1,0 +1,221 @@
+/* tidy.c - frees the disk space that a home's streams would keep until many more writes had come.
+ *
+ *   every ROUND_NS:  seen --> unseen --its store wastes space, or the log is long--> working --> seen
+ *   working:         the store compacts (rb_msgstore_tidy) --> two checkpoints --> files and entries go
+ *
+ * 1. The homes of a server together may keep SLACK_BYTES in their stores, and as much in older files of
+ *    their logs. A log may also keep a quarter of what its stores have, from which followers catch up.
+ * 2. A busy home tidies only what frees BUSY_PARTS times as much as its checkpoints cost.
+ * 3. A calm one tidies all. Costs beyond the gain are a debt, which time pays off. So a burst is tidied at
+ *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
+ * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
+ */
+#include "js/tidy.h"
+
+#include "js/stream/stream_inside.h"
+#include "ringbus/msgtidy.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define ROUND_NS (5 * SECOND_NS)
+#define STEP_NS (SECOND_NS / 20)
+#define WAIT_NS (20 * SECOND_NS)
+#define WORKING_MAX 16u
+#define ATTEMPTS_MAX 3u
+#define LIST_ITEM_BYTES UINT64_C(48) /* in a checkpoint, as of an id of usual length */
+#define SLACK_BYTES (UINT64_C(4) << 20)
+#define WASTE_MIN (UINT64_C(16) << 10)
+#define BUSY_BYTES_PER_S (UINT64_C(1) << 20) /* of the log */
+#define BUSY_PARTS 16u
+#define SYNCS_BYTES (UINT64_C(128) << 10) /* what the syncs of two checkpoints count as */
+#define DEBT_MAX (UINT64_C(1) << 30)
+
+static uint64_t min_of(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+void rb_js_tidy_init(struct rb_js *js)
+{
+    rb_timer_init(&js->tidy.timer, RB_JS_TIMER_TIDY);
+    rb_list_init(&js->tidy.seen);
+    rb_list_init(&js->tidy.unseen);
+    rb_list_init(&js->tidy.working);
+    js->tidy.begun_ns = js->now_ns;
+}
+
+void rb_js_tidy_add(struct rb_js *js, struct rb_js_tidied *stream)
+{
+    rb_list_append(&js->tidy.seen, &stream->link);
+    js->tidy.stream_count++;
+}
+
+void rb_js_tidy_remove(struct rb_js *js, struct rb_js_tidied *stream)
+{
+    rb_list_remove(&stream->link);
+    js->tidy.stream_count--;
+}
+
+static uint64_t own_slack(const struct rb_js *js)
+{
+    return SLACK_BYTES / js->homes->options.shard_count;
+}
+
+/* Invariant 4. */
+static void size_log(struct rb_js *js, uint64_t stored_bytes)
+{
+    const uint64_t first_bytes = min_of(stored_bytes / 8, own_slack(js));
+    js->room.share.log_file_bytes =
+        first_bytes > stored_bytes / 64 ? first_bytes : stored_bytes / 64;
+}
+
+static void begin_round(struct rb_js *js, uint64_t stored_bytes)
+{
+    struct rb_js_tidy *const tidy = &js->tidy;
+    struct rb_wal_stats log;
+    rb_wal_stats(js->log, &log);
+    const uint64_t seconds = (js->now_ns - tidy->begun_ns) / SECOND_NS;
+    tidy->busy = log.bytes - tidy->round_bytes > seconds * BUSY_BYTES_PER_S;
+    tidy->debt_bytes -= min_of(tidy->debt_bytes, seconds * SYNCS_BYTES);
+    tidy->begun_ns = js->now_ns;
+    tidy->round_bytes = log.bytes;
+
+    /* Files that the last attempt has not freed are held by something else. */
+    const uint64_t gain_bytes = min_of(log.older_bytes, log.bytes - tidy->tidied_bytes);
+    tidy->log_gain_bytes = gain_bytes / tidy->stream_count;
+    tidy->log_due = log.older_bytes > own_slack(js) + stored_bytes / 4 &&
+                    (!tidy->busy || tidy->log_gain_bytes >= BUSY_PARTS * SYNCS_BYTES);
+    tidy->tidied_bytes = tidy->log_due ? log.bytes : tidy->tidied_bytes;
+    rb_list_splice(&tidy->unseen, &tidy->seen);
+}
+
+static struct rb_js_stream *stream_of(struct rb_js_tidied *tidied)
+{
+    return RB_CONTAINER(tidied, struct rb_js_stream_inside, tidied)->stream;
+}
+
+static bool has_files(const struct rb_js_stream *stream)
+{
+    return stream->phase == RB_JS_STREAM_SERVING && stream->store != NULL &&
+           stream->group.options.log != NULL && !rb_js_staging_keeps(stream);
+}
+
+static uint64_t count_lists(const struct rb_js_stream *stream)
+{
+    return (uint64_t)stream->inside->dedup.map.count + stream->inside->expiry.heap.len;
+}
+
+/* Checkpoints keep message ids and lifetimes that have ended since. */
+static uint64_t list_waste(const struct rb_js_stream *stream)
+{
+    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    const uint64_t count = count_lists(stream);
+    tidied->list_count = count > tidied->list_count ? count : tidied->list_count;
+    return tidied->list_count > 2 * count ? 2 * LIST_ITEM_BYTES * (tidied->list_count - count) : 0;
+}
+
+/* 0: not worth it, or the last attempts have changed nothing. */
+static uint64_t waste_of(const struct rb_js_stream *stream, uint64_t *ret_moved_bytes)
+{
+    const struct rb_js *const js = stream->account->js;
+    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    const uint64_t bytes = rb_msgtidy_waste(stream->store, ret_moved_bytes) + list_waste(stream);
+    tidied->attempts = bytes == tidied->waste_bytes ? tidied->attempts : 0;
+    tidied->waste_bytes = bytes;
+    const bool matters = bytes >= WASTE_MIN && bytes > own_slack(js) / js->tidy.stream_count;
+    return matters && tidied->attempts < ATTEMPTS_MAX ? bytes : 0;
+}
+
+/* Invariants 2 and 3. */
+static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved_bytes)
+{
+    struct rb_js_tidy *const tidy = &stream->account->js->tidy;
+    const uint64_t cost_bytes = SYNCS_BYTES + 2 * rb_msgstore_checkpoint_bytes(stream->store);
+    if (tidy->busy) {
+        return gain_bytes >= BUSY_PARTS * cost_bytes + moved_bytes;
+    }
+    if (gain_bytes < cost_bytes && tidy->debt_bytes >= DEBT_MAX) {
+        return false;
+    }
+    tidy->debt_bytes += cost_bytes - min_of(gain_bytes, cost_bytes);
+    return true;
+}
+
+/* True: the stream has begun to work. */
+static bool look_at(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    if (!has_files(stream)) {
+        return false;
+    }
+    uint64_t moved_bytes;
+    const uint64_t waste_bytes = waste_of(stream, &moved_bytes);
+    const bool holds_log = js->tidy.log_due && rb_js_checkpoint_trim(stream);
+    const uint64_t log_bytes = holds_log ? js->tidy.log_gain_bytes : 0;
+    if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
+        stream->inside->tidied.attempts++;
+        rb_msgtidy_begin(stream->store);
+    } else if (!holds_log || !pay(stream, log_bytes, 0)) {
+        return false;
+    }
+    stream->inside->tidied.until_ns = js->now_ns + WAIT_NS;
+    return true;
+}
+
+/* False: the stream is done. */
+static bool work_on(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    if (!has_files(stream)) {
+        return false;
+    }
+    if (tidied->until_ns != 0 && !stream->inside->checkpointing &&
+        (!rb_msgtidy_works(stream->store) || js->now_ns >= tidied->until_ns)) {
+        tidied->until_ns = 0;
+        if (rb_js_checkpoint_twice(stream)) {
+            tidied->list_count = count_lists(stream);
+        } else {
+            tidied->attempts = 0;
+        }
+    }
+    return tidied->until_ns != 0 || stream->inside->checkpointing;
+}
+
+static void move_to(struct rb_list *list, struct rb_js_tidied *tidied)
+{
+    rb_list_remove(&tidied->link);
+    rb_list_append(list, &tidied->link);
+}
+
+void rb_js_tidy_step(struct rb_js *js)
+{
+    struct rb_js_tidy *const tidy = &js->tidy;
+    struct rb_msgstore_home_stats stores;
+    rb_msgstore_home_stats(js->store_home, &stores);
+    size_log(js, stores.disk_bytes);
+    if (js->closing || js->disk_full || tidy->stream_count == 0) {
+        return; /* checkpoint.c frees a full disk */
+    }
+    if (rb_list_empty(&tidy->unseen) && js->now_ns >= tidy->begun_ns + ROUND_NS) {
+        begin_round(js, stores.disk_bytes);
+    }
+    uint32_t count = 0;
+    RB_LIST_EACH_SAFE (struct rb_js_tidied, tidied, &tidy->working, link) {
+        if (work_on(stream_of(tidied))) {
+            count++;
+        } else {
+            move_to(&tidy->seen, tidied);
+        }
+    }
+    struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
+    while (count < WORKING_MAX && !rb_list_empty(&tidy->unseen) && rb_pass_goes_on(&pass)) {
+        struct rb_js_tidied *const tidied =
+            RB_CONTAINER(tidy->unseen.next, struct rb_js_tidied, link);
+        const bool works = look_at(stream_of(tidied)) && work_on(stream_of(tidied));
+        move_to(works ? &tidy->working : &tidy->seen, tidied);
+        count += works;
+    }
+    if (count > 0 || !rb_list_empty(&tidy->unseen)) {
+        rb_wheel_arm(&js->wheel, &tidy->timer, js->now_ns + STEP_NS);
+    }
+}

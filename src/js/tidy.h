@@ -1,0 +1,38 @@
+/* tidy.h - a home gives the disk space of removed messages and of its log back (stream/tidy.c). */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/list.h"
+#include "base/wheel.h"
+
+struct rb_js;
+
+/** A stream's part. */
+struct rb_js_tidied {
+    struct rb_list link;  /* in a list of rb_js_tidy, while the stream has its name */
+    uint64_t waste_bytes; /* in the last round */
+    uint32_t attempts;    /* that began with that waste */
+    uint64_t list_count;  /* most message ids and lifetimes that it had since it was tidied */
+    uint64_t until_ns;    /* its checkpoints wait for its store until then; 0: they have begun */
+};
+
+struct rb_js_tidy {
+    struct rb_timer timer;                /* RB_JS_TIMER_TIDY; armed while a round has work */
+    struct rb_list seen, unseen, working; /* struct rb_js_tidied */
+    uint32_t stream_count;
+    uint64_t begun_ns;    /* of the last round */
+    uint64_t round_bytes; /* rb_wal_stats.bytes at that time, and when the log was last tidied */
+    uint64_t tidied_bytes;
+    uint64_t debt_bytes; /* of checkpoints that wrote more than they freed */
+    /* of this round */
+    bool busy, log_due;
+    uint64_t log_gain_bytes; /* for each stream */
+};
+
+void rb_js_tidy_init(struct rb_js *js);
+void rb_js_tidy_add(struct rb_js *js, struct rb_js_tidied *stream);
+void rb_js_tidy_remove(struct rb_js *js, struct rb_js_tidied *stream);
+/** Call once a second while the home has streams, and when the timer fires. */
+void rb_js_tidy_step(struct rb_js *js);

@@ -1,0 +1,256 @@
+/* test_js_tidy.c - a home's disk space follows its messages, and a home without streams has no timer. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "js/stream/stream_inside.h"
+#include "js_rig.h"
+#include "storage/disk/sim.h"
+
+#define SECOND_NS UINT64_C(1000000000)
+#define ALLOWED_BYTES (UINT64_C(32) << 20) /* of a server, beside twice its messages */
+#define MESSAGES 96u
+#define BODY_BYTES 30000u
+#define WITH(test) cmocka_unit_test_setup_teardown(test, setup, js_rig_free)
+
+static int setup(void **state)
+{
+    struct js_rig *const rig = malloc(sizeof(*rig));
+    js_rig_init(rig, 5);
+    rig->wal_file_bytes = 1u << 20;
+    rig->wal_file_bytes_min = 64u << 10;
+    rig->wal_batch_bytes = 256u << 10;
+    js_rig_open(rig);
+    *state = rig;
+    return 0;
+}
+
+static uint64_t disk_bytes(struct js_rig *rig)
+{
+    uint64_t sum = 0, size;
+    const char *name;
+    for (uint32_t i = 0; (name = rb_sim_disk_name(rig->disk, i)) != NULL; i++) {
+        sum += rb_sim_disk_bytes(rig->disk, name, &size) == NULL ? 0 : size;
+    }
+    return sum;
+}
+
+static uint64_t checkpoints(struct js_rig *rig)
+{
+    struct rb_msgstore_home_stats stats;
+    rb_msgstore_home_stats(rig->js->store_home, &stats);
+    return stats.checkpoints;
+}
+
+static struct rb_msgstore_state state_of(struct js_rig *rig)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(js_rig_stream(rig, "S")->store, &state);
+    return state;
+}
+
+static void make(struct js_rig *rig, const char *name, const char *more)
+{
+    char json[256];
+    snprintf(json, sizeof(json), "{\"name\":\"%s\",\"subjects\":[\"%s.*\"]%s}", name, name, more);
+    js_rig_make(rig, json);
+}
+
+/* On four subjects in turn. */
+static void fill(struct js_rig *rig, const char *name, uint32_t count, size_t body_bytes)
+{
+    static const uint8_t body[BODY_BYTES];
+    char subject[32];
+    for (uint32_t i = 0; i < count; i++) {
+        snprintf(subject, sizeof(subject), "%s.%u", name, i % 4);
+        js_rig_publish_bytes(rig, subject, NULL, 0, rb_slice_of(body, body_bytes));
+    }
+    js_rig_settle(rig);
+}
+
+/* A minute passes for this home as one of `shards`, with a message to S each second if it `trickles`. */
+static void wait_a_minute(struct js_rig *rig, uint32_t shards, bool trickles)
+{
+    rig->js->homes->options.shard_count = shards;
+    for (uint32_t second = 0; second < 60; second++) {
+        fill(rig, "S", trickles, 10);
+        js_rig_advance(rig, SECOND_NS);
+    }
+    rig->js->homes->options.shard_count = 1;
+}
+
+/* The space is free, and a power cut leaves what the stream had. */
+static void expect_freed(struct js_rig *rig, uint32_t shards, bool trickles, uint64_t messages)
+{
+    assert_true(disk_bytes(rig) > MESSAGES * BODY_BYTES);
+    wait_a_minute(rig, shards, trickles);
+    const struct rb_msgstore_state before = state_of(rig);
+    assert_int_equal(before.messages, messages);
+    assert_in_range(disk_bytes(rig), 1, 2 * before.bytes + ALLOWED_BYTES / shards);
+    js_rig_cut(rig, true);
+    js_rig_open(rig);
+    assert_int_equal(state_of(rig).messages, before.messages);
+    assert_int_equal(state_of(rig).last_seq, before.last_seq);
+    struct rb_message message;
+    assert_true(messages == 0 ||
+                js_rig_get(rig, js_rig_stream(rig, "S"), before.first_seq, &message) == RB_OK);
+    assert_int_equal(rig->log_count, 0);
+}
+
+static void a_purge_frees_the_disk(void **state)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", "");
+    fill(rig, "S", MESSAGES, BODY_BYTES);
+    js_rig_expect(rig, "$JS.API.STREAM.PURGE.S", NULL, "", "\"success\":true");
+    expect_freed(rig, 64, true, 60);
+}
+
+static void expiry_frees_the_disk(void **state)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", ",\"max_age\":10000000000");
+    fill(rig, "S", MESSAGES, BODY_BYTES);
+    expect_freed(rig, 64, false, 0);
+}
+
+static void overwrites_free_the_disk(void **state)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", ",\"max_msgs_per_subject\":1");
+    fill(rig, "S", MESSAGES, BODY_BYTES);
+    expect_freed(rig, 64, true, 4);
+}
+
+static void acknowledge_all(struct js_rig *rig, const char *retention)
+{
+    make(rig, "S", retention);
+    js_rig_expect(
+        rig, "$JS.API.CONSUMER.CREATE.S.c", NULL,
+        "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"c\",\"ack_policy\":\"explicit\"}}",
+        "\"created\"");
+    fill(rig, "S", MESSAGES, BODY_BYTES);
+    for (uint32_t i = 0; i < MESSAGES; i++) {
+        js_rig_publish(
+            rig, js_rig_request_message(rig, "$JS.API.CONSUMER.MSG.NEXT.S.c", NULL, "")->reply,
+            NULL, NULL, "");
+        js_rig_forget(rig);
+    }
+    expect_freed(rig, 64, false, 0);
+}
+
+static void acks_of_a_work_queue_free_the_disk(void **state)
+{
+    acknowledge_all(*state, ",\"retention\":\"workqueue\"");
+}
+
+static void acks_of_an_interest_stream_free_the_disk(void **state)
+{
+    acknowledge_all(*state, ",\"retention\":\"interest\"");
+}
+
+static void many_streams_free_the_disk_once(void **state)
+{
+    struct js_rig *const rig = *state;
+    char name[16];
+    for (uint32_t i = 0; i < 40; i++) {
+        snprintf(name, sizeof(name), i == 0 ? "S" : "S%u", i);
+        make(rig, name, ",\"max_age\":10000000000");
+        fill(rig, name, 4, BODY_BYTES);
+    }
+    expect_freed(rig, 8, false, 0);
+    wait_a_minute(rig, 8, false);
+    const uint64_t before = checkpoints(rig);
+    wait_a_minute(rig, 8, false);
+    assert_int_equal(checkpoints(rig), before);
+}
+
+static void ids_leave_the_checkpoints_with_their_window(void **state)
+{
+    struct js_rig *const rig = *state;
+    char header[64];
+    make(rig, "S", ",\"max_msgs\":1,\"duplicate_window\":90000000000");
+    for (uint32_t i = 0; i < 5000; i++) {
+        snprintf(header, sizeof(header), "Nats-Msg-Id: %040u\r\n", i);
+        js_rig_publish(rig, "S.0", NULL, header, "x");
+    }
+    wait_a_minute(rig, 64, false);
+    assert_true(disk_bytes(rig) > ALLOWED_BYTES / 64);
+    wait_a_minute(rig, 64, false);
+    assert_in_range(disk_bytes(rig), 1, ALLOWED_BYTES / 64);
+}
+
+static void a_trickle_within_the_slack_costs_no_checkpoint(void **state)
+{
+    struct js_rig *const rig = *state;
+    make(rig, "S", ",\"max_msgs_per_subject\":1");
+    wait_a_minute(rig, 2, true);
+    assert_int_equal(checkpoints(rig), 0);
+}
+
+static void a_home_without_streams_has_no_timer(void **state)
+{
+    struct js_rig *const rig = *state;
+    js_rig_advance(rig, 20 * SECOND_NS);
+    assert_int_equal(rb_js_due(rig->js), UINT64_MAX);
+    assert_int_equal(disk_bytes(rig), rig->wal_file_bytes_min);
+    make(rig, "S", "");
+    fill(rig, "S", MESSAGES, BODY_BYTES);
+    js_rig_advance(rig, 30 * SECOND_NS);
+    assert_true(rb_js_due(rig->js) <= rig->now_ns + SECOND_NS);
+    assert_true(js_rig_delete(rig, "S", NULL));
+    js_rig_advance(rig, 60 * SECOND_NS);
+    assert_int_equal(rb_js_due(rig->js), UINT64_MAX);
+    assert_int_equal(disk_bytes(rig), 3 * rig->wal_file_bytes_min);
+}
+
+/* The new log's first file has room for a few of these records only. */
+static void a_small_log_gets_the_records_of_all_streams(void **state)
+{
+    struct js_rig *const rig = *state;
+    char json[4200];
+    const char *name;
+    for (uint32_t i = 0; i < 24; i++) {
+        snprintf(json, sizeof(json), "{\"name\":\"S%u\",\"description\":\"%04000u\"}", i, i);
+        js_rig_make(rig, json);
+        snprintf(json, sizeof(json), "S%u", i);
+        js_rig_publish(rig, json, NULL, NULL, "x");
+    }
+    js_rig_settle(rig);
+    js_rig_close(rig);
+    for (uint32_t i = 0; (name = rb_sim_disk_name(rig->disk, i)) != NULL;) {
+        snprintf(json, sizeof(json), "%s", name);
+        i += strncmp(json, "log/", 4) != 0 || !rb_sim_disk_unlink(rig->disk, json);
+    }
+    js_rig_open(rig);
+    js_rig_settle(rig);
+    RB_LIST_EACH (const struct rb_js_stream, stream, &js_rig_js_account(rig)->streams, link) {
+        for (uint64_t key = 0; key < 2; key++) {
+            assert_true(
+                rb_js_has_state(rig->js->log, stream->group.options.id, RB_JS_STATE_STREAM, key));
+        }
+    }
+    assert_int_equal(js_rig_js_account(rig)->stream_count, 24);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WITH(a_purge_frees_the_disk),
+        WITH(expiry_frees_the_disk),
+        WITH(overwrites_free_the_disk),
+        WITH(acks_of_a_work_queue_free_the_disk),
+        WITH(acks_of_an_interest_stream_free_the_disk),
+        WITH(many_streams_free_the_disk_once),
+        WITH(ids_leave_the_checkpoints_with_their_window),
+        WITH(a_trickle_within_the_slack_costs_no_checkpoint),
+        WITH(a_home_without_streams_has_no_timer),
+        WITH(a_small_log_gets_the_records_of_all_streams),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
