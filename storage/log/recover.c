@@ -371,6 +371,7 @@ static void settle(struct wal *w)
     }
     w->epoch = r->epoch + 1;
     w->durable_oldest = r->chain_count == 0 ? 1 : chain_file(r, r->chain_count - 1)->oldest;
+    w->durable_oldest = wal_min(w->durable_oldest, w->oldest_limit); /* newest.c, invariant 4 */
     struct wal_file *last = rb_wal_current(w);
     w->released_serial = last == NULL ? 0 : last->serial;
     w->released_end = w->write_offset;
