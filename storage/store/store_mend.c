@@ -3,7 +3,7 @@
  * 1. A text that was put back stays in memory until compaction has written it (message_of() in compact.c). The
  *    segment with the damage is emptied for that, like one with erased text.
  * 2. After a crash before the next checkpoint the damage is there again, and found again.
- * 3. Compaction leaves messages alone whose text is looked for: it goes on when they have one.
+ * 3. Compaction leaves messages alone whose text is looked for: it goes on when they have one, or nobody looks.
  */
 #include "ringbus/msgmend.h"
 
@@ -106,11 +106,21 @@ static void tell_waits(struct rb_msgstore *store)
     rb_store_wake(store);
 }
 
+/* Invariant 3: compaction may have stopped at this message. */
+static void resume_compaction(struct rb_msgstore *store, uint64_t seq)
+{
+    struct store_segment *const segment = rb_store_segment_of(store, seq);
+    if (segment != NULL && segment->exposed) {
+        rb_store_compact_consider(segment);
+    }
+}
+
 void rb_msgmend_offer(struct rb_msgstore *store, bool offered)
 {
     store->mends = offered && !store->memory;
     for (uint32_t i = 0; i < store->damaged_count; i++) {
         store->damaged[i].hopeless = false;
+        resume_compaction(store, store->damaged[i].seq);
     }
     tell_waits(store);
 }
@@ -181,6 +191,7 @@ void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq)
     struct store_damaged *damaged = damaged_at(store, seq);
     if (damaged != NULL) {
         damaged->hopeless = true;
+        resume_compaction(store, seq);
         tell_waits(store);
     }
 }
