@@ -193,10 +193,11 @@ void rb_js_tidy_step(struct rb_js *js)
     struct rb_msgstore_home_stats stores;
     rb_msgstore_home_stats(js->store_home, &stores);
     size_log(js, stores.disk_bytes);
-    if (js->closing || js->disk_full || tidy->stream_count == 0) {
-        return; /* checkpoint.c frees a full disk */
+    if (js->closing || tidy->stream_count == 0) {
+        return;
     }
-    if (rb_list_empty(&tidy->unseen) && js->now_ns >= tidy->begun_ns + ROUND_NS) {
+    const bool looks = !js->disk_full; /* checkpoint.c frees a full disk */
+    if (looks && rb_list_empty(&tidy->unseen) && js->now_ns >= tidy->begun_ns + ROUND_NS) {
         begin_round(js, stores.disk_bytes);
     }
     uint32_t count = 0;
@@ -205,17 +206,19 @@ void rb_js_tidy_step(struct rb_js *js)
             count++;
         } else {
             move_to(&tidy->seen, tidied);
+            rb_js_room_ask(js); /* its compaction may have taken the last room for publishes */
         }
     }
     struct rb_pass pass = rb_pass_of(js->env, js->core->chores.slice_steps);
-    while (count < WORKING_MAX && !rb_list_empty(&tidy->unseen) && rb_pass_goes_on(&pass)) {
+    while (looks && count < WORKING_MAX && !rb_list_empty(&tidy->unseen) &&
+           rb_pass_goes_on(&pass)) {
         struct rb_js_tidied *const tidied =
             RB_CONTAINER(tidy->unseen.next, struct rb_js_tidied, link);
         const bool works = look_at(stream_of(tidied)) && work_on(stream_of(tidied));
         move_to(works ? &tidy->working : &tidy->seen, tidied);
         count += works;
     }
-    if (count > 0 || !rb_list_empty(&tidy->unseen)) {
+    if (count > 0 || (looks && !rb_list_empty(&tidy->unseen))) {
         rb_wheel_arm(&js->wheel, &tidy->timer, js->now_ns + STEP_NS);
     }
 }
