@@ -43,8 +43,6 @@
 #include "storage/log/wal_inside.h"
 
 #define BUSY_NS UINT64_C(1000000000)
-#define FILES_NEEDED 3u         /* the current one, the next, and a spare */
-#define GROWTH_PARTS 16u        /* files grow only where so many more of them would fit */
 #define FILL_BYTES (256u << 10) /* a commit may have to wait for one such write */
 #define LARGE_BATCH_BYTES (64u << 10)
 
@@ -145,51 +143,14 @@ void rb_wal_rotate(struct wal *w)
 }
 
 /* Invariant 7. */
-static uint32_t spares_max(struct wal *w)
+uint32_t rb_wal_spares_max(struct wal *w)
 {
     return rb_wal_now(w) < w->busy_until_ns ? SPARES_BUSY_MAX : w->sizes.spare_count;
 }
 
-bool rb_wal_spare_fits(const struct wal *w, uint16_t slot)
-{
-    const uint64_t size = w->files[slot].size;
-    return size == w->sizes.file_bytes || size > w->options.file_bytes;
-}
-
-/* The position of the last spare that fits, or of the last that does not; spare_count: none. */
-static uint32_t find_spare(const struct wal *w, bool fits)
-{
-    for (uint32_t at = w->spare_count; at-- > 0;) {
-        if (rb_wal_spare_fits(w, w->spares[at]) == fits) {
-            return at;
-        }
-    }
-    return w->spare_count;
-}
-
-/* The spare at this position is gone if an operation on it has begun. */
-static void take_spare(struct wal *w, uint32_t at)
-{
-    if (w->files_step != FILES_IDLE) {
-        w->spare_count--;
-        memmove(w->spares + at, w->spares + at + 1, (w->spare_count - at) * sizeof(w->spares[0]));
-    }
-}
-
-/* Invariant 9. False: there is no spare of another size. */
-static bool return_to_spare_size(struct wal *w)
-{
-    if (w->spare_count == 0 || find_spare(w, true) < w->spare_count) {
-        return false;
-    }
-    w->sizes.file_bytes = w->files[w->spares[w->spare_count - 1]].size;
-    rb_wal_sizes_refused(w);
-    return true;
-}
-
 /* ---- one operation at a time ---- */
 
-static void began(struct wal *w, enum rb_wal_files_step step, uint16_t slot, enum rb_err err)
+void rb_wal_files_began(struct wal *w, enum rb_wal_files_step step, uint16_t slot, enum rb_err err)
 {
     if (err == RB_OK) {
         w->files_step = step;
@@ -203,7 +164,8 @@ static void rename_file(struct wal *w, enum rb_wal_files_step step, uint16_t slo
     uint64_t serial = w->files[slot].serial;
     rb_wal_name(w, w->files_from, serial, from);
     rb_wal_name(w, w->files_to, serial, to);
-    began(w, step, slot, rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
+    rb_wal_files_began(w, step, slot,
+                       rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
 }
 
 static const char *suffix_of(const struct wal_file *file)
@@ -217,10 +179,10 @@ static void drop_first(struct wal *w)
     memmove(w->order, w->order + 1, w->order_count * sizeof(w->order[0]));
 }
 
-static void remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slot)
+void rb_wal_remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slot)
 {
     rb_wal_name(w, w->files_from, w->files[slot].serial, ".wal");
-    began(w, step, slot, rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
+    rb_wal_files_began(w, step, slot, rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
     if (w->files_step ==
         step) { /* so that the removal frees its blocks, and not the shard's close */
         rb_disk_close(w->options.disk, w->files[slot].file);
@@ -240,14 +202,14 @@ static void reuse_oldest(struct wal *w)
         }
         const bool usable = file->size == w->sizes.file_bytes ||
                             (w->spare_count == 0 && rb_wal_may_spare(w, file->size));
-        if (file->damaged || !usable || w->spare_count >= spares_max(w)) {
+        if (file->damaged || !usable || w->spare_count >= rb_wal_spares_max(w)) {
             if (w->files_step != FILES_IDLE) {
                 return;
             }
             if (file->damaged) {
                 rename_file(w, FILES_SET_ASIDE, slot, suffix_of(file), ".wal.aside");
             } else {
-                remove_file(w, FILES_REMOVE, slot);
+                rb_wal_remove_file(w, FILES_REMOVE, slot);
             }
             return;
         }
@@ -273,26 +235,14 @@ static void set_lost_aside(struct wal *w)
 {
     rb_wal_name(w, w->files_from, w->lost[w->lost_count - 1], ".wal.damaged");
     rb_wal_name(w, w->files_to, w->lost[w->lost_count - 1], ".wal.aside");
-    began(w, FILES_SET_LOST_ASIDE, SLOT_NONE,
-          rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
+    rb_wal_files_began(w, FILES_SET_LOST_ASIDE, SLOT_NONE,
+                       rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
 }
 
-static void refuse_space(struct wal *w)
+void rb_wal_refuse_space(struct wal *w)
 {
     w->full = true;
     w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
-}
-
-/* The disk has no room for the file that is being made. */
-static void give_up_making(struct wal *w)
-{
-    if (w->making == MAKING_RESIZED) {
-        rb_wal_sizes_refused(w);
-    } else if (w->making == MAKING_LONG) {
-        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
-    } else if (!return_to_spare_size(w)) {
-        refuse_space(w);
-    }
 }
 
 /* Repeats an operation that had no room, or failed; files_op still has its kind and names. */
@@ -303,151 +253,6 @@ static void start_again(struct wal *w)
         struct rb_disk *disk = w->options.disk;
         bool started = disk->ops->start(disk, &w->files_op) == RB_OK;
         w->files_again_ns = started ? 0 : now + w->options.retry_ns;
-    }
-}
-
-static void create_file(struct wal *w, enum wal_making making, uint64_t bytes)
-{
-    w->making = making;
-    w->making_bytes = bytes;
-    snprintf(w->files_from, sizeof(w->files_from), "%s/new.tmp", w->options.directory);
-    began(w, FILES_CREATE, rb_wal_slot_take(w),
-          rb_disk_open(w->options.disk, &w->files_op, w->files_from,
-                       RB_DISK_CREATE | RB_DISK_DURABLE));
-}
-
-static bool may_replace_next(struct wal *w)
-{
-    return w->order_count + 2 <= w->options.files_max && rb_wal_slot_take(w) != SLOT_NONE;
-}
-
-/* Invariant 9. */
-static void make_long_file(struct wal *w)
-{
-    if (may_replace_next(w) && rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes)) {
-        create_file(w, MAKING_LONG, w->long_bytes);
-    } else {
-        w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;
-        w->wants_turn = true;
-    }
-}
-
-/* Smaller files free space, so they need no claim. */
-static void make_resized_file(struct wal *w)
-{
-    const uint64_t present_bytes = w->sizes.file_bytes;
-    uint64_t bytes = may_replace_next(w) ? w->sizes.wanted_bytes : present_bytes;
-    while (bytes > present_bytes && !rb_space_claim(w->space, bytes, GROWTH_PARTS * bytes)) {
-        const uint64_t half_bytes = rb_wal_size_for(w, bytes / 2);
-        bytes = half_bytes < bytes ? wal_max(half_bytes, present_bytes) : present_bytes;
-    }
-    if (bytes == present_bytes) {
-        rb_wal_sizes_refused(w);
-    } else {
-        create_file(w, MAKING_RESIZED, bytes);
-    }
-}
-
-static void replace_next(struct wal *w)
-{
-    if (w->full || w->limited || w->phase != WAL_OPEN) {
-        return;
-    }
-    if (w->long_bytes != 0 && w->long_retry_ns == 0) {
-        if (w->next != SLOT_NONE && w->spare_count > 0) { /* the reserve comes first */
-            make_long_file(w);
-        }
-    } else if (w->sizes.wanted_bytes != 0 && !w->sizes.refused) {
-        make_resized_file(w);
-    }
-}
-
-/* Invariant 5. */
-static bool needs_no_file(struct wal *w)
-{
-    if (w->phase != WAL_OPEN || w->refused || w->zeroes != NULL || w->spare_count > 0) {
-        return false;
-    }
-    return (w->last_records == 0 && w->open == NULL) ||
-           (wal_is_elastic(w) && w->groups.count <= 1 && w->stats.entry_count == 0 &&
-            !rb_wal_is_cramped(w));
-}
-
-/* Invariant 8. A file that replaces a larger spare frees space. */
-static bool may_take_space(struct wal *w, uint32_t count)
-{
-    const uint64_t bytes = w->sizes.file_bytes;
-    return count < FILES_NEEDED || rb_wal_is_cramped(w) ||
-           (w->spare_count > 0 && w->files[w->spares[0]].size > bytes) ||
-           rb_space_claim(w->space, bytes, bytes);
-}
-
-/* Creates files until one is ready and one is spare, which is the reserve that entries may not use
- * up. True: the log has returned to the size of its spares; call again. */
-static bool make_files(struct wal *w)
-{
-    const uint32_t at = find_spare(w, true);
-    const bool complete = w->next != SLOT_NONE && at < w->spare_count;
-    if (complete) {
-        w->full = w->limited = false;
-    } else if (!w->full && rb_wal_newest_is_near(w)) {
-        return false; /* invariant 10 */
-    }
-    replace_next(w);
-    if (complete || w->files_step != FILES_IDLE) {
-        return false;
-    }
-    if (at < w->spare_count) {
-        rb_wal_name(w, w->files_from, w->files[w->spares[at]].serial, ".wal");
-        rb_wal_name(w, w->files_to, w->next_serial, ".wal");
-        began(w, FILES_RENAME_SPARE, w->spares[at],
-              rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
-        take_spare(w, at);
-        return false;
-    }
-    if (needs_no_file(w)) {
-        w->full = false; /* the disk is not tried */
-        return false;
-    }
-    uint32_t count = w->order_count + (w->next != SLOT_NONE);
-    w->limited = count + 1 > w->options.files_max;
-    if ((w->limited || w->full) && return_to_spare_size(w)) {
-        return true;
-    }
-    /* Records that free space must always find room, so entries never begin a file beyond the limit
-     * (invariant 4). */
-    const struct wal_file *last = rb_wal_current(w);
-    /* otherwise the last file continues */
-    bool beyond = w->next == SLOT_NONE && (w->phase == WAL_OPEN || (last != NULL && last->damaged));
-    uint32_t most = w->options.files_max + (beyond ? FILES_BEYOND : 0);
-    if (count + 1 > most || rb_wal_slot_take(w) == SLOT_NONE) {
-        w->full = false; /* the disk is not tried */
-        return false;
-    }
-    if (w->full && rb_wal_now(w) < w->retry_due_ns) {
-        return false;
-    }
-    if (!may_take_space(w, count)) {
-        if (return_to_spare_size(w)) {
-            return true;
-        }
-        refuse_space(w);
-        return false;
-    }
-    w->retry_due_ns = rb_wal_now(w) + w->options.retry_ns;
-    create_file(w, w->next == SLOT_NONE ? MAKING_NEXT : MAKING_SPARE, w->sizes.file_bytes);
-    return false;
-}
-
-/* Removes a spare of a former size once there is a new one, or one that is too many. */
-static void remove_spare(struct wal *w)
-{
-    uint32_t at = find_spare(w, false);
-    const bool replaced = at < w->spare_count && find_spare(w, true) < w->spare_count;
-    if (replaced || (w->spare_count > w->sizes.spare_count && w->spare_count > spares_max(w))) {
-        at = replaced ? at : w->spare_count - 1;
-        remove_file(w, FILES_REMOVE_SPARE, w->spares[at]);
-        take_spare(w, at);
     }
 }
 
@@ -475,14 +280,7 @@ void rb_wal_files_step(struct wal *w)
     if (rb_wal_newest_blocks(w)) {
         return;
     }
-    if (w->files_step == FILES_IDLE && w->spare_count > SPARES_BUSY_MAX) {
-        remove_spare(w); /* a new file may add one */
-    }
-    while (w->files_step == FILES_IDLE && w->spare_count <= SPARES_BUSY_MAX && make_files(w)) {
-    }
-    if (w->files_step == FILES_IDLE) {
-        remove_spare(w);
-    }
+    rb_wal_supply_step(w);
     if (w->refused && w->next_ready && w->spare_count > 0 && w->stuck_count == 0 &&
         w->long_bytes == 0) {
         w->refused = false;
@@ -496,17 +294,18 @@ static void fill_file(struct wal *w, uint64_t offset)
     const struct wal_sizes *const s = &w->sizes;
     const bool pays = s->span_bytes <= s->span_batches * LARGE_BATCH_BYTES;
     if (offset < w->making_bytes && w->files_op.err == RB_OK && pays && rb_wal_has_leeway(w)) {
-        began(w, FILES_FILL, w->files_slot,
-              rb_disk_write(w->options.disk, &w->files_op, w->files[w->files_slot].file, offset,
-                            fill_zeroes, (uint32_t)wal_min(w->making_bytes - offset, FILL_BYTES)));
+        rb_wal_files_began(w, FILES_FILL, w->files_slot,
+                           rb_disk_write(w->options.disk, &w->files_op,
+                                         w->files[w->files_slot].file, offset, fill_zeroes,
+                                         (uint32_t)wal_min(w->making_bytes - offset, FILL_BYTES)));
         return;
     }
     w->files[w->files_slot].size = w->making_bytes;
     w->stats.created++;
     w->full = false;
     rb_wal_name(w, w->files_to, w->next_serial, ".wal");
-    began(w, FILES_NAME_NEW, w->files_slot,
-          rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
+    rb_wal_files_began(w, FILES_NAME_NEW, w->files_slot,
+                       rb_disk_rename(w->options.disk, &w->files_op, w->files_from, w->files_to));
 }
 
 void rb_wal_spare_next(struct wal *w)
@@ -534,8 +333,8 @@ static void sync_name(struct wal *w)
     w->long_bytes = w->files[w->files_slot].size >= w->long_bytes ? 0 : w->long_bytes;
     w->next = w->files_slot;
     take_serial(w);
-    began(w, FILES_SYNC_NAME, w->next,
-          rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
+    rb_wal_files_began(w, FILES_SYNC_NAME, w->next,
+                       rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
 }
 
 /* Invariants 9 and 11; `next` is the file that was made. */
@@ -560,7 +359,7 @@ static bool make_ready(struct wal *w, enum rb_wal_files_step ended)
     struct wal_file *const file = &w->files[w->next];
     file->dirty_bytes = ended == FILES_ZERO ? w->files_op.offset : file->dirty_bytes;
     const enum rb_err err = rb_wal_wipe_file(w, file);
-    began(w, FILES_ZERO, w->next, err);
+    rb_wal_files_began(w, FILES_ZERO, w->next, err);
     w->next_ready = err == RB_ERR_MISSING;
     return w->next_ready;
 }
@@ -570,9 +369,9 @@ static void drop_failed(struct wal *w)
 {
     rb_disk_close(w->options.disk, w->files[w->files_slot].file);
     w->files[w->files_slot] = (struct wal_file){ 0 };
-    give_up_making(w);
-    began(w, FILES_DROP_FAILED, w->files_slot,
-          rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
+    rb_wal_give_up_making(w);
+    rb_wal_files_began(w, FILES_DROP_FAILED, w->files_slot,
+                       rb_disk_remove(w->options.disk, &w->files_op, w->files_from));
 }
 
 static bool is_space(enum rb_err err)
@@ -594,13 +393,14 @@ static void sync_marker(struct wal *w, enum rb_err err)
     const bool repeated = is_repeated(w, err);
     w->files_failure = repeated ? err : RB_OK;
     if (err == RB_OK) {
-        began(w, FILES_SYNC_MARKER, w->next,
-              rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
+        rb_wal_files_began(
+            w, FILES_SYNC_MARKER, w->next,
+            rb_disk_sync_directory(w->options.disk, &w->files_op, w->options.directory));
         if (w->files_step == FILES_IDLE) {
             rb_wal_stop(w, RB_ERR_FULL);
         }
     } else if (repeated || is_space(err)) {
-        refuse_space(w);
+        rb_wal_refuse_space(w);
     } else if (err != RB_ERR_MISSING || w->files_op.kind == RB_DISK_OPEN) {
         rb_wal_stop(w, err);
     }
@@ -629,18 +429,18 @@ void rb_wal_files_complete(struct wal *w)
         return;
     }
     if (err == RB_ERR_SPACE && step != FILES_CREATE && step != FILES_ALLOCATE) {
-        refuse_space(w);
+        rb_wal_refuse_space(w);
         w->files_again_ns = w->retry_due_ns;
         return;
     }
     w->files_step = FILES_IDLE;
     if (err != RB_OK && step == FILES_CREATE && is_space(err)) {
-        give_up_making(w);
+        rb_wal_give_up_making(w);
         return;
     }
     if (step == FILES_CREATE && err == RB_OK) {
         rb_wal_file_init(w, w->files_slot, UINT64_MAX, 0, w->files_op.file);
-        began(
+        rb_wal_files_began(
             w, FILES_ALLOCATE, w->files_slot,
             rb_disk_preallocate(w->options.disk, &w->files_op, w->files_op.file, w->making_bytes));
     } else if (step == FILES_ALLOCATE && (repeated || is_space(err))) {

@@ -661,7 +661,7 @@ static bool make_room_for_files(struct wal *w)
     r->found = rb_alloc(budget, r->cap * sizeof(*r->found));
     r->chain = rb_alloc(budget, r->cap * sizeof(*r->chain));
     w->files = rb_alloc(budget, count * sizeof(*w->files));
-    w->slot_count = w->files == NULL ? 0 : count;
+    w->slot_count = w->files == NULL ? 0 : (uint16_t)count;
     return r->found != NULL && r->chain != NULL && w->files != NULL;
 }
 

@@ -1,5 +1,5 @@
 /* wal_inside.h - declarations shared by the files of the log: wal.c (writes), wal_index.c (places
- * of records), files.c (use of files), sizes.c, read.c, carry.c, recover.c. Only storage/log includes it. */
+ * of records), files.c (use of files), supply.c, sizes.c, read.c, carry.c, recover.c. Only storage/log includes it. */
 #pragma once
 
 #include "base/list.h"
@@ -202,7 +202,7 @@ struct wal {
     /* files.c: slots in use, oldest first; the last one is written to (`current`). Spares and
      * `next` are not among them. */
     struct wal_file *files;
-    uint32_t slot_count;
+    uint16_t slot_count;
     uint16_t order[SLOT_COUNT];
     uint32_t order_count;
     uint16_t spares[SPARES_BUSY_MAX + 1];
@@ -330,6 +330,18 @@ void rb_wal_base_name(char out[RB_WAL_NAME_MAX], uint64_t serial, const char *su
 
 /** Makes `next` a spare; there is room for one. */
 void rb_wal_spare_next(struct wal *w);
+/** Notes the operation that was started in files_op, unless `err` says that none was. */
+void rb_wal_files_began(struct wal *w, enum rb_wal_files_step step, uint16_t slot, enum rb_err err);
+void rb_wal_remove_file(struct wal *w, enum rb_wal_files_step step, uint16_t slot);
+/** The disk counts as full until it is tried again. */
+void rb_wal_refuse_space(struct wal *w);
+uint32_t rb_wal_spares_max(struct wal *w);
+
+/* supply.c */
+/** Starts to make, reuse or remove a file, if that is due and no operation on files is in flight. */
+void rb_wal_supply_step(struct wal *w);
+/** The disk has no room for the file that is being made. */
+void rb_wal_give_up_making(struct wal *w);
 /** False: the log has changed its size, and removes this spare when it has another. */
 bool rb_wal_spare_fits(const struct wal *w, uint16_t slot);
 
