@@ -3,6 +3,7 @@
  * 1. Copies wait in the open batch while the next state is read, so that they share blocks.
  * 2. Owners keep two copies of a state under the keys 0 and 1. These stay in different blocks.
  * 3. Files that are needed for the states themselves are left alone, or the copying would never end.
+ * 4. Copies that only save space wait for the first period (sizes.c), and leave the disk to the owner's start.
  */
 #include "storage/log/wal_inside.h"
 
@@ -101,8 +102,10 @@ static bool is_worthwhile(const struct wal *w, const struct wal_file *oldest)
         return true; /* a write waits for room, which files with only states can give */
     }
     const uint64_t live_bytes = w->stats.state_bytes + (uint64_t)w->groups.count * WAL_RECORD_BYTES;
-    return wal_is_elastic(w) ? rb_wal_older_bytes(w) > 3 * live_bytes /* invariant 3 */
-                             : w->order_count > FILES_KEPT;
+    if (!wal_is_elastic(w)) {
+        return w->order_count > FILES_KEPT;
+    }
+    return w->sizes.has_settled && rb_wal_older_bytes(w) > 3 * live_bytes; /* invariants 3, 4 */
 }
 
 void rb_wal_carry_step(struct wal *w)

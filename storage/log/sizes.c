@@ -125,6 +125,7 @@ static void end_period(struct wal *w, uint64_t now_ns)
     }
     s->period_bytes = s->peak_bytes = 0;
     s->refused = false;
+    s->has_settled = true;
 }
 
 static bool owner_has_changed(const struct wal *w)

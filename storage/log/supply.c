@@ -113,14 +113,21 @@ static void replace_next(struct wal *w)
 }
 
 /* Invariant 5. */
+static bool is_asked_for_files(const struct wal *w)
+{
+    return w->phase != WAL_OPEN || w->refused || w->zeroes != NULL;
+}
+
+static bool is_idle(struct wal *w)
+{
+    return wal_is_elastic(w) && !is_asked_for_files(w) && w->groups.count <= 1 &&
+           w->stats.entry_count == 0 && !rb_wal_is_cramped(w);
+}
+
 static bool needs_no_file(struct wal *w)
 {
-    if (w->phase != WAL_OPEN || w->refused || w->zeroes != NULL || w->spare_count > 0) {
-        return false;
-    }
-    return (w->last_records == 0 && w->open == NULL) ||
-           (wal_is_elastic(w) && w->groups.count <= 1 && w->stats.entry_count == 0 &&
-            !rb_wal_is_cramped(w));
+    return w->spare_count == 0 &&
+           (is_idle(w) || (!is_asked_for_files(w) && w->last_records == 0 && w->open == NULL));
 }
 
 /* Invariant 8. A file that replaces a larger spare frees space. */
@@ -145,6 +152,10 @@ static bool make_files(struct wal *w)
     }
     replace_next(w);
     if (complete || w->files_step != FILES_IDLE) {
+        return false;
+    }
+    if (at < w->spare_count && is_idle(w)) {
+        w->full = w->limited = false;
         return false;
     }
     if (at < w->spare_count) {

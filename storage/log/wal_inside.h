@@ -176,6 +176,7 @@ struct wal_sizes {
     uint64_t file_bytes;   /* of new files */
     uint64_t wanted_bytes; /* the size to change to; 0: none */
     bool refused;          /* the disk had no room for a change in this period */
+    bool has_settled;      /* a period has ended since the opening */
     uint32_t spare_count;  /* worth keeping */
     uint64_t owner_bytes;  /* rb_space_share.log_file_bytes, as last seen */
     uint64_t span_end_ns, span_bytes, span_batches;

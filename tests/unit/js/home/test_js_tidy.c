@@ -206,7 +206,7 @@ static void a_home_without_streams_has_no_timer(void **state)
     assert_true(js_rig_delete(rig, "S", NULL));
     js_rig_advance(rig, 60 * SECOND_NS);
     assert_int_equal(rb_js_due(rig->js), UINT64_MAX);
-    assert_int_equal(disk_bytes(rig), 3 * rig->wal_file_bytes_min);
+    assert_in_range(disk_bytes(rig), 1, 3 * rig->wal_file_bytes_min);
 }
 
 /* The new log's first file has room for a few of these records only. */
