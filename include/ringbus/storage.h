@@ -41,6 +41,7 @@
 /** Damaged places kept for their events; further ones are counted. */
 #define RB_WAL_DAMAGES_MAX 64
 #define RB_WAL_NAME_MAX 64
+#define RB_WAL_WAIT_NS UINT64_C(2000000)
 
 enum rb_wal_record_kind {
     RB_WAL_ENTRY = 1,        /* index = last + 1 */
@@ -61,8 +62,9 @@ struct rb_wal_record {
 
 /** One write, embedded in its owner. */
 struct rb_wal_write {
-    void *owner; /* these two are the caller's */
+    void *owner; /* these three are the caller's */
     uint32_t tag;
+    bool may_wait; /* see rb_wal_flush_awaited() */
     bool in_flight;
     enum rb_err err; /* these two are the log's */
     struct rb_wal_write *next;
@@ -169,7 +171,7 @@ struct rb_wal_ops {
     enum rb_err (*write)(struct rb_wal *log, struct rb_wal_write *write,
                          const struct rb_wal_record *record);
     enum rb_err (*read)(struct rb_wal *log, struct rb_wal_read *read);
-    void (*flush)(struct rb_wal *log);
+    void (*flush)(struct rb_wal *log, bool all);
     void (*complete)(struct rb_wal *log, struct rb_disk_op *op);
     uint32_t (*poll)(struct rb_wal *log, struct rb_wal_event **ret_events);
     uint64_t (*due)(struct rb_wal *log);
@@ -305,7 +307,13 @@ static inline uint32_t rb_wal_read_bytes(uint32_t body_bytes)
  * turn. */
 static inline void rb_wal_flush(struct rb_wal *log)
 {
-    log->ops->flush(log);
+    log->ops->flush(log, true);
+}
+
+/** The same, but if all queued writes `may_wait`, they wait up to RB_WAL_WAIT_NS for others to share their batch. */
+static inline void rb_wal_flush_awaited(struct rb_wal *log)
+{
+    log->ops->flush(log, false);
 }
 
 /** A completion of the disk whose op->owner is this log. */

@@ -331,10 +331,18 @@ bool rb_wal_submit(struct wal *w)
     return true;
 }
 
-static void wal_flush(struct rb_wal *log)
+static bool has_queued(const struct wal *w)
+{
+    return !w->stopped && w->open != NULL && w->open->record_count > 0;
+}
+
+static void wal_flush(struct rb_wal *log, bool all)
 {
     struct wal *w = wal_of(log);
-    if (!w->stopped && w->open != NULL && w->open->record_count > 0 &&
+    if (has_queued(w) && w->open->waits_ns != 0 && (all || rb_wal_now(w) >= w->open->waits_ns)) {
+        w->open->waits_ns = 0;
+    }
+    if (has_queued(w) && w->open->waits_ns == 0 &&
         (w->open->first != NULL || !w->carry_read.in_flight)) { /* carry.c, invariant 1 */
         (void)rb_wal_submit(w);
     }
@@ -538,6 +546,11 @@ enum rb_err rb_wal_put(struct wal *w, struct rb_wal_write *write,
     struct wal_record full = { *record, rb_wal_index_chain(w, record) };
     rb_wal_encode_record(batch->bytes + batch->used, w->log_seed, w->files[batch->slot].serial,
                          offset, &full);
+    if (write == NULL || !write->may_wait) {
+        batch->waits_ns = 0;
+    } else if (batch->record_count == 0) {
+        batch->waits_ns = rb_wal_now(w) + RB_WAL_WAIT_NS;
+    }
     batch->used += (uint32_t)bytes;
     batch->record_count++;
     rb_wal_index_apply(w, record, wal_place_of(batch->slot, offset, record->body.len));
@@ -632,7 +645,7 @@ static void close_step(struct wal *w)
         release(w);
     }
     if (w->phase == WAL_OPEN) {
-        if (!w->stopped && w->open != NULL && w->open->record_count > 0 && !rb_wal_submit(w)) {
+        if (has_queued(w) && !rb_wal_submit(w)) {
             return;
         }
         if (w->switches && w->flying_count == 0) {
@@ -781,6 +794,9 @@ static uint64_t wal_due(struct rb_wal *log)
         due = w->stuck_due_ns;
     }
     due = wal_min(due, rb_wal_sizes_due(w));
+    if (has_queued(w) && w->open->waits_ns != 0) {
+        return wal_min(due, w->open->waits_ns);
+    }
     if (w->flying_count == 0 && w->last_records > w->marked && !w->carry_read.in_flight &&
         (room_in_file(w) > 0 || w->next_ready)) {
         uint64_t seal = w->last_write_ns + w->options.seal_ns;

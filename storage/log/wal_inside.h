@@ -133,6 +133,7 @@ struct wal_batch {
     uint16_t slot;
     enum rb_err failure; /* of its last write, which is repeated; not for lack of room */
     uint64_t offset, sequence, oldest, started_ns;
+    uint64_t waits_ns;                 /* until then, if all its writes may wait; else 0 */
     struct rb_wal_write *first, *last; /* writes that wait for the batch */
     struct rb_disk_op op;
 };

@@ -168,6 +168,14 @@ void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq)
     note(consumer, RB_JS_RECORD_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
 }
 
+/* True if the next deliveries may depend on an ack that is not applied yet. */
+static bool awaits_acks(const struct rb_js_consumer *consumer)
+{
+    const int64_t max = consumer->config->max_ack_pending;
+    return consumer->inside->order != NULL ||
+           (max > 0 && 2 * rb_js_consumer_unacked(consumer) >= (uint64_t)max);
+}
+
 /* Proposes a command whose text is head, numbers and body; `kind` is for DELIVERED only. */
 static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_t kind,
                            const uint64_t *numbers, uint32_t number_count, struct rb_slice body,
@@ -194,6 +202,7 @@ static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_
     }
     struct rb_command command = rb_js_consumer_command(consumer, type);
     command.text = rb_slice_of(text, (size_t)(at - text));
+    command.may_wait = waiter == NULL && kind == KIND_RUNS && !awaits_acks(consumer);
     enum rb_err err = rb_js_stream_propose(consumer->stream, &command, waiter);
     if (text != small) {
         rb_free(budget, text, cap);

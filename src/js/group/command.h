@@ -97,6 +97,7 @@ struct rb_command {
     uint8_t type, flags;
     /* Its messages count as in a store in memory, also in files. The group sets it; release 0.3.0 refuses it. */
     bool as_memory;
+    bool may_wait; /* no client waits for it to be applied; not encoded */
     uint64_t time_ns, seq, value;
     struct rb_slice name, subject, text;
     uint32_t header_len; /* of text when type is PUBLISH */

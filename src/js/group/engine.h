@@ -37,6 +37,7 @@ struct rb_js_entry {
     uint8_t type;
     uint8_t holds;        /* enum rb_js_hold */
     bool own;             /* proposed here, and counted in pending_count */
+    bool may_wait;        /* rb_command.may_wait */
     bool commit_on_write; /* the engine needs no confirmation but that of the disk */
     uint8_t body[];       /* the command, then the reply subject */
 };
@@ -149,7 +150,7 @@ static inline struct rb_js_entry *group_new_entry(struct rb_js_group *group, uin
     entry->bytes = (uint32_t)bytes;
     entry->type = type;
     entry->holds = 0;
-    entry->own = entry->commit_on_write = false;
+    entry->own = entry->may_wait = entry->commit_on_write = false;
     return entry;
 }
 

@@ -12,7 +12,9 @@ static enum rb_err send_first(struct rb_js_group *group, uint64_t now_ns)
 {
     struct rb_js_entry *entry = group->unsent;
     enum rb_err err = RB_ERR_MISSING;
-    entry->write = (struct rb_wal_write){ .owner = entry, .tag = RB_JS_WRITE_ENTRY };
+    entry->write = (struct rb_wal_write){ .owner = entry,
+                                          .tag = RB_JS_WRITE_ENTRY,
+                                          .may_wait = entry->may_wait };
     if (group->held || group_queue_waits(group)) {
         err = RB_ERR_FULL;
     } else if (group->stage != NULL && entry->staged != NULL) {

@@ -351,7 +351,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_checkpoint_wake(js);
     rb_msgstore_home_flush(js->store_home);
     if (!js->log_closed && !js->log_closing) {
-        rb_wal_flush(js->log);
+        (rb_list_empty(&js->barriers) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
     }
     return worked;
 }

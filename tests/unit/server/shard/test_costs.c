@@ -345,7 +345,7 @@ static void with_a_stream(void **state)
             consumer);
         (void)await(w, client, "\"created\"");
         expect_counts(w, "acknowledged publish", publish, (struct counts){ 2, 2, 6, 1 });
-        expect_counts(w, "fetch and ack", fetch, (struct counts){ 3, 3, 10, 2 });
+        expect_counts(w, "fetch and ack", fetch, (struct counts){ 3, 3, 7, 1 });
         end(w);
     }
 }

@@ -225,6 +225,40 @@ static void no_acknowledgement_before_the_write(void **state)
     assert_int_equal(f->rig.written_count, accepted);
 }
 
+static void writes_that_may_wait_share_a_batch(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_wal *log = f->rig.log;
+    struct rb_wal_write writes[5] = { { .may_wait = true },
+                                      { .may_wait = true },
+                                      { .may_wait = true },
+                                      { 0 },
+                                      { .may_wait = true } };
+    append_some(f, 2, 1, 1, 128);
+    while (rig_turn(&f->rig)) {
+    }
+    const uint64_t batches = stats_of(f).batches, due_ns = f->rig.now_ns + RB_WAL_WAIT_NS;
+    for (uint32_t i = 0; i < 2; i++) {
+        assert_int_equal(rb_wal_append(log, &writes[i], 1, 1, i + 1, 3, RB_S("ack")), RB_OK);
+        rb_wal_flush_awaited(log);
+        assert_int_equal(stats_of(f).batches, batches);
+        assert_int_equal(rb_wal_due(log), due_ns); /* a later write does not put it off */
+        f->rig.now_ns += RB_WAL_WAIT_NS / 2;
+    }
+    rb_wal_flush_awaited(log);
+    assert_int_equal(stats_of(f).batches, batches + 1);
+
+    for (uint32_t i = 2; i < 4; i++) {
+        assert_int_equal(rb_wal_append(log, &writes[i], 1, 1, i + 1, 3, RB_S("job")), RB_OK);
+        rb_wal_flush_awaited(log);
+        assert_int_equal(stats_of(f).batches, batches + (writes[i].may_wait ? 1 : 2));
+    }
+    assert_int_equal(rb_wal_append(log, &writes[4], 1, 1, 5, 3, RB_S("ack")), RB_OK);
+    rb_wal_flush(log);
+    assert_int_equal(stats_of(f).batches, batches + 3);
+    rig_settle(&f->rig);
+}
+
 static uint32_t order_next;
 
 static void in_order(struct rig *rig, struct rb_wal_write *write, enum rb_err err)
@@ -373,6 +407,7 @@ int main(void)
         WITH(terms_are_known_without_reading),
         WITH(the_newest_state_counts),
         WITH(no_acknowledgement_before_the_write),
+        WITH(writes_that_may_wait_share_a_batch),
         WITH(acknowledgements_come_in_order),
         WITH(a_failed_write_stops_the_log),
         WITH(options_are_checked),
