@@ -4,7 +4,7 @@
  *   inbound:   AWAITS_INFO --INFO------------------------------------------------^
  *
  * 1. Messages flow from the side that dialled, interest towards it.
- * 2. The shard that dials a cluster is the only source of its interest on all shards. It withdraws
+ * 2. The shard that dials a cluster is the only source of its interest in the interest tables. It withdraws
  *    that interest when the connection is lost, and dials again only afterwards.
  */
 #pragma once

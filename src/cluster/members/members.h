@@ -2,7 +2,7 @@
  * shard of each route to them.
  *
  *   FREE --first route registered--> PRESENT --a route lost, or renewed--> LEAVING
- *    ^----------------every shard removed its interest------------------------'
+ *    ^------------------------its interest is removed-------------------------'
  *
  * 1. A peer has a number below RB_PEERS_MAX from its first route on. When a route that accounts
  *    share is lost, all end, and the number is given out again only when no interest table has

@@ -1,6 +1,6 @@
 /* routes.h - one shard's routes to other servers, and the interest and messages on them.
  *
- * A peer is a destination like another shard: every shard's sublists have the interest of each peer;
+ * A peer is a destination like another shard: the accounts' interest tables have the interest of each peer;
  * a message for one goes to the shard that has the peer's route, and is written there. Messages from
  * a peer reach this node's clients only.
  */

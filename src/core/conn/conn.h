@@ -355,7 +355,7 @@ RB_MUST_CHECK enum rb_err rb_conn_subscribe(struct rb_conn *conn, const struct r
 /** Adds interest of a leaf node, whose `subs` are found by subject and queue. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_conn_subscribe_leaf(struct rb_conn *conn, struct rb_slice subject,
                                                  struct rb_slice queue, uint32_t weight);
-/** Removes a subscription and tells the other shards. */
+/** Removes a subscription, also from the account's interest table. */
 void rb_conn_unsubscribe(struct rb_conn *conn, struct rb_sub *sub);
 /** Returns the client id of an MQTT client; empty for others. */
 static inline struct rb_slice rb_conn_mqtt_id(const struct rb_conn *conn)

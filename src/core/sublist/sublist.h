@@ -56,7 +56,7 @@ struct rb_match {
     struct rb_dests remote; /* with a plain subscription that matches */
 };
 
-/** Effect of a change on the other shards: tell them when `tell` is set. */
+/** Effect of a change on the account's interest table, which changes only if `tell` is set. */
 struct rb_interest_change {
     bool tell;       /* plain: first came or last went; queue: the weight changed */
     uint32_t weight; /* local members now (plain: 1 or 0) */

@@ -1,7 +1,7 @@
 /* tidy.c - frees the disk space that a home's streams would keep until many more writes had come.
  *
  *   every ROUND_NS:  seen --> unseen --its store wastes space, or the log is long--> working --> seen
- *   working:         the store compacts (rb_msgstore_tidy) --> two checkpoints --> files and entries go
+ *   working:         the store compacts (rb_msgtidy) --> two checkpoints --> files and entries go
  *
  * 1. The homes of a server together may keep SLACK_BYTES in their stores, and as much in older files of
  *    their logs. A log may also keep a quarter of what its stores have, from which followers catch up.
