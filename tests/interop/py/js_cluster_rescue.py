@@ -148,6 +148,7 @@ def returning(binary):
         expect(rescue_meta(c, 2, 2) == "n2", "the server that is behind leads")
         expect(rescue_stream(c, "S") == "n2", "the replica that is behind leads")
         refused(c.ask("STREAM.RESCUE.GONE"), "no server that is online has a replica")
+        until("a leader", lambda: c.done("STREAM.INFO.KEPT")["cluster"].get("leader"))
         refused(c.ask("STREAM.RESCUE.KEPT"), "has a leader")
         c.fill("S", 5, 21)
         c.settled("S", 2)

@@ -773,6 +773,12 @@ static void only_copy_and_a_second_large_snapshot(void **state)
     struct server *const away = only_copy_in_a_log(w);
     server_start(away);
     await_snapshot(w, away);
+    const struct rb_js *const sender = servers_stream_leader(&w->all, "S")->rig.js;
+    for (uint32_t ms = 0; !rb_list_empty(&sender->snapshots->sendings);
+         ms++) { /* its view keeps the log */
+        assert_true(ms < 100);
+        servers_run(&w->all);
+    }
     cut(w, away, true);
     servers_run_for(&w->all, 12000);
     publish(w, 3 * MESSAGES + 1);
