@@ -218,6 +218,7 @@ void rb_js_api_close(struct rb_js_account *account)
         stop_listening(api);
         rb_js_deferred_end(account);
         rb_wheel_disarm(&account->js->wheel, &api->following.timer);
+        rb_js_meta_wait_end(&api->resting);
         rb_js_purges_end(api);
         rb_js_directs_close(api);
         rb_out_deinit(&api->scratch);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "js/api/api.h"
+#include "js/meta/meta.h"
 #include "js/request/request.h"
 
 /** Member of all requests for lists (embedded in Go). */
@@ -17,6 +18,8 @@ struct rb_js_api {
     uint32_t get_count;
     /* follow.c: looks at replicas; the one looked at last, if there were more */
     struct rb_js_api_timed following;
+    struct rb_js_meta_wait resting; /* while all groups are quiet */
+    bool follows_mirror;
     uint8_t followed[RB_JS_NAME_MAX], followed_len;
     uint64_t followed_turns; /* of the home's groups, at the last look */
     uint32_t calm_rounds;    /* begun since that number changed */

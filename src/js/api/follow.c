@@ -110,16 +110,23 @@ static void look(struct rb_js_api_timed *timed)
 {
     struct rb_js_api *api = RB_CONTAINER(timed, struct rb_js_api, following);
     struct rb_js *js = api->account->js;
-    rb_wheel_arm(&js->wheel, &api->following.timer, js->now_ns + LOOK_NS);
-    if (is_calm(api)) {
+    const bool calm = is_calm(api);
+    if (calm && !api->follows_mirror) { /* a mirror's origin may be in another home */
+        rb_js_meta_wait(js, &api->resting, &api->following.timer, LOOK_NS);
         return;
     }
+    rb_wheel_arm(&js->wheel, &api->following.timer, js->now_ns + LOOK_NS);
+    if (calm) {
+        return;
+    }
+    api->follows_mirror &= api->followed_len > 0;
     struct rb_slice last = rb_slice_of(api->followed, api->followed_len);
     struct rb_js_stream *stream = rb_js_stream_after(api->account, last);
     uint32_t advisories = ADVISORIES_MAX;
     for (uint32_t i = 0; i < LOOKS_MAX && stream != NULL; i++) {
         rb_steps_take(1);
         look_at(stream, &advisories);
+        api->follows_mirror |= stream->config != NULL && stream->config->mirror != NULL;
         last = stream->name;
         struct rb_list *next = stream->link.next;
         stream =
@@ -133,6 +140,7 @@ void rb_js_follow(struct rb_js_api *api)
 {
     struct rb_js *js = api->account->js;
     if (rb_js_in_cluster(js) && !rb_timer_armed(&api->following.timer)) {
+        rb_js_meta_wait_end(&api->resting);
         rb_timer_init(&api->following.timer, RB_JS_TIMER_API);
         api->following.fired = look;
         rb_wheel_arm(&js->wheel, &api->following.timer, js->now_ns + LOOK_NS);

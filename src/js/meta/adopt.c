@@ -256,3 +256,13 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
         }
     }
 }
+
+/* A home with replicas has turns often enough (replica/relay_home.c). */
+uint64_t rb_js_adopt_due(const struct rb_js_meta *meta)
+{
+    const struct rb_js_home_facts *facts = &meta->ticks.facts;
+    const bool needs_timer = meta->adopts.account != NULL || meta->js->awaits_records ||
+                             (facts->streams > 0 && facts->replicas == 0) ||
+                             meta->js->now_ns < meta->ticks.until_ns;
+    return meta->current && needs_timer ? meta->adopts.due_ns : UINT64_MAX;
+}

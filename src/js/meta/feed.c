@@ -1,7 +1,7 @@
 /* feed.c - where the homes of a server tell each other about the meta group.
  *
- * 1. All that home 0 posts is in one list; each home stands somewhere in it. What all have passed is
- *    freed.
+ * 1. All that home 0 posts is in one list; each home stands at the next item for it, and is woken for no other.
+ *    What all have passed is freed.
  * 2. Records wait in the stream while too many are in the list. The rest is short, and always posted.
  * 3. Every shard looks here in every turn. It loads an atomic to learn whether there is news, and takes the
  *    lock only if so. */
@@ -19,12 +19,11 @@
 struct item {
     struct item *next;
     struct rb_js_posted posted;
-    uint32_t left; /* homes that have not passed it */
+    uint64_t left; /* homes that have yet to take it, as bits */
     uint8_t text[];
 };
 
 struct home {
-    bool joined;
     struct item *_Atomic next;
     struct rb_js_home_facts facts;
 };
@@ -33,12 +32,13 @@ struct rb_js_feed {
     struct rb_js_feed_options options;
     pthread_mutex_t lock; /* over all below */
     struct item *first, *last;
-    uint64_t bytes; /* of records in the list */
-    uint32_t joined;
+    uint64_t bytes;  /* of records in the list */
+    uint64_t joined; /* homes, as bits */
     bool posted;
     _Atomic bool wants_all, has_proposals, outdated;
     _Atomic uint64_t unwoken; /* homes for which something was posted, as bits */
     _Atomic uint64_t version; /* of `view` */
+    _Atomic uint64_t record_count;
     struct home homes[RB_SHARDS_MAX];
     struct rb_list proposals;
     char tags[RB_JS_TAGS_MAX];
@@ -101,32 +101,33 @@ void rb_js_feed_destroy(struct rb_js_feed *feed)
 
 void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home)
 {
-    rb_assert(home < feed->options.home_count && !feed->homes[home].joined);
+    rb_assert(home < feed->options.home_count && (feed->joined >> home & 1) == 0);
     (void)pthread_mutex_lock(&feed->lock);
-    feed->homes[home].joined = true;
-    feed->joined++;
+    feed->joined |= UINT64_C(1) << home;
     feed->wants_all = feed->posted;
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
-static void pass(struct home *home)
+static void pass(struct rb_js_feed *feed, uint32_t home)
 {
-    struct item *item = home->next;
-    item->left--;
-    home->next = item->next;
+    struct item *item = feed->homes[home].next;
+    item->left &= ~(UINT64_C(1) << home);
+    while (item != NULL && (item->left >> home & 1) == 0) {
+        item = item->next;
+    }
+    feed->homes[home].next = item;
 }
 
 void rb_js_feed_leave(struct rb_js_feed *feed, uint32_t home)
 {
     (void)pthread_mutex_lock(&feed->lock);
     while (feed->homes[home].next != NULL) {
-        pass(&feed->homes[home]);
+        pass(feed, home);
     }
     free_passed(feed);
-    feed->homes[home].joined = false;
     feed->homes[home].facts = (struct rb_js_home_facts){ .incarnation = 0 };
-    feed->joined--;
-    feed->posted = feed->posted && feed->joined > 0;
+    feed->joined &= ~(UINT64_C(1) << home);
+    feed->posted = feed->posted && feed->joined != 0;
     (void)pthread_mutex_unlock(&feed->lock);
 }
 
@@ -137,18 +138,18 @@ bool rb_js_feed_wants_all(struct rb_js_feed *feed)
 
 static void add(struct rb_js_feed *feed, struct item *item)
 {
-    item->left = feed->joined;
+    item->left = feed->joined & item->posted.homes;
     *(feed->last == NULL ? &feed->first : &feed->last->next) = item;
     feed->last = item;
     feed->bytes += item->posted.body.len;
     feed->posted = true;
-    for (uint32_t i = 0; i < feed->options.home_count; i++) {
-        struct home *home = &feed->homes[i];
-        if (home->joined) {
-            home->next = home->next == NULL ? item : home->next;
-            feed->unwoken |= UINT64_C(1) << i;
-        }
+    feed->record_count += item->posted.kind == RB_JS_POSTED_RECORD;
+    feed->unwoken |= item->left;
+    for (uint64_t homes = item->left; homes != 0; homes &= homes - 1) {
+        struct home *home = &feed->homes[__builtin_ctzll(homes)];
+        home->next = home->next == NULL ? item : home->next;
     }
+    free_passed(feed); /* it may be for no home that has joined */
 }
 
 /* Copies both slices to `text`, and lets them point there. */
@@ -186,12 +187,8 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
 
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted)
 {
-    struct home *own = &feed->homes[home];
-    const struct item *item; /* it stays, since this home has not passed it */
-    while ((item = own->next) != NULL && item->posted.home != RB_JS_ALL_HOMES &&
-           item->posted.home != home) {
-        rb_js_feed_took(feed, home);
-    }
+    const struct item *item =
+        feed->homes[home].next; /* it stays, since this home has not passed it */
     if (item != NULL) {
         *ret_posted = item->posted;
     }
@@ -201,9 +198,14 @@ bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted
 void rb_js_feed_took(struct rb_js_feed *feed, uint32_t home)
 {
     (void)pthread_mutex_lock(&feed->lock);
-    pass(&feed->homes[home]);
+    pass(feed, home);
     free_passed(feed);
     (void)pthread_mutex_unlock(&feed->lock);
+}
+
+uint64_t rb_js_feed_record_count(const struct rb_js_feed *feed)
+{
+    return feed->record_count;
 }
 
 void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller)
@@ -380,9 +382,17 @@ void rb_js_feed_set_servers(struct rb_js_feed *feed, struct rb_js_view *view, ui
         struct rb_js_server *server = &view->items[i];
         keep_counts(rb_js_server_numbered(&feed->view.servers, server->number), server, now_ns);
     }
+    feed->unwoken |= view->gone.version != feed->view.gone.version ? feed->joined : 0;
     copy_servers(&feed->view, view);
     view->version = ++feed->version;
     (void)pthread_mutex_unlock(&feed->lock);
+}
+
+/* True if also a home without work has to act. */
+static bool concerns_all(const struct rb_js_meta_status *a, const struct rb_js_meta_status *b)
+{
+    return a->cluster != b->cluster || a->removed != b->removed || a->set_aside != b->set_aside ||
+           a->raised != b->raised || a->doubted != b->doubted;
 }
 
 void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
@@ -392,6 +402,7 @@ void rb_js_feed_set_status(struct rb_js_feed *feed, struct rb_js_view *view,
     size_t len = offsetof(struct rb_js_meta_status, lacking) + sizeof(status->lacking);
     if (!rb_slice_equal(rb_slice_of(status, len), rb_slice_of(&view->status, len))) {
         (void)pthread_mutex_lock(&feed->lock);
+        feed->unwoken |= concerns_all(status, &feed->view.status) ? feed->joined : 0;
         view->status = feed->view.status = *status;
         feed->version++;
         (void)pthread_mutex_unlock(&feed->lock);

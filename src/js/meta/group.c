@@ -138,7 +138,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
 static bool begin_pass(struct rb_js_meta *meta)
 {
     struct rb_js_meta_group *group = &meta->group;
-    struct rb_js_posted posted = { .kind = RB_JS_POSTED_BEGIN, .home = RB_JS_ALL_HOMES };
+    struct rb_js_posted posted = { .kind = RB_JS_POSTED_BEGIN, .homes = RB_JS_ALL_HOMES };
     if (!rb_js_feed_post(meta->feed, &posted)) {
         return false;
     }
@@ -152,7 +152,7 @@ static bool begin_pass(struct rb_js_meta *meta)
 
 static bool post_gap(struct rb_js_meta *meta)
 {
-    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_GAP, .home = RB_JS_ALL_HOMES };
+    const struct rb_js_posted posted = { .kind = RB_JS_POSTED_GAP, .homes = RB_JS_ALL_HOMES };
     return rb_js_feed_post(meta->feed, &posted);
 }
 
@@ -184,15 +184,15 @@ static enum rb_err post_record(struct rb_js_meta *meta, struct rb_js_stream *str
         return RB_OK;
     }
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_RECORD,
-                                   .home = RB_JS_ALL_HOMES,
                                    .number = seq,
                                    .subject = message.subject,
                                    .body = message.payload,
                                    .time_ns = message.time_ns };
-    return rb_js_record_locate(meta->js, posted.subject, posted.body, &posted.location) &&
-                   rb_js_feed_post(meta->feed, &posted)
-               ? RB_OK
-               : RB_ERR_BUSY;
+    if (!rb_js_record_locate(meta->js, posted.subject, posted.body, &posted.location)) {
+        return RB_ERR_BUSY;
+    }
+    posted.homes = rb_js_record_homes(meta->js, posted.subject, posted.location);
+    return rb_js_feed_post(meta->feed, &posted) ? RB_OK : RB_ERR_BUSY;
 }
 
 /* True when the feed has all records. */
@@ -216,7 +216,7 @@ static bool post_records(struct rb_js_meta *meta, struct rb_js_stream *stream, b
         *worked = true;
     }
     if (group->passing) {
-        struct rb_js_posted posted = { .kind = RB_JS_POSTED_END, .home = RB_JS_ALL_HOMES };
+        struct rb_js_posted posted = { .kind = RB_JS_POSTED_END, .homes = RB_JS_ALL_HOMES };
         group->passing = !post_doubt(meta, stream) || !rb_js_feed_post(meta->feed, &posted);
         *worked = true;
     }
@@ -292,7 +292,7 @@ static void tell_current(struct rb_js_meta *meta, const struct rb_js_stream *str
     }
     struct rb_js_group_status status = rb_js_group_status(&stream->group);
     struct rb_js_posted posted = { .kind = RB_JS_POSTED_CURRENT,
-                                   .home = RB_JS_ALL_HOMES,
+                                   .homes = RB_JS_ALL_HOMES,
                                    .number = meta->group.posted,
                                    .restored = rb_js_peers_is_outdated(meta->js->peers) };
     if (status.leads || has_all(meta, status.term, meta->group.posted)) {
@@ -309,7 +309,7 @@ static void tell_lead(struct rb_js_meta *meta, const struct rb_js_stream *stream
         status = rb_js_group_status(&stream->group);
     }
     uint64_t term = status.leads ? status.term : 0;
-    struct rb_js_posted posted = { .kind = RB_JS_POSTED_LEAD, .home = RB_JS_ALL_HOMES };
+    struct rb_js_posted posted = { .kind = RB_JS_POSTED_LEAD, .homes = RB_JS_ALL_HOMES };
     if (group->told_term != 0 && group->told_term != term && rb_js_feed_post(meta->feed, &posted)) {
         group->told_term = 0;
     }
@@ -399,7 +399,7 @@ static void end_proposals(struct rb_js_meta *meta)
         struct rb_js_proposed *proposed = RB_CONTAINER(at, struct rb_js_proposed, link);
         next = at->next;
         struct rb_js_posted posted = { .kind = RB_JS_POSTED_RESULT,
-                                       .home = proposed->home,
+                                       .homes = UINT64_C(1) << proposed->home,
                                        .number = proposed->number,
                                        .err = proposed->err };
         if (proposed->ended && proposed->seq <= group->posted && !group->passing &&

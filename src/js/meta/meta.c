@@ -17,7 +17,6 @@
 #define TAKEN_MAX 16u /* records per turn: each takes some 20 us */
 #define RETRY_NS UINT64_C(100000000)
 #define ANSWER_MIN_NS UINT64_C(1000000000) /* left for the leader; else it gets its whole time */
-#define TICK_NS UINT64_C(1000000000)
 
 /* ---- assignments ---- */
 
@@ -205,14 +204,9 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
     uint8_t names[RB_JS_RECORD_SUBJECT_MAX];
     struct rb_slice account_name, stream_name;
     struct rb_arena *arena;
-    meta->records_seen++;
     if (!rb_js_record_names(record->subject, names, &account_name, &stream_name)) {
         rb_log_err(meta->js->text_log, "JetStream: record %llu of the meta group names no stream",
                    (unsigned long long)record->number);
-        return true;
-    }
-    if (rb_js_account_home(meta->js->homes, account_name) != meta->home &&
-        (record->location == NULL || is_elsewhere(meta, record))) {
         return true;
     }
     struct rb_js_account *account = rb_js_account_named(meta->js, account_name);
@@ -306,6 +300,7 @@ static bool take_posted(struct rb_js_meta *meta)
     struct rb_js_posted posted;
     uint32_t count = 0;
     if (!meta->open || meta->js->now_ns < meta->retry_ns) {
+        meta->more = false;
         return false;
     }
     meta->retry_ns = 0;
@@ -329,7 +324,7 @@ bool rb_js_meta_lags(struct rb_js *js)
 
 uint64_t rb_js_meta_records_seen(const struct rb_js *js)
 {
-    return js->meta->records_seen;
+    return rb_js_feed_record_count(js->meta->feed);
 }
 
 /* Assignments that came before all records were there; some in each turn. */
@@ -465,7 +460,18 @@ void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal,
     }
 }
 
-/* The home's heartbeat brings a turn often enough. */
+static uint64_t pending_due(const struct rb_js_meta *meta)
+{
+    uint64_t due = UINT64_MAX;
+    RB_LIST_EACH (const struct rb_js_pending, pending, &meta->pending, link) {
+        const uint64_t at_ns = pending->held_ns != 0 ? pending->held_ns
+                               : pending->decided    ? pending->until_ns
+                                                     : UINT64_MAX;
+        due = at_ns < due ? at_ns : due;
+    }
+    return due;
+}
+
 static void look_at_pending(struct rb_js_meta *meta)
 {
     uint64_t now_ns = meta->js->now_ns;
@@ -538,6 +544,7 @@ enum rb_err rb_js_meta_create(struct rb_js *js)
     rb_list_init(&meta->pending);
     rb_list_init(&meta->untold);
     rb_list_init(&meta->drops);
+    rb_list_init(&meta->ticks.waits);
     rb_list_init(&meta->rounds.assignments);
     js->notes.take[RB_JS_NOTE_META] = take_note;
     rb_js_meta_group_init(meta);
@@ -560,6 +567,7 @@ void rb_js_meta_open(struct rb_js *js)
 {
     if (js->meta != NULL) {
         js->meta->open = true;
+        js->meta->more = true; /* the feed has woken it before */
     }
 }
 
@@ -568,16 +576,6 @@ void rb_js_meta_reloaded(struct rb_js *js)
     if (js->meta != NULL && js->meta->form != NULL) {
         js->meta->form->due_ns = 0;
     }
-}
-
-static uint32_t count_streams(const struct rb_js *js)
-{
-    uint32_t count = 0;
-    for (const struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
-        const struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        count += account->hidden ? 0 : account->stream_count;
-    }
-    return count;
 }
 
 /* The other homes of the server learn the cluster's number from home 0. */
@@ -594,35 +592,11 @@ static void look_at_cluster(struct rb_js_meta *meta)
         return;
     }
     if (own->cluster == 0 || rb_js_rescued_from(cluster, own->cluster) ||
-        (cluster != own->cluster && count_streams(meta->js) == 0)) {
+        (cluster != own->cluster && rb_js_count_streams(meta->js) == 0)) {
         static const struct rb_raft_members unknown;
         rb_js_identity_join(meta, cluster, &unknown);
     } else if (meta->view.status.set_aside) {
         rb_js_identity_set_aside(meta);
-    }
-}
-
-/* What the server tells others of this home. */
-static void tick(struct rb_js_meta *meta)
-{
-    struct rb_js *js = meta->js;
-    struct rb_js_peers_stats stats;
-    meta->tick_ns = js->now_ns + TICK_NS;
-    rb_js_peers_stats(js->peers, &stats);
-    uint32_t hidden = js->hidden == NULL ? 0 : js->hidden->stream_count;
-    struct rb_js_home_facts facts = { .incarnation = js->incarnation,
-                                      .replicas = stats.groups - hidden,
-                                      .streams = count_streams(js),
-                                      .incomplete =
-                                          rb_js_peers_incomplete(js->peers, meta->identity.cluster),
-                                      .replaced = meta->rounds.replaced,
-                                      .outdated = rb_js_peers_is_outdated(js->peers) };
-    rb_js_feed_set_home(meta->feed, meta->home, &facts);
-    rb_js_drops_report(meta);
-    if (meta->view.status.removed) {
-        rb_js_give_leads_away(meta);
-    } else if (rb_js_meta_leads(js)) {
-        rb_js_replace_replicas(meta);
     }
 }
 
@@ -649,21 +623,28 @@ bool rb_js_meta_turn(struct rb_js *js)
     if (meta->identity.set_aside) {
         return rb_js_rescue_stand_aside(meta);
     }
-    if (js->now_ns >= meta->tick_ns) {
-        tick(meta);
-    }
+    rb_js_ticks_turn(meta);
     if (meta->home == 0) {
         rb_js_clone_turn(meta);
         worked |= rb_js_meta_form_turn(meta);
         worked |= rb_js_meta_group_turn(meta);
         rb_js_feed_wake(meta->feed, 0);
     }
-    worked |= take_posted(meta);
-    worked |= tell_untold(meta);
+    bool took = take_posted(meta);
+    took |= tell_untold(meta);
     look_at_pending(meta);
     rb_js_adopt_turn(meta);
     rb_js_remote_usage_turn(meta);
-    return rb_js_assign_turn(js) || worked;
+    took |= rb_js_assign_turn(js);
+    if (took) {
+        rb_js_ticks_stir(meta);
+    }
+    return took || worked;
+}
+
+static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
 }
 
 uint64_t rb_js_meta_due(const struct rb_js *js)
@@ -672,22 +653,20 @@ uint64_t rb_js_meta_due(const struct rb_js *js)
     if (meta == NULL || !js->ready_to_serve || js->closing || js->failed) {
         return UINT64_MAX;
     }
-    if (meta->identity.set_aside) {
-        return meta->rescue.more    ? js->now_ns
-               : meta->form != NULL ? meta->form->due_ns
-                                    : UINT64_MAX;
+    const struct rb_js_identity *own = &meta->identity;
+    uint64_t due = own->phase == RB_JS_IDENTITY_WRITES && !own->in_flight && !own->failed
+                       ? js->now_ns + RETRY_NS
+                       : UINT64_MAX;
+    due = meta->form != NULL ? earlier(due, meta->form->due_ns) : due;
+    if (own->set_aside) {
+        return meta->rescue.more ? js->now_ns : due;
     }
-    uint64_t due = rb_js_assign_due(js);
-    due = meta->tick_ns < due ? meta->tick_ns : due;
-    if (meta->form != NULL) {
-        due = meta->form->due_ns < due ? meta->form->due_ns : due;
-        due = meta->group.due_ns < due ? meta->group.due_ns : due;
-    }
-    if (meta->current && meta->adopts.due_ns < due) {
-        due = meta->adopts.due_ns;
-    }
-    due = meta->retry_ns != 0 && meta->retry_ns < due ? meta->retry_ns : due;
-    return meta->more ? js->now_ns : due;
+    due = earlier(due, earlier(rb_js_assign_due(js), rb_js_ticks_due(meta)));
+    due = earlier(due, earlier(rb_js_adopt_due(meta), pending_due(meta)));
+    due = meta->form != NULL ? earlier(due, meta->group.due_ns) : due;
+    due = earlier(due, rb_js_remote_usage_due(meta));
+    due = meta->retry_ns != 0 ? earlier(due, meta->retry_ns) : due;
+    return meta->more || (meta->current && !rb_list_empty(&meta->untold)) ? js->now_ns : due;
 }
 
 void rb_js_meta_close(struct rb_js *js)

@@ -195,6 +195,17 @@ bool rb_js_meta_set_aside(const struct rb_js *js);
 bool rb_js_meta_lags(struct rb_js *js);
 /** Grows with each record, whichever home it is for. Likewise. */
 uint64_t rb_js_meta_records_seen(const struct rb_js *js);
+/** A timer of the home's wheel that rests while nothing happens to the home's groups and streams. Zeroed at first. */
+struct rb_js_meta_wait {
+    struct rb_list link;
+    struct rb_timer *timer; /* NULL: it does not wait */
+    uint64_t delay_ns;
+};
+/** Arms `timer` for `delay_ns` after the next record or turn of a group. Lends `wait` until then. Likewise. */
+void rb_js_meta_wait(struct rb_js *js, struct rb_js_meta_wait *wait, struct rb_timer *timer,
+                     uint64_t delay_ns);
+/** Harmless if it does not wait. */
+void rb_js_meta_wait_end(struct rb_js_meta_wait *wait);
 /** Forgets what other servers reported too long before `now_ns` of the account's usage; UINT64_MAX: all. */
 void rb_js_remote_usage_expire(struct rb_js_account *account, uint64_t now_ns);
 

@@ -5,6 +5,7 @@
  *   clone.c      home 0: whether another server runs with this name and store
  *   feed.c       between the homes of a server
  *   meta.c       each home: takes records from the feed, proposes
+ *   tick.c       each home: its work of each second, and when it rests from that
  *   adopt.c      each home: streams that the server had before it belonged to the cluster
  *   listed.c     each home: streams that the cluster has deleted and forgotten
  *   replace.c    each home of the server that leads: gives streams the replicas that they lack
@@ -31,7 +32,7 @@
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 
-#define RB_JS_ALL_HOMES UINT32_MAX
+#define RB_JS_ALL_HOMES UINT64_MAX
 /** Longest subject of a record: account and stream, each byte as up to three. */
 #define RB_JS_RECORD_SUBJECT_MAX 4096
 
@@ -52,7 +53,7 @@ enum rb_js_posted_kind {
 /** Something that home 0 tells the homes; they see all in one order. */
 struct rb_js_posted {
     enum rb_js_posted_kind kind;
-    uint32_t home; /* for this one; or RB_JS_ALL_HOMES */
+    uint64_t homes; /* for these, as bits */
     uint64_t number;
     enum rb_err err;
     struct rb_slice subject, body;
@@ -88,7 +89,9 @@ RB_MUST_CHECK bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_p
 /** The next one for this home; valid until rb_js_feed_took(). False: there is none. */
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted);
 void rb_js_feed_took(struct rb_js_feed *feed, uint32_t home);
-/** Wakes homes for which something was posted, but the one that calls. Call without a lock. */
+/** Of records that were posted, for whichever homes. */
+uint64_t rb_js_feed_record_count(const struct rb_js_feed *feed);
+/** Wakes homes for which something was posted or has changed, but the one that calls. Call without a lock. */
 void rb_js_feed_wake(struct rb_js_feed *feed, uint32_t caller);
 
 /** Copies `proposed` for home 0, and wakes it unless it is the caller. False: no memory. */
@@ -454,6 +457,7 @@ struct rb_js_adopts {
 };
 /** Once a turn. */
 void rb_js_adopt_turn(struct rb_js_meta *meta);
+uint64_t rb_js_adopt_due(const struct rb_js_meta *meta);
 /** The server `node` has a stream that was made at that time; for the home that validates. */
 void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t created_ns,
                       struct rb_slice config);
@@ -475,6 +479,22 @@ void rb_js_replace_unable(struct rb_js_assignment *assignment, uint64_t node);
 void rb_js_replace_replicas(struct rb_js_meta *meta);
 /** Once a second on a server that was removed: others lead its streams from now on. */
 void rb_js_give_leads_away(struct rb_js_meta *meta);
+
+/* ---- tick.c ---- */
+
+struct rb_js_ticks {
+    uint64_t next_ns;
+    uint64_t until_ns;    /* they go on until then without a reason */
+    uint64_t group_turns; /* rb_js_peers_group_turns() in the last turn */
+    struct rb_js_home_facts facts;
+    struct rb_list waits; /* struct rb_js_meta_wait */
+};
+/** The home has work that may change its streams. */
+void rb_js_ticks_stir(struct rb_js_meta *meta);
+void rb_js_ticks_turn(struct rb_js_meta *meta);
+uint64_t rb_js_ticks_due(const struct rb_js_meta *meta);
+/** Those of clients' accounts. */
+uint32_t rb_js_count_streams(const struct rb_js *js);
 
 /* ---- meta.c ---- */
 
@@ -506,7 +526,7 @@ struct rb_js_meta {
     uint32_t pass;         /* counts RB_JS_POSTED_BEGIN */
     uint32_t gap_pass;     /* the last one in which a record was missing; 0: all are here */
     uint64_t given_out;    /* index of the last record when the home became current */
-    uint64_t last_number, records_seen;
+    uint64_t last_number;
     struct rb_list pending; /* struct rb_js_pending */
     struct rb_js_identity identity;
     struct rb_js_name name;
@@ -517,8 +537,11 @@ struct rb_js_meta {
     struct rb_list
         drops; /* struct rb_js_assignment.drop: this server may have a replica that has to go */
     struct rb_js_rounds rounds; /* replace.c */
-    uint64_t tick_ns;           /* when it looks at those again, and counts its replicas */
-    uint64_t usage_ns;          /* when remote_usage.c looks at the accounts again */
+    struct rb_js_ticks ticks;
+    uint64_t usage_ns;  /* when remote_usage.c looks at the accounts again */
+    uint64_t usage_sum; /* of the server's bytes at the last look */
+    bool usage_counts;  /* some account with a limit has streams here */
+    bool usage_waits;   /* it repeats a report, or one may expire */
     struct rb_js_adopts adopts;
     struct rb_js_meta_group group; /* home 0 */
     struct rb_js_meta_members members;
@@ -551,8 +574,8 @@ void rb_js_report_send(struct rb_js_meta *meta, uint64_t node, enum rb_js_meta_n
 /** Takes a note RB_JS_META_USAGE. */
 void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
                              struct rb_slice rest);
-/** The home's heartbeat brings a turn often enough. */
 void rb_js_remote_usage_turn(struct rb_js_meta *meta);
+uint64_t rb_js_remote_usage_due(const struct rb_js_meta *meta);
 
 /* ---- check.c ---- */
 
@@ -575,6 +598,9 @@ static inline void check_assignment(const struct rb_js_assignment *assignment)
  */
 RB_MUST_CHECK bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject,
                                        struct rb_slice body, struct rb_js_location **ret_location);
+/** The homes that need a record, as bits: its account's, and that of `location`, which may be NULL. */
+uint64_t rb_js_record_homes(const struct rb_js *js, struct rb_slice subject,
+                            const struct rb_js_location *location);
 /** Writes the subject of a stream's record; its length, 0: too long. */
 size_t rb_js_record_subject(struct rb_slice account, struct rb_slice stream,
                             uint8_t out[RB_JS_RECORD_SUBJECT_MAX]);

@@ -130,3 +130,15 @@ bool rb_js_record_locate(struct rb_js *js, struct rb_slice subject, struct rb_sl
     rb_js_ledger_release(ledger);
     return !chooses || *ret_location != NULL;
 }
+
+uint64_t rb_js_record_homes(const struct rb_js *js, struct rb_slice subject,
+                            const struct rb_js_location *location)
+{
+    uint8_t names[RB_JS_RECORD_SUBJECT_MAX];
+    struct rb_slice account, stream;
+    if (!rb_js_record_names(subject, names, &account, &stream)) {
+        return 1; /* home 0 logs that */
+    }
+    return UINT64_C(1) << rb_js_account_home(js->homes, account) |
+           (location == NULL ? 0 : UINT64_C(1) << location->home);
+}

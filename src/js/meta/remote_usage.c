@@ -68,6 +68,7 @@ void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id fr
         account->remote_usage = usage;
     }
     usage->heard_ns = account->js->now_ns;
+    account->js->meta->usage_waits = true;
     set_bytes(account, usage, bytes);
 }
 
@@ -141,12 +142,26 @@ static void report(struct rb_js_meta *meta, struct rb_js_account *account)
     account->reported.at_ns = meta->js->now_ns;
 }
 
+/* Changes with the bytes of any account. */
+static uint64_t server_sum(const struct rb_js *js)
+{
+    return (uint64_t)js->shared->storage * 3 + (uint64_t)js->shared->memory;
+}
+
+uint64_t rb_js_remote_usage_due(const struct rb_js_meta *meta)
+{
+    const bool changed = meta->usage_counts && server_sum(meta->js) != meta->usage_sum;
+    return changed || meta->usage_waits ? meta->usage_ns : UINT64_MAX;
+}
+
 void rb_js_remote_usage_turn(struct rb_js_meta *meta)
 {
     const struct rb_js *js = meta->js;
     if (js->now_ns < meta->usage_ns) {
         return;
     }
+    meta->usage_counts = meta->usage_waits = false;
+    meta->usage_sum = server_sum(js);
     meta->usage_ns = js->now_ns + LOOK_NS;
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
@@ -158,5 +173,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
             (changed || js->now_ns >= account->reported.at_ns + REPEAT_NS)) {
             report(meta, account);
         }
+        meta->usage_counts |= limited && !account->hidden && account->stream_count > 0;
+        meta->usage_waits |= (limited && account->reported.some) || account->remote_usage != NULL;
     }
 }
