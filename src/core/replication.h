@@ -1,8 +1,8 @@
 /* replication.h - frames between the homes of different servers of a cluster, for consensus
  * (docs/internals/cluster.md).
  *
- * A home is a shard of a server. Each home has a replication link for each channel to each home that it exchanges
- * frames with, so that a heartbeat never waits behind entries, nor entries behind a snapshot. A link keeps
+ * A home is a shard of a server. While it sends frames to a server, it has a replication link to it for each
+ * channel, so that a heartbeat never waits behind entries, nor entries behind a snapshot. A link keeps
  * the order of its frames; frames may be lost when it breaks, never in the middle of a link that
  * goes on. src/cluster implements the replication links; src/js uses them.
  */
@@ -16,6 +16,9 @@
 
 /** Longest frame without its header. */
 #define RB_REPLICATION_FRAME_MAX (1u << 20)
+
+/** A link of another home than home 0 is closed when it has carried nothing for so long. */
+#define RB_REPLICATION_IDLE_NS UINT64_C(10000000000)
 
 enum rb_channel {
     RB_CHANNEL_VOTES, /* heartbeats, votes, and answers of all kinds */

@@ -9,7 +9,9 @@ enum rb_err rb_js_homes_create(const struct rb_js_homes_options *options,
     rb_assert(options->shard_count > 0 && options->shard_count <= options->home_count &&
               options->home_count <= RB_SHARDS_MAX);
     struct rb_js_homes *homes = calloc(1, sizeof(*homes));
-    if (homes == NULL) {
+    const struct rb_js_relay_options relay = { options->shard_count, options->wake, options->ctx };
+    if (homes == NULL || rb_js_relay_create(&relay, &homes->relay) != RB_OK) {
+        free(homes);
         return RB_ERR_MEMORY;
     }
     homes->options = *options;
@@ -29,6 +31,7 @@ void rb_js_homes_destroy(struct rb_js_homes *homes)
     for (uint32_t i = 0; i < homes->options.home_count; i++) {
         rb_js_inbox_deinit(&homes->inboxes[i]);
     }
+    rb_js_relay_destroy(homes->relay);
     rb_js_catalog_deinit(&homes->catalog);
     free(homes);
 }

@@ -48,6 +48,7 @@ struct rb_js_homes {
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     _Atomic bool takes_over;         /* the meta group may lack streams of that store */
     struct rb_js_server_logs logs;
+    struct rb_js_relay *relay;
 };
 
 /** RB_ERR_MEMORY. */

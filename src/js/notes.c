@@ -89,7 +89,13 @@ enum rb_err rb_js_note_send(struct rb_js *js, uint64_t node, uint64_t home_key,
     if (body.len >= RB_REPLICATION_FRAME_MAX) {
         return RB_ERR_LIMIT;
     }
-    enum rb_err err = waits_for(js, to) ? RB_ERR_FULL : send(js, to, (uint8_t)kind, body);
+    const bool waits = waits_for(js, to);
+    enum rb_err err =
+        waits ? RB_ERR_UNSUPPORTED : rb_js_peers_relay_note(js->peers, to, (uint8_t)kind, body);
+    if (err != RB_ERR_UNSUPPORTED) {
+        return err;
+    }
+    err = waits ? RB_ERR_FULL : send(js, to, (uint8_t)kind, body);
     return err == RB_ERR_FULL || err == RB_ERR_STALE ? keep(js, to, (uint8_t)kind, body) : err;
 }
 

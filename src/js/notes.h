@@ -2,7 +2,8 @@
  * and facts (docs/internals/meta.md).
  *
  * A note may be lost, when its link breaks or too much waits: whoever needs an answer asks again.
- * Notes from one home to another keep their order. What comes from another server is input. */
+ * Notes from one home to another keep their order, except just after that server has come.
+ * What comes from another server is input. */
 #pragma once
 
 #include "base/list.h"

@@ -143,7 +143,7 @@ enum rb_raft_event_kind {
     RB_RAFT_SNAPSHOT_READY, /* state as of `index`, whose entry had `term`, with `members`, is
                                complete and durable */
     RB_RAFT_WAKE,           /* ends the quiet: see above */
-    RB_RAFT_GONE,     /* the leader is gone, as far as this node knows: elect another one soon */
+    RB_RAFT_GONE, /* the leader is gone, as far as this node knows: it campaigns after `random` ns, at most a quarter of `election_ns` */
     RB_RAFT_CAMPAIGN, /* the leader's node is known to be gone: do not wait for the timer */
     RB_RAFT_RESIGN,   /* a leader becomes a follower, though nobody takes over */
 };
@@ -151,7 +151,7 @@ enum rb_raft_event_kind {
 struct rb_raft_event {
     enum rb_raft_event_kind kind;
     uint64_t now_ns; /* monotonic */
-    uint32_t random; /* any number: spreads elections */
+    uint32_t random; /* any number: the ns that an election waits longer, modulo their most */
     bool passive;    /* the member follows and votes, but does not campaign */
     const struct rb_raft_message *message;
     struct rb_raft_entry *entries;

@@ -36,11 +36,21 @@ void rb_replication_link_init(struct rb_link *link, struct rb_replicator *home,
     rb_list_append(&home->links, &link->conn.link_all);
 }
 
+/* The sender of an outbound link looks whether it is idle in between. */
+static void arm(struct rb_replication_link *self)
+{
+    const uint64_t ns = self->ping_ns - self->home->core->now_ns,
+                   idle_ns = RB_REPLICATION_IDLE_NS / 5;
+    const bool looks = self->link.dialer != NULL && self->home->core->options.shard_index != 0;
+    rb_link_arm(&self->link, looks && idle_ns < ns ? idle_ns : ns);
+}
+
 static void arm_ping(struct rb_replication_link *self)
 {
     uint64_t after_ns = self->home->core->settings->cluster->ping_interval_ns;
     bool sooner = self->source.channel == RB_CHANNEL_VOTES && after_ns > VOTES_PING_NS;
-    rb_link_arm(&self->link, sooner ? VOTES_PING_NS : after_ns);
+    self->ping_ns = self->home->core->now_ns + (sooner ? VOTES_PING_NS : after_ns);
+    arm(self);
 }
 
 void rb_replication_link_set_state(struct rb_replication_link *self,
@@ -144,6 +154,10 @@ struct rb_slice rb_replication_link_input(struct rb_link *link, struct rb_slice 
 void rb_replication_link_timer(struct rb_link *link)
 {
     struct rb_conn *conn = &link->conn;
+    if (conn->core->now_ns < rb_replication_link_of(link)->ping_ns) {
+        arm(rb_replication_link_of(link));
+        return;
+    }
     if (conn->pings_out + 1u > conn->core->settings->cluster->ping_max) {
         rb_conn_want_end(conn, RB_CLOSE_STALE, true);
         return;
@@ -157,7 +171,10 @@ void rb_replication_link_timer(struct rb_link *link)
 void rb_replication_link_end(struct rb_link *link)
 {
     if (link->kind == &rb_replication_inbound) {
-        rb_conn_log(&link->conn, RB_LOG_INF, "Connection for frames closed: %s - Remote: %s",
+        const bool was_idle = link->conn.end_reason == RB_CLOSE_CLIENT &&
+                              rb_replication_link_of(link)->source.home != 0;
+        rb_conn_log(&link->conn, was_idle ? RB_LOG_DBG : RB_LOG_INF,
+                    "Connection for frames closed: %s - Remote: %s",
                     rb_close_reason_text(link->conn.end_reason), link->peer_name);
     }
     rb_frame_reader_deinit(&rb_replication_link_of(link)->reader);

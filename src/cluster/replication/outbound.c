@@ -15,6 +15,7 @@
 #define PAUSE_NS (RB_SECOND_NS / 10)
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
 #define LASTED_NS (10 * RB_SECOND_NS)
+#define FIRST_IDLE_NS (600 * RB_SECOND_NS) /* home 0 carries frames of the others, too */
 /** Failures in a row before the log says so: the first may be due to a server that joins and does
  * not know this one yet. */
 #define LOG_FROM 4
@@ -26,7 +27,9 @@ static struct rb_sender *sender_of(const struct rb_dialer *dialer)
 
 static bool is_idle(const struct rb_sender *sender)
 {
-    return sender->home->core->now_ns - sender->used_ns >= RB_REPLICATION_IDLE_NS;
+    const struct rb_core *core = sender->home->core;
+    return core->now_ns - sender->used_ns >=
+           (core->options.shard_index == 0 ? FIRST_IDLE_NS : RB_REPLICATION_IDLE_NS);
 }
 
 /* Tells the user that the link has room, if it waits for that. */
@@ -120,7 +123,7 @@ static void fire_timer(struct rb_link *link)
 {
     if (rb_replication_link_of(link)->state != RB_REPLICATION_READY) {
         rb_conn_want_end(&link->conn, RB_CLOSE_AUTH_TIMEOUT, true);
-    } else if (is_idle(sender_of(link->dialer))) {
+    } else if (is_idle(sender_of(link->dialer)) && rb_conn_pending(&link->conn) == 0) {
         rb_conn_want_end(&link->conn, RB_CLOSE_CLIENT, false);
     } else {
         rb_replication_link_timer(link);

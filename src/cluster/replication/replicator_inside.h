@@ -11,9 +11,6 @@
 #include "cluster/replication/frame.h"
 #include "cluster/replication/replicator.h"
 
-/** A link over which nothing was sent for so long is closed. */
-#define RB_REPLICATION_IDLE_NS (600 * RB_SECOND_NS)
-
 /** The home that has sent a frame, and the link that the frame came by. */
 struct rb_frame_source {
     struct rb_member_ref ref;
@@ -61,6 +58,7 @@ struct rb_replication_link {
     struct rb_frame_reader reader;
     uint64_t sent_count; /* frames */
     uint64_t ready_ns;
+    uint64_t ping_ns; /* of its next PING */
 };
 
 static inline struct rb_replication_link *rb_replication_link_of(const struct rb_link *link)

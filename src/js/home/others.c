@@ -8,6 +8,7 @@
 #include "js/home/home_inside.h"
 #include "js/meta/assignment.h"
 #include "js/meta/meta.h"
+#include "js/replica/bundle.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 #include "js/snapshot/snapshots.h"
@@ -49,6 +50,8 @@ enum rb_err rb_js_others_begin(struct rb_js *js)
     options.env = js->env;
     options.text_log = js->text_log;
     options.snapshots = rb_js_snapshots_user(js);
+    options.notes = rb_js_replication_user(js);
+    options.relay = js->homes->relay;
     enum rb_err err = rb_js_peers_create(&options, &js->peers);
     return err == RB_OK ? rb_js_snapshots_create(js) : err;
 }
@@ -151,7 +154,7 @@ void rb_js_others_end(struct rb_js *js)
 static void take(void *ctx, struct rb_home_id from, enum rb_channel channel, struct rb_slice frame)
 {
     struct rb_js *js = ctx;
-    if (talks(js) && channel == RB_CHANNEL_NOTES) {
+    if (talks(js) && channel == RB_CHANNEL_NOTES && !rb_js_is_bundle(frame)) {
         rb_js_notes_take(js, from, frame);
     } else if (talks(js)) {
         struct rb_replication_user user = rb_js_peers_user(js->peers);
@@ -164,7 +167,8 @@ static void room(void *ctx, struct rb_home_id to, enum rb_channel channel)
     struct rb_js *js = ctx;
     if (talks(js) && channel == RB_CHANNEL_NOTES) {
         rb_js_notes_room(js, to);
-    } else if (talks(js)) {
+    }
+    if (talks(js)) {
         struct rb_replication_user user = rb_js_peers_user(js->peers);
         user.room(user.ctx, to, channel);
     }

@@ -605,6 +605,9 @@ void rb_js_meta_begin(struct rb_js *js)
     if (js->meta != NULL) {
         rb_js_feed_read(js->meta->feed, &js->meta->view);
     }
+    if (js->peers != NULL) {
+        rb_js_peers_awake(js->peers, js->now_ns);
+    }
 }
 
 bool rb_js_meta_turn(struct rb_js *js)

@@ -38,9 +38,10 @@ struct rb_js_frame {
     bool full;                                /* no space for what makes a stream larger */
     bool lame_duck;                           /* the sender wants no leads */
     bool cut_off;                             /* rb_js_peers_options.is_cut_off */
-    bool parts;     /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
-    bool trusts;    /* the sender accepts `unchecked` frames; 0.2.0 does not */
-    bool recent;    /* the sender is newer than 0.3.0: rb_js_replica_withholds() */
+    bool parts;  /* the sender knows RB_COMMAND_BATCH_PART; 0.2.0 does not */
+    bool trusts; /* the sender accepts `unchecked` frames; 0.2.0 does not */
+    bool
+        recent; /* the sender is newer than 0.3.0: rb_js_replica_withholds(), and it takes bundles */
     bool unchecked; /* only the link has a checksum of the payload */
     bool anew;      /* the sender knows that its log went back */
     /** A message that is longer than a frame comes in pieces, one after the other: `payload` is

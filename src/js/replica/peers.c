@@ -1,12 +1,7 @@
-/* peers.c - the home that has the groups: its turn, its heartbeat, and what it knows of other homes.
+/* peers.c - the home that has the groups: its turn, and what it knows of other homes.
  *
  * 1. Groups with work are in `ready`. A turn runs each once, then sends one frame per home and channel.
- * 2. A quiet group has no timer. Each heartbeat of a home therefore has a sum over the groups that it
- *    leads; one that differs for long from what its followers count wakes them, and so do a home that
- *    restarted and one that is not heard of.
- * 3. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
- *    each heartbeat. So does one in lame duck mode, and one that is cut off to those that are not.
- * 4. A log only grows while it lives, also from one start to the next. A home that hears that its log
+ * 2. A log only grows while it lives, also from one start to the next. A home that hears that its log
  *    went further in an earlier session than it did when it was opened has lost what it confirmed (an
  *    old backup, a clone): its groups draw new incarnations. */
 #include "js/replica/peers.h"
@@ -20,8 +15,6 @@
 #define HEARTBEAT_NS UINT64_C(100000000)
 #define ELECTION_NS UINT64_C(1000000000)
 #define TAIL_BYTES (UINT64_C(64) << 20)
-#define PATIENCE_NS UINT64_C(600000000000)
-#define MOVES_MAX 64u /* leads given away per heartbeat */
 
 static bool same_group(const void *item, struct rb_slice key)
 {
@@ -37,10 +30,10 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
                                struct rb_js_peers **ret_peers)
 {
     struct rb_js_peers *p = rb_alloc(options->budget, sizeof(*p));
-    uint8_t *frame = rb_alloc(options->budget, RB_JS_FRAME_PAYLOAD_MAX);
+    uint8_t *frame = rb_alloc(options->budget, RB_REPLICATION_FRAME_MAX);
     if (p == NULL || frame == NULL) {
         rb_free(options->budget, p, sizeof(*p));
-        rb_free(options->budget, frame, RB_JS_FRAME_PAYLOAD_MAX);
+        rb_free(options->budget, frame, RB_REPLICATION_FRAME_MAX);
         return RB_ERR_MEMORY;
     }
     p->options = *options;
@@ -54,8 +47,10 @@ enum rb_err rb_js_peers_create(const struct rb_js_peers_options *options,
     rb_map_init(&p->groups, options->budget, 0, same_group, hash_group);
     rb_list_init(&p->ready);
     rb_list_init(&p->fetch_waiters);
+    rb_list_init(&p->relayed.taken.list);
     rb_pool_init(&p->appends, options->budget, sizeof(struct rb_js_append), 64);
     p->now_ns = p->disk.free_ns = rb_env_now(options->env);
+    p->clocks = (struct rb_js_clocks){ .low_ns = INT64_MIN, .high_ns = INT64_MAX };
     rb_wheel_init(&p->wheel, p->now_ns);
     while (p->session == 0) {
         options->env->entropy(options->env->ctx, &p->session, sizeof(p->session));
@@ -109,7 +104,7 @@ static void clear_remotes(struct rb_js_peers *p, struct rb_js_peer *node)
     }
 }
 
-/* What is known of the logs of a server's homes stays when the server goes: see invariant 4. */
+/* What is known of the logs of a server's homes stays when the server goes: see invariant 2. */
 static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t count)
 {
     struct rb_js_remote *remotes = node->remotes;
@@ -126,12 +121,11 @@ static void set_remotes(struct rb_js_peers *p, struct rb_js_peer *node, uint32_t
         node->remote_count = count;
     }
     for (uint32_t i = 0; i < count; i++) {
-        remotes[i] = (struct rb_js_remote){ .end = { node->node, i },
+        remotes[i] = (struct rb_js_remote){ .peer = node,
+                                            .end = { node->node, i },
                                             .heard_ns = p->now_ns,
                                             .session = remotes[i].session,
-                                            .known = remotes[i].known,
-                                            /* so that the note is brought up to date */
-                                            .beats = remotes[i].known.position != 0 };
+                                            .known = remotes[i].known };
         rb_list_init(&remotes[i].appends);
     }
     node->home_count = count;
@@ -152,7 +146,8 @@ void rb_js_peers_destroy(struct rb_js_peers *p)
     }
     rb_map_deinit(&p->groups);
     rb_pool_deinit(&p->appends);
-    rb_free(p->options.budget, p->frame, RB_JS_FRAME_PAYLOAD_MAX);
+    rb_js_parcels_clear(&p->relayed.taken);
+    rb_free(p->options.budget, p->frame, RB_REPLICATION_FRAME_MAX);
     rb_free(p->options.budget, p, sizeof(*p));
 }
 
@@ -240,12 +235,13 @@ bool rb_js_peers_end(struct rb_js_peers *p, uint64_t home_key, uint64_t node,
     return peer != NULL;
 }
 
-static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
+static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone, uint32_t sums)
 {
     uint32_t at = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         bool follows = r->leader.node == node && r->role != RB_RAFT_LEADER;
-        if (replica_runs(r) && (r->role == RB_RAFT_LEADER || follows)) {
+        if (replica_runs(r) && (r->role == RB_RAFT_LEADER || follows) &&
+            (sums >> r->number % RB_JS_SUMS & 1) != 0) {
             (void)rb_js_replica_step(
                 r, (struct rb_raft_event){ .kind = gone && follows ? RB_RAFT_GONE : RB_RAFT_WAKE });
             group_want_turn(r->group);
@@ -255,7 +251,12 @@ static void tell_groups(struct rb_js_peers *p, uint64_t node, bool gone)
 
 void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node)
 {
-    tell_groups(p, node, false);
+    tell_groups(p, node, false, UINT32_MAX);
+}
+
+void rb_js_peers_wake_some(struct rb_js_peers *p, uint64_t node, uint32_t sums)
+{
+    tell_groups(p, node, false, sums);
 }
 
 void rb_js_peers_turn_all(struct rb_js_peers *p)
@@ -278,6 +279,9 @@ void rb_js_peers_went_back(struct rb_js_peers *p)
     p->went_back = true;
     if (p->options.server != NULL && p->options.home == 0) {
         p->options.server->went_back = true;
+        if (p->options.relay != NULL) {
+            rb_js_relay_wake_all(p);
+        }
     }
     if (p->options.text_log != NULL && !told) {
         rb_log_err(
@@ -306,13 +310,26 @@ static void changed(void *ctx, uint64_t number, uint32_t home_count)
     }
     clear_remotes(p, node);
     node->home_count = 0;
+    node->unsent = 0;
     set_remotes(p, node, home_count);
+    for (uint32_t i = 0; i < node->home_count; i++) {
+        if (node->remotes[i].known.position != 0) { /* so that the note is brought up to date */
+            remote_want_frame(&node->remotes[i]);
+        }
+    }
+    node->way = p->options.relay == NULL ? RB_JS_WAY_SINGLE : RB_JS_WAY_UNKNOWN;
+    node->way_ns = p->now_ns;
+    node->linked = false;
+    if (p->options.relay != NULL) {
+        rb_js_relay_set_sums(p, node, &(struct rb_js_sums){ 0 });
+        rb_js_relay_forget(p, number);
+    }
     p->sums_due = true;
     uint32_t at = 0;
     for (struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
         rb_js_replica_doubt_home(r, node);
     }
-    tell_groups(p, number, home_count == 0);
+    tell_groups(p, number, home_count == 0, UINT32_MAX);
     if (p->options.snapshots.changed != NULL) {
         p->options.snapshots.changed(p->options.snapshots.ctx, number, home_count);
     }
@@ -328,7 +345,10 @@ static void writable(void *ctx, struct rb_home_id to, enum rb_channel channel)
         }
         return;
     }
-    if (node != NULL && to.home < node->home_count) {
+    if (p->options.relay != NULL) {
+        rb_js_relay_room(p, to.node, channel);
+    }
+    if (node != NULL && to.home < node->home_count && channel != RB_CHANNEL_NOTES) {
         struct rb_js_remote *remote = &node->remotes[to.home];
         remote->votes_full = remote->votes_full && channel != RB_CHANNEL_VOTES;
         remote->appends_full = remote->appends_full && channel != RB_CHANNEL_ENTRIES;
@@ -344,8 +364,10 @@ static void receive(void *ctx, struct rb_home_id from, enum rb_channel channel,
     if (p->options.cluster == 0) {
         return;
     }
-    if (channel != RB_CHANNEL_SNAPSHOTS) {
-        rb_js_peers_receive(p, from, channel, frame);
+    if (channel != RB_CHANNEL_SNAPSHOTS && p->options.relay != NULL && rb_js_is_bundle(frame)) {
+        rb_js_relay_receive(p, from, channel, frame);
+    } else if (channel != RB_CHANNEL_SNAPSHOTS) {
+        rb_js_peers_receive(p, from, channel, frame, NULL);
     } else if (p->options.snapshots.take != NULL) {
         p->options.snapshots.take(p->options.snapshots.ctx, from, channel, frame);
     }
@@ -368,115 +390,6 @@ struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers)
     return (struct rb_replication_user){ peers, receive, writable, changed };
 }
 
-/* ---------------------------------------------------------------- the heartbeat */
-
-static void add_sums(struct rb_js_peers *p, const struct rb_js_replica *r)
-{
-    struct rb_raft_progress member;
-    uint64_t mark = rb_js_frame_mark(r->number, r->term);
-    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        const struct rb_js_peer *peer = rb_js_peers_connected(p, member.member.id.node);
-        if (peer != NULL && !rb_js_replica_seeks(r, peer)) {
-            struct rb_js_remote *remote = rb_js_replica_remote(r, peer->node);
-            remote->shares++;
-            remote->leads += r->role == RB_RAFT_LEADER ? mark : 0;
-            remote->follows += member.member.id.node == r->leader.node ? mark : 0;
-        }
-    }
-}
-
-static void count_sums(struct rb_js_peers *p)
-{
-    uint32_t at = 0;
-    p->sums_due = false;
-    for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            struct rb_js_remote *remote = &p->nodes[i].remotes[home];
-            remote->shares = 0;
-            remote->leads = remote->follows = 0;
-        }
-    }
-    for (const struct rb_js_replica *r; (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_runs(r)) {
-            add_sums(p, r);
-        }
-    }
-}
-
-/* A difference that waking does not end (a group that was not made there yet, a replica far behind)
- * wakes less and less often, until one of the sums changes. */
-static void compare_leads(struct rb_js_peers *p, struct rb_js_remote *remote)
-{
-    uint64_t both = remote->told_leads * 3 + remote->follows;
-    if (remote->silent || remote->told_leads == remote->follows) {
-        remote->differs_ns = 0;
-        return;
-    }
-    if (remote->differs_ns == 0 || remote->differs_sum != both) {
-        remote->differs_ns = remote->differs_ns == 0 ? p->now_ns : remote->differs_ns;
-        remote->differs_sum = both;
-        remote->patience_ns = p->options.election_ns;
-    }
-    if (remote->differs_ns + remote->patience_ns < p->now_ns) {
-        remote->differs_ns = p->now_ns;
-        remote->patience_ns *= remote->patience_ns < PATIENCE_NS ? 2 : 1;
-        rb_js_peers_wake(p, remote->end.node);
-    }
-}
-
-/* Invariant 2. */
-static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
-{
-    remote->votes_full = remote->appends_full = false;   /* only a frame dials a link again */
-    if (p->options.home == 0 && remote->end.home == 0) { /* invariant 4 of peers_known.c */
-        remote->beats |=
-            remote->session != 0 || (p->options.server != NULL && p->options.server->asked);
-    }
-    if (remote->shares == 0) {
-        return;
-    }
-    remote->beats = true;
-    if (!remote->silent && remote->heard_ns + p->options.election_ns < p->now_ns) {
-        remote->silent = true;
-        rb_js_peers_wake(p, remote->end.node);
-    }
-    compare_leads(p, remote);
-}
-
-/* Invariant 3. `must`: also to a member that is cut off. */
-static void give_leads_away(struct rb_js_peers *p, bool must)
-{
-    uint32_t at = 0;
-    uint32_t count = 0;
-    for (struct rb_js_replica *r;
-         count < MOVES_MAX && (r = rb_map_next(&p->groups, &at)) != NULL;) {
-        if (replica_runs(r) && r->role == RB_RAFT_LEADER) {
-            uint64_t node = must ? 0 : rb_js_replica_best_member(r, true);
-            count += (must || node != 0) && rb_js_replica_move(r->group, node) == RB_OK;
-        }
-    }
-}
-
-static void beat(struct rb_js_peers *p)
-{
-    p->beat_ns = p->now_ns + p->options.heartbeat_ns;
-    bool healthy = rb_js_disk_beat(p);
-    rb_js_known_beat(p);
-    rb_js_clocks_beat(p);
-    p->cut_off = p->options.is_cut_off != NULL && p->options.is_cut_off(p->options.ctx);
-    if (!healthy || p->lame_duck || p->cut_off) {
-        give_leads_away(p, !healthy || p->lame_duck);
-    }
-    if (p->sums_due) {
-        count_sums(p);
-    }
-    for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            watch(p, &p->nodes[i].remotes[home]);
-        }
-    }
-}
-
 /* ---------------------------------------------------------------- the turn */
 
 bool rb_js_peers_turn(struct rb_js_peers *p)
@@ -487,11 +400,14 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
     p->now_ns = rb_env_now(p->options.env);
     p->turn++;
     rb_js_known_read(p);
+    if (p->options.relay != NULL) {
+        rb_js_relay_begin_turn(p);
+    }
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&p->wheel, p->now_ns)) != NULL;) {
         group_want_turn(RB_CONTAINER(timer, struct rb_js_replica, timer)->group);
     }
     if (p->now_ns >= p->beat_ns) {
-        beat(p);
+        rb_js_peers_beat(p);
     }
     rb_js_fetch_wake(p);
     rb_list_init(&groups);
@@ -501,9 +417,12 @@ bool rb_js_peers_turn(struct rb_js_peers *p)
         p->group_turns++;
     }
     for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            rb_js_remote_flush(p, &p->nodes[i].remotes[home]);
+        for (uint64_t homes = p->nodes[i].unsent; homes != 0; homes &= homes - 1) {
+            rb_js_remote_flush(p, &p->nodes[i].remotes[__builtin_ctzll(homes)]);
         }
+    }
+    if (p->options.relay != NULL) {
+        rb_js_relay_end_turn(p);
     }
     return worked;
 }
@@ -520,7 +439,8 @@ uint64_t rb_js_peers_due(struct rb_js_peers *p)
     uint64_t due = wait_ns < 0 ? UINT64_MAX : now_ns + (uint64_t)wait_ns;
     uint64_t fetch_ns = rb_js_fetch_due(p);
     due = fetch_ns < due ? fetch_ns : due;
-    return due < p->beat_ns ? due : p->beat_ns;
+    due = p->beat_ns < due && rb_js_peers_needs_beat(p) ? p->beat_ns : due;
+    return p->options.relay != NULL ? rb_js_relay_due(p, due) : due;
 }
 
 uint64_t rb_js_peers_group_turns(const struct rb_js_peers *p)

@@ -15,6 +15,7 @@
 
 #include "core/replication.h"
 #include "js/group/pools.h"
+#include "js/replica/relay.h"
 #include "ringbus/bounds.h"
 #include "ringbus/disk.h"
 #include "ringbus/env.h"
@@ -30,7 +31,7 @@ struct rb_js_peers;
 
 /** What the homes of one server tell each other of their logs (peers_known.c). Zeroed at first. */
 struct rb_js_server_logs {
-    _Atomic bool wrote;         /* some home gave entries to its log since home 0 looked */
+    _Atomic bool wrote;         /* the log of some home has grown since home 0 looked */
     _Atomic bool went_back;     /* the log of home 0 has less than it once confirmed */
     _Atomic uint64_t unrenewed; /* homes, as bits, whose replicas have not drawn new incarnations */
     _Atomic bool asked;         /* a home waits for home 0 to hear some server */
@@ -56,6 +57,8 @@ struct rb_js_peers_options {
     uint64_t incarnation;
     uint32_t home;                    /* its number on this server */
     struct rb_js_server_logs *server; /* NULL: the server has no other homes */
+    struct rb_js_relay
+        *relay; /* NULL: all frames go over this home's own links, and no bundles are read */
     /** The group of the log that keeps how far the logs of other homes went; 0: none does. */
     uint64_t state_group;
     const bool *
@@ -64,7 +67,9 @@ struct rb_js_peers_options {
     uint64_t tail_bytes;                /* entries kept in memory for followers; 0: 64 MiB */
     /** Whoever carries snapshots gets the frames and the space of that channel, and what changes. */
     struct rb_replication_user snapshots;
-    /** Asked at each heartbeat. True: a leaf node link is down that leaders need. May be NULL. */
+    /** take() gets the notes that come through the relay. */
+    struct rb_replication_user notes;
+    /** The carrier asks at each heartbeat. True: a leaf node link is down that leaders need. May be NULL. */
     bool (*is_cut_off)(void *ctx);
     void *ctx;
 };
@@ -97,6 +102,12 @@ bool rb_js_peers_end(struct rb_js_peers *peers, uint64_t home_key, uint64_t node
  * 0: the server is not connected, or the group is not here.
  */
 uint64_t rb_js_peers_homes(struct rb_js_peers *peers, uint64_t number, uint64_t node);
+/**
+ * Sends a note through the relay; it is `kind`, then `body`. RB_ERR_UNSUPPORTED: it has to go over this home's own
+ * link. RB_ERR_FULL, RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_js_peers_relay_note(struct rb_js_peers *peers, struct rb_home_id to,
+                                                 uint8_t kind, struct rb_slice body);
 /** The group with this number in the cluster; NULL: it is not here. */
 struct rb_js_group *rb_js_peers_group(struct rb_js_peers *peers, uint64_t number);
 /** For whoever has the replication links. */
@@ -108,9 +119,11 @@ struct rb_replication_user rb_js_peers_user(struct rb_js_peers *peers);
 void rb_js_peers_spent(struct rb_js_peers *peers, bool spent);
 /** True: the home gives its leads away, and other homes give it none. */
 void rb_js_peers_lame_duck(struct rb_js_peers *peers, bool lame_duck);
+/** Call when the shard begins a turn: from then on the home counts as hung if the turn does not end. */
+void rb_js_peers_awake(struct rb_js_peers *peers, uint64_t now_ns);
 /** Runs the groups that have work, then sends. Once a turn. True: there was work. */
 bool rb_js_peers_turn(struct rb_js_peers *peers);
-/** When the next turn has work though nothing happens; by the clock of `env`. */
+/** When the next turn has work though nothing happens; by the clock of `env`. Call before the shard sleeps. */
 uint64_t rb_js_peers_due(struct rb_js_peers *peers);
 void rb_js_peers_was_read(struct rb_js_peers *peers, struct rb_wal_read *read);
 /** Takes an operation of the disk whose owner is `peers`. */
@@ -123,7 +136,7 @@ bool rb_js_peers_settled(const struct rb_js_peers *peers);
 /** True if another home has seen this log longer than it is: it is an old backup. Accepts NULL. */
 bool rb_js_peers_is_outdated(const struct rb_js_peers *peers);
 /**
- * True if a leader has sent a heartbeat for this group while this home had no replica of it. Another
+ * True if a leader has sent a heartbeat for this group while this server had no replica of it. Another
  * such group can displace it until the next heartbeat.
  */
 bool rb_js_peers_heard_leader(const struct rb_js_peers *peers, uint64_t number);

@@ -5,8 +5,9 @@
  * 2. The agreed time is the median of all clocks; of two in the middle the earlier one, so that
  *    nothing expires early. The own clock counts as long as it is within a second of that.
  * 3. A frame that was long on its way shows a clock as behind. So a later time counts at once, an
- *    earlier one when frames have said so for a second. */
-#include "js/replica/replica_inside.h"
+ *    earlier one when frames have said so for a second.
+ * 4. Only home 0 hears all servers in each heartbeat. The other homes take its bounds from the relay. */
+#include "js/replica/relay_inside.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define JITTER_NS INT64_C(250000000)
@@ -29,13 +30,19 @@ static void find_bounds(struct rb_js_peers *p)
             sorted[at] = clock->offset_ns;
         }
     }
-    clocks->count = count;
     clocks->low_ns = count > 1 ? sorted[count / 2 - 1] : INT64_MIN;
     clocks->high_ns = count > 0 ? sorted[count / 2] : INT64_MAX;
+    if (p->options.relay != NULL) {
+        p->options.relay->low_ns = clocks->low_ns;
+        p->options.relay->high_ns = clocks->high_ns;
+    }
 }
 
 void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t wall_ns)
 {
+    if (p->options.relay != NULL && p->options.home != 0) { /* invariant 4 */
+        return;
+    }
     int64_t offset_ns = (int64_t)(wall_ns - p->now_ns);
     bool behind = clock->known && offset_ns < clock->offset_ns - JITTER_NS;
     clock->heard_ns = p->now_ns;
@@ -53,12 +60,11 @@ void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t
 /* How far `wall_ns` is ahead of the agreed time; 0: it is right. */
 static int64_t error_of(const struct rb_js_peers *p, uint64_t now_ns, uint64_t wall_ns)
 {
-    const struct rb_js_clocks *clocks = &p->clocks;
+    const struct rb_js_relay *relay = p->options.relay;
+    const int64_t low_ns = relay != NULL ? relay->low_ns : p->clocks.low_ns;
+    const int64_t high_ns = relay != NULL ? relay->high_ns : p->clocks.high_ns;
     int64_t own_ns = (int64_t)(wall_ns - now_ns);
-    int64_t error_ns = clocks->count == 0         ? 0
-                       : own_ns > clocks->high_ns ? own_ns - clocks->high_ns
-                       : own_ns < clocks->low_ns  ? own_ns - clocks->low_ns
-                                                  : 0;
+    int64_t error_ns = own_ns > high_ns ? own_ns - high_ns : own_ns < low_ns ? own_ns - low_ns : 0;
     return error_ns > (int64_t)SECOND_NS || error_ns < -(int64_t)SECOND_NS ? error_ns : 0;
 }
 
@@ -74,6 +80,9 @@ void rb_js_clocks_beat(struct rb_js_peers *p)
 {
     struct rb_js_clocks *clocks = &p->clocks;
     struct rb_env *env = p->options.env;
+    if (p->options.relay != NULL && p->options.home != 0) { /* invariant 4 */
+        return;
+    }
     for (uint32_t i = 0; i < p->node_count; i++) {
         struct rb_js_clock *clock = &p->nodes[i].clock;
         if (clock->known && clock->heard_ns + FORGET_NS < p->now_ns) {

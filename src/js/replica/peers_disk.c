@@ -54,6 +54,21 @@ bool rb_js_disk_beat(struct rb_js_peers *p)
     return is_healthy(disk);
 }
 
+bool rb_js_disk_has_news(const struct rb_js_peers *p)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(p->options.log, &stats);
+    return stats.durable > p->durable || stats.oldest_write_ns != 0 || stats.full ||
+           stats.failure != RB_OK;
+}
+
+void rb_js_disk_read_position(struct rb_js_peers *p)
+{
+    struct rb_wal_stats stats;
+    rb_wal_stats(p->options.log, &stats);
+    p->durable = stats.durable > p->durable ? stats.durable : p->durable;
+}
+
 bool rb_js_disk_is_tight(const struct rb_js_peers *p)
 {
     struct rb_wal_stats stats;

@@ -3,10 +3,11 @@
  *   UNKNOWN --a message of the group comes--> KNOWN <--likewise-- STALE
  *                                               `--the server comes or goes--^
  *
- * 1. Each server chooses its homes by itself, and tells nobody. A replica that does not know the home sends to all
- *    homes of that server, and those without the group ignore it.
- * 2. A replica stays in its home while its server runs, but one that is removed may be made again in another. So
- *    requests for votes go to all homes, and so do heartbeats when earlier ones have had no answer.
+ * 1. Each server chooses its homes by itself, and tells nobody. A replica that does not know the home sends to that
+ *    server's carrier. A home without the group passes the message on (relay.c).
+ * 2. Older releases pass nothing on, so there it sends to all homes. A replica stays in its home while its server runs,
+ *    but one that is removed may be made again in another. So requests for votes go to all their homes, too, and so do
+ *    heartbeats when earlier ones have had no answer.
  * 3. The meta group, and all groups until the cluster's version is raised, are in the home of their key. */
 #include "js/replica/replica_inside.h"
 
@@ -39,15 +40,15 @@ uint64_t rb_js_replica_homes(const struct rb_js_replica *r, const struct rb_js_p
                                         : UINT64_C(1) << likely_home(r, peer);
 }
 
-static uint64_t bit_of(const struct rb_js_replica *r, const struct rb_js_peer *peer)
-{
-    return UINT64_C(1) << (peer - r->peers->nodes);
-}
-
-/* Invariant 2. */
 uint64_t rb_js_replica_address(struct rb_js_replica *r, const struct rb_js_peer *peer,
                                enum rb_raft_message_kind kind)
 {
+    if (peer->way == RB_JS_WAY_BUNDLES) { /* invariant 1 */
+        return UINT64_C(1) << (rb_js_replica_seeks(r, peer) ? peer->carrier : likely_home(r, peer));
+    }
+    if (peer->way == RB_JS_WAY_UNKNOWN) { /* it might pass on a copy from each home */
+        return UINT64_C(1) << likely_home(r, peer);
+    }
     bool doubts = kind == RB_RAFT_PRE_VOTE || kind == RB_RAFT_VOTE;
     if (kind == RB_RAFT_HEARTBEAT) {
         if (r->peers->now_ns >= r->looked_ns + LOOK_NS) {
@@ -55,8 +56,8 @@ uint64_t rb_js_replica_address(struct rb_js_replica *r, const struct rb_js_peer 
             r->missed = r->overdue;
             r->overdue = r->asked;
         }
-        r->asked |= bit_of(r, peer);
-        doubts = (r->missed & bit_of(r, peer)) != 0;
+        r->asked |= replica_bit(r, peer);
+        doubts = (r->missed & replica_bit(r, peer)) != 0;
     }
     return doubts && r->spreads && r->peers->raised ? UINT64_MAX >> (64 - peer->home_count)
                                                     : rb_js_replica_homes(r, peer);
@@ -72,7 +73,7 @@ void rb_js_replica_found(struct rb_js_replica *r, const struct rb_js_peer *peer,
 {
     r->peers->sums_due |= item_of(r, peer) != home + 1;
     r->homes[peer - r->peers->nodes] = (uint8_t)(home + 1);
-    r->asked &= ~bit_of(r, peer);
+    r->asked &= ~replica_bit(r, peer);
     r->overdue &= r->asked;
     r->missed &= r->asked;
 }

@@ -1,5 +1,5 @@
 /* peers_known.c - keeps in the home's log how far the logs of other homes went, so that an old backup
- * is noticed also after a restart of all who knew better (invariant 4 of peers.c).
+ * is noticed also after a restart of all who knew better (invariant 2 of peers.c).
  *
  * 1. The record is read before any frame is accepted and before any group runs.
  * 2. It is written once a second at most, and nobody waits for it. Only entries of groups make it
@@ -7,7 +7,7 @@
  * 3. When another home's log was replaced, or its groups have drawn new incarnations, the record is
  *    written in any case: the old one would accuse that home once more.
  * 4. Followers of a group may never meet, and replicas move between homes. But the homes 0 of all servers meet. So
- *    home 0 writes its record when any home of its server writes entries, and all homes go back when it does. The
+ *    home 0 writes its record when the log of any home with replicas grows, and all homes go back when it does. The
  *    replicas that they had at the start ignore a server until home 0 has heard it.
  * 5. The others forget a loss when this home says `anew`. So it first notes the loss in its log, under key 1, and
  *    keeps that note until all its replicas have new incarnations on disk; home 0 until those of all homes have. A
@@ -151,9 +151,9 @@ static void look_at_server(struct rb_js_peers *p)
 {
     struct rb_js_server_logs *server = p->options.server;
     follow_home_0(p);
-    if (p->known.entry_ns != p->known.told_ns) {
-        p->known.told_ns = p->known.entry_ns;
-        server->wrote = server->wrote || p->options.home != 0;
+    if (p->options.home != 0 && p->groups.count > 0 && p->known.told != p->durable) {
+        p->known.told = p->durable;
+        server->wrote = true;
     }
     if (p->options.home == 0 && atomic_exchange(&server->wrote, false)) {
         p->known.entry_ns = p->now_ns;
@@ -211,6 +211,22 @@ void rb_js_known_note_loss(struct rb_js_peers *p)
 
 /* ---- the heartbeat, and the end ---- */
 
+static bool works(const struct rb_js_peers *p)
+{
+    return p->known.entry_ns != 0 && p->known.entry_ns + 2 * INTERVAL_NS > p->now_ns;
+}
+
+bool rb_js_known_waits(const struct rb_js_peers *p)
+{
+    const struct rb_js_known *known = &p->known;
+    const struct rb_js_server_logs *server = p->options.server;
+    if (p->went_back ? known->loss != RB_JS_LOSS_RENEWED : server != NULL && server->went_back) {
+        return true;
+    }
+    return !known->is_read || (may_write(p) && (known->replaced || works(p))) ||
+           (server != NULL && p->groups.count > 0 && known->told != p->durable);
+}
+
 void rb_js_known_beat(struct rb_js_peers *p)
 {
     const struct rb_js_known *known = &p->known;
@@ -218,8 +234,7 @@ void rb_js_known_beat(struct rb_js_peers *p)
         look_at_server(p);
     }
     rb_js_known_note_loss(p);
-    bool works = known->entry_ns != 0 && known->entry_ns + 2 * INTERVAL_NS > p->now_ns;
-    if (may_write(p) && (known->replaced || (works && known->next_ns <= p->now_ns))) {
+    if (may_write(p) && (known->replaced || (works(p) && known->next_ns <= p->now_ns))) {
         write_known(p);
     }
 }

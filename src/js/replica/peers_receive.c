@@ -1,6 +1,6 @@
 /* peers_receive.c - decodes the frames of other homes. What is malformed is named in the log and
  * dropped; the groups go on as if it had been lost. */
-#include "js/replica/replica_inside.h"
+#include "js/replica/relay_inside.h"
 
 /* Longest message in pieces: one entry, as long as a log may accept them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
@@ -12,38 +12,64 @@ static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *wh
                          (const char *)&from.node, why);
 }
 
-static void dispatch_message(struct rb_js_peers *p, const struct rb_js_remote *remote)
+void rb_js_peers_refuse(struct rb_js_peers *p, struct rb_home_id from, enum rb_err err)
 {
+    refuse(p, from,
+           err == RB_OK                ? "it belongs to another cluster"
+           : err == RB_ERR_UNSUPPORTED ? "its version is not known"
+                                       : "damaged");
+}
+
+static void dispatch_message(struct rb_js_replica *r, const struct rb_js_remote *remote)
+{
+    struct rb_js_peers *p = r->peers;
     struct rb_js_message *message = &p->received;
-    struct rb_js_replica *r = rb_js_peers_replica(p, message->group);
     message->raft.from.node = remote->end.node;
     message->raft.to.node = p->options.node;
-    if (r != NULL) {
-        struct rb_js_peer *peer = rb_js_peers_connected(p, remote->end.node);
-        rb_js_replica_found(r, peer, remote->end.home);
-        if (!r->recovered || rb_js_known_vouches(p, peer)) {
-            rb_js_replica_receive(r, message);
-        }
-    } else if (message->raft.kind == RB_RAFT_HEARTBEAT) {
-        p->led_elsewhere[message->group % RB_JS_LED_ELSEWHERE] = message->group;
+    rb_js_replica_found(r, remote->peer, remote->end.home);
+    rb_js_replica_took(r, remote->peer, message->raft.kind);
+    if (!r->recovered || rb_js_known_vouches(p, remote->peer)) {
+        rb_js_replica_receive(r, message);
+    }
+}
+
+/* `frame` has one message, whose group is not in this home. Older releases send it to all homes. */
+static void pass_on(struct rb_js_peers *p, const struct rb_js_remote *remote,
+                    const struct rb_js_frame *frame)
+{
+    const uint64_t group = p->received.group;
+    const bool passed = remote->peer->way == RB_JS_WAY_BUNDLES &&
+                        frame->payload.len <= RB_JS_FRAME_PAYLOAD_MAX &&
+                        rb_js_relay_pass_on(p, remote->end, group, *frame);
+    if (!passed && p->options.relay != NULL && p->received.raft.kind == RB_RAFT_HEARTBEAT) {
+        p->options.relay->led_elsewhere[group % RB_JS_LED_ELSEWHERE] = group;
     }
 }
 
 bool rb_js_peers_heard_leader(const struct rb_js_peers *p, uint64_t number)
 {
-    return p->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
+    const struct rb_js_relay *relay = p->options.relay;
+    return relay != NULL && relay->led_elsewhere[number % RB_JS_LED_ELSEWHERE] == number;
 }
 
 static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote,
-                              struct rb_slice payload)
+                              struct rb_js_frame frame, struct rb_slice payload)
 {
     struct rb_reader reader = rb_reader_over(payload);
+    frame.piece_at = frame.piece_total = 0;
     while (reader.at != reader.end) {
+        const uint8_t *begin = reader.at;
         if (rb_js_message_read(&reader, &p->received) != RB_OK) {
             refuse(p, remote->end, "it has a malformed message or an unknown command");
             return;
         }
-        dispatch_message(p, remote);
+        struct rb_js_replica *r = rb_js_peers_replica(p, p->received.group);
+        if (r != NULL) {
+            dispatch_message(r, remote);
+        } else {
+            frame.payload = rb_slice_of(begin, (size_t)(reader.at - begin));
+            pass_on(p, remote, &frame);
+        }
     }
 }
 
@@ -72,7 +98,7 @@ static void join_piece(struct rb_js_peers *p, struct rb_js_remote *remote,
     memcpy(remote->in + remote->in_at, frame->payload.ptr, frame->payload.len);
     remote->in_at += (uint32_t)frame->payload.len;
     if (remote->in_at == remote->in_bytes) {
-        dispatch_messages(p, remote, rb_slice_of(remote->in, remote->in_bytes));
+        dispatch_messages(p, remote, *frame, rb_slice_of(remote->in, remote->in_bytes));
         drop_in(p, remote);
     }
 }
@@ -113,7 +139,10 @@ static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
     struct rb_js_log_mark opened = { frame->log, frame->session, frame->found };
     enum log_news news = compare_log(remote->known, frame);
     rb_assert(went_back(remote->known, opened) == (news == LOG_WENT_BACK || news == LOG_RENEWED));
-    if (news != LOG_WENT_BACK) {
+    remote->accused = news == LOG_WENT_BACK;
+    p->watches |= remote->accused;
+    /* A frame in the relay may be overtaken. */
+    if (news != LOG_WENT_BACK && (news != LOG_SAME || frame->durable > remote->known.position)) {
         p->known.grew = p->known.grew || frame->durable > remote->known.position;
         p->known.replaced = p->known.replaced || news == LOG_OTHER || news == LOG_RENEWED;
         remote->known = (struct rb_js_log_mark){ frame->log, frame->session, frame->durable };
@@ -122,30 +151,43 @@ static void note_log(struct rb_js_peers *p, struct rb_js_remote *remote,
     rb_assert(went_back(remote->known, opened) == (news == LOG_WENT_BACK));
 }
 
-/* What the frame says of both homes, before any of its messages counts. */
-static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
-                        const struct rb_js_frame *frame)
+/* Of a server that takes bundles, the carrier hears these things. */
+static void note_state(struct rb_js_peers *p, struct rb_js_remote *remote,
+                       const struct rb_js_frame *frame)
 {
-    struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
-    struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
     bool restarted = remote->session != 0 && remote->session != frame->session;
-    bool renewed = frame->anew && !remote->anew;        /* no quiet leader would hear of that */
-    remote->beats |= remote->session != frame->session; /* its note of this log may be old */
+    bool renewed = frame->anew && !remote->anew; /* no quiet leader would hear of that */
     remote->heard_ns = p->now_ns;
-    remote->session = frame->session;
-    note_log(p, remote, frame);
     remote->told_leads = frame->leads;
     p->full_remotes = p->full_remotes - remote->full + frame->full;
     remote->full = frame->full;
     remote->lame_duck = frame->lame_duck;
     remote->cut_off = frame->cut_off;
     remote->anew = frame->anew;
-    remote->trusts = frame->trusts;
-    remote->lacks_parts = !frame->parts;
     if (restarted || renewed || remote->silent) {
         rb_js_peers_wake(p, remote->end.node);
     }
     remote->silent = false;
+}
+
+/* What the frame says of both homes, before any of its messages counts. */
+static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
+                        const struct rb_js_frame *frame)
+{
+    struct rb_js_log_mark heard = { frame->known_log, frame->known_session, frame->known };
+    struct rb_js_log_mark opened = { p->options.incarnation, p->session, p->found };
+    if (remote->peer->way != RB_JS_WAY_BUNDLES) {
+        note_state(p, remote, frame);
+    }
+    /* Its note of this log may be old; or it waits to hear that this home knows of its loss. */
+    if (remote->session != frame->session || (went_back(heard, opened) && peers_anew(p))) {
+        remote_want_frame(remote);
+    }
+    remote->met = true;
+    remote->session = frame->session;
+    note_log(p, remote, frame);
+    remote->trusts = frame->trusts;
+    remote->lacks_parts = !frame->parts;
     if (went_back(heard, opened) && !p->went_back) {
         rb_js_peers_complain(p,
                              "shard %u of server %.8s has heard of batch %llu of this log, which "
@@ -157,19 +199,18 @@ static void note_sender(struct rb_js_peers *p, struct rb_js_remote *remote,
 }
 
 void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
-                         struct rb_slice bytes)
+                         struct rb_slice bytes, const struct rb_js_parcel *parcel)
 {
     struct rb_js_frame frame;
     struct rb_js_peer *peer = rb_js_peers_connected(p, from.node);
     struct rb_js_remote *remote =
         peer != NULL && from.home < peer->home_count ? &peer->remotes[from.home] : NULL;
     enum rb_err err = rb_js_frame_read(bytes, &frame);
-    if (err != RB_OK) {
-        refuse(p, from, err == RB_ERR_UNSUPPORTED ? "its version is not known" : "damaged");
+    if (p->options.cluster == 0) {
         return;
     }
-    if (frame.cluster != p->options.cluster) {
-        refuse(p, from, "it belongs to another cluster");
+    if (err != RB_OK || frame.cluster != p->options.cluster) {
+        rb_js_peers_refuse(p, from, err);
         return;
     }
     if (remote == NULL || !p->known.is_read) {
@@ -178,17 +219,21 @@ void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_
     if (frame.wall_ns != 0) {
         rb_js_clock_note(p, &peer->clock, frame.wall_ns);
     }
+    if (p->options.relay != NULL && parcel == NULL) {
+        rb_js_relay_learn(p, peer, frame.recent ? RB_JS_WAY_BUNDLES : RB_JS_WAY_SINGLE);
+    }
     peer->heard = true;
     peer->recent = frame.recent;
+    p->received_haste = parcel != NULL ? parcel->haste : RB_JS_HASTE_BUSY;
     note_sender(p, remote, &frame);
-    if (p->options.home == 0 && from.home == 0) {
+    if (p->options.home == 0 && from.home == 0 && (parcel == NULL || !parcel->passed)) {
         rb_js_known_heard(p, peer);
     }
     if (p->muted) {
         return;
     }
     if (frame.piece_total == 0) {
-        dispatch_messages(p, remote, frame.payload);
+        dispatch_messages(p, remote, frame, frame.payload);
     } else if (channel == RB_CHANNEL_ENTRIES) {
         join_piece(p, remote, &frame);
     }

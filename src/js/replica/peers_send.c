@@ -8,13 +8,15 @@
  *    their term any more: then its log may be another one.
  * 3. A message whose entries are being read holds back the later ones of its group, not of others.
  * 4. An entry that is longer than a frame goes alone, in pieces.
- * 5. Groups take turns on a full link, so one that catches up does not hold up the others. */
+ * 5. Groups take turns on a full link, so one that catches up does not hold up the others.
+ * 6. Commands in the relay hold back the later messages of their group until they are answered. Those could overtake
+ *    them on this home's own link, and the leader would send all of them again. */
 #include "js/replica/replica_inside.h"
 
 #define APPENDS_MAX 65536u
 #define VOTES_FIRST 4096u
-#define UNCHECKED_BYTES 8192u /* from here on, a second checksum beside the link's costs too much */
-#define PASSES_MAX 64u        /* frames for one home in a turn */
+#define DETOUR_BYTES 65536u /* of a frame with commands that goes through the relay */
+#define PASSES_MAX 64u      /* frames for one home in a turn */
 
 /* ---------------------------------------------------------------- collecting */
 
@@ -37,6 +39,7 @@ static bool grow_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
 static void queue(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_js_replica *r,
                   const struct rb_raft_message *message)
 {
+    remote_want_flush(remote);
     if (message->kind == RB_RAFT_APPEND) {
         struct rb_js_append *append =
             p->appends.used_count >= APPENDS_MAX ? NULL : rb_pool_acquire(&p->appends);
@@ -50,15 +53,55 @@ static void queue(struct rb_js_peers *p, struct rb_js_remote *remote, struct rb_
             rb_writer_over(remote->votes + remote->votes_bytes, RB_JS_MESSAGE_BYTES);
         rb_js_message_write(&writer, r->number, message);
         remote->votes_bytes += RB_JS_MESSAGE_BYTES;
+        if (message->quiet) { /* it may be the last frame for long */
+            rb_js_disk_read_position(p);
+        }
+        const enum rb_js_haste haste = rb_js_replica_haste(r, message->kind);
+        remote->haste = haste > remote->haste ? haste : remote->haste;
     }
+}
+
+static void send_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
+{
+    if (remote->votes_full || (remote->votes_bytes == 0 && !remote->beats)) {
+        return;
+    }
+    struct rb_js_frame frame = { .payload = rb_slice_of(remote->votes, remote->votes_bytes),
+                                 .wall_ns = p->options.env->wall_ns(p->options.env->ctx) };
+    enum rb_err err = rb_js_way_send(p, remote, RB_CHANNEL_VOTES, frame, remote->haste);
+    remote->votes_full = err == RB_ERR_FULL;
+    if (err != RB_ERR_FULL) { /* without a link they are lost */
+        remote->votes_bytes = 0;
+        remote->beats = false;
+        remote->haste = RB_JS_HASTE_NONE;
+    }
+}
+
+/* A message that another home passes on has no note of its receiver's log. So the notes leave before it. */
+static void remind(struct rb_js_peers *p, struct rb_js_peer *peer)
+{
+    for (uint32_t i = 0; peer->reminded_turn != p->turn && i < peer->home_count; i++) {
+        struct rb_js_remote *remote = &peer->remotes[i];
+        if (remote->known.position != 0 && (!remote->met || remote->accused)) {
+            remote_want_frame(remote);
+            send_votes(p, remote);
+        }
+    }
+    peer->reminded_turn = p->turn;
 }
 
 void rb_js_peers_send(struct rb_js_peers *p, struct rb_js_replica *r,
                       const struct rb_raft_message *message)
 {
-    const struct rb_js_peer *peer = rb_js_peers_connected(p, message->to.node);
-    for (uint64_t homes = peer == NULL ? 0 : rb_js_replica_address(r, peer, message->kind);
-         homes != 0; homes &= homes - 1) {
+    struct rb_js_peer *peer = rb_js_peers_connected(p, message->to.node);
+    if (peer == NULL) {
+        return;
+    }
+    if (peer->way == RB_JS_WAY_BUNDLES && rb_js_replica_seeks(r, peer)) {
+        remind(p, peer);
+    }
+    for (uint64_t homes = rb_js_replica_address(r, peer, message->kind); homes != 0;
+         homes &= homes - 1) {
         queue(p, &peer->remotes[__builtin_ctzll(homes)], r, message);
     }
 }
@@ -70,51 +113,6 @@ static void drop_append(struct rb_js_peers *p, struct rb_js_append *append)
 }
 
 /* ---------------------------------------------------------------- frames */
-
-static enum rb_err send_frame(struct rb_js_peers *p, struct rb_js_remote *remote,
-                              enum rb_channel channel, struct rb_js_frame frame)
-{
-    uint8_t head[RB_JS_FRAME_HEAD_BYTES];
-    if (p->options.cluster == 0 || p->muted) {
-        return RB_ERR_STALE;
-    }
-    frame.cluster = p->options.cluster;
-    frame.session = p->session;
-    frame.leads = remote->leads;
-    frame.found = p->found;
-    frame.durable = p->durable;
-    frame.known = remote->known.position;
-    frame.known_session = remote->known.session;
-    frame.log = p->options.incarnation;
-    frame.known_log = remote->known.log;
-    frame.full = p->disk.space != RB_JS_DISK_FREE;
-    frame.lame_duck = p->lame_duck;
-    frame.cut_off = p->cut_off;
-    frame.anew = p->went_back && p->known.loss >= RB_JS_LOSS_NOTED;
-    frame.parts = frame.trusts = frame.recent = true;
-    frame.unchecked = remote->trusts && frame.payload.len >= UNCHECKED_BYTES;
-    rb_js_frame_write(&frame, head);
-    struct rb_slice parts[2] = { rb_slice_of(head, sizeof(head)), frame.payload };
-    enum rb_err err = p->options.replication.send(p->options.replication.ctx, remote->end, channel,
-                                                  parts, frame.payload.len > 0 ? 2 : 1);
-    /* The first frame makes its link. It waits for that, or a new group would wait for a timer. */
-    return err == RB_ERR_STALE && !remote->silent ? RB_ERR_FULL : err;
-}
-
-static void send_votes(struct rb_js_peers *p, struct rb_js_remote *remote)
-{
-    if (remote->votes_full || (remote->votes_bytes == 0 && !remote->beats)) {
-        return;
-    }
-    struct rb_js_frame frame = { .payload = rb_slice_of(remote->votes, remote->votes_bytes),
-                                 .wall_ns = p->options.env->wall_ns(p->options.env->ctx) };
-    enum rb_err err = send_frame(p, remote, RB_CHANNEL_VOTES, frame);
-    remote->votes_full = err == RB_ERR_FULL;
-    if (err != RB_ERR_FULL) { /* without a link they are lost */
-        remote->votes_bytes = 0;
-        remote->beats = false;
-    }
-}
 
 static void free_out(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
@@ -134,7 +132,7 @@ static bool send_out(struct rb_js_peers *p, struct rb_js_remote *remote)
             .piece_total = remote->out_bytes > RB_JS_FRAME_PAYLOAD_MAX ? remote->out_bytes : 0,
             .payload = rb_slice_of(remote->out + remote->out_at, len),
         };
-        enum rb_err err = send_frame(p, remote, RB_CHANNEL_ENTRIES, frame);
+        enum rb_err err = rb_js_way_send_own(p, remote, RB_CHANNEL_ENTRIES, frame);
         if (err == RB_ERR_FULL) {
             remote->appends_full = true;
             return false;
@@ -185,6 +183,7 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
             break;
         }
         rb_js_message_write_entry(writer, item.term, item.type, item.body);
+        r->command_term = item.type < RB_JS_ENTRY_TERM ? r->term : r->command_term;
         message->log_term = item.term;
         part.entry_count++;
     }
@@ -200,17 +199,35 @@ static enum put put_entries(struct rb_js_replica *r, struct rb_raft_message *mes
 }
 
 static enum put put_append(const struct rb_js_remote *remote, struct rb_js_append *append,
-                           struct rb_writer *writer)
+                           struct rb_writer *writer, bool detours)
 {
     struct rb_js_replica *r = append->replica;
+    struct rb_js_peers *p = r->peers;
+    const uint64_t bit = replica_bit(r, remote->peer);
+    const size_t before = rb_writer_len(writer);
     if (!replica_runs(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
         return PUT_GONE; /* invariant 2 */
     }
     if (space_in(writer) < RB_JS_MESSAGE_BYTES) {
         return PUT_FULL;
     }
-    return put_entries(r, &append->message, writer, rb_writer_len(writer) == 0,
-                       rb_js_peers_release(r->peers, remote->end.node));
+    if ((r->detours & bit) != 0 && p->now_ns < r->detour_ns) {
+        return PUT_WAITS; /* invariant 6 */
+    }
+    r->detours &= ~bit;
+    const enum put put = put_entries(r, &append->message, writer, before == 0,
+                                     rb_js_peers_release(p, remote->end.node));
+    if (rb_writer_len(writer) > before) {
+        /* An empty message asks whether the commands before it are lost, so it goes their way. */
+        const enum rb_js_haste haste =
+            r->command_term == r->term ? RB_JS_HASTE_BUSY : rb_js_replica_haste(r, RB_RAFT_APPEND);
+        p->filled_haste = haste > p->filled_haste ? haste : p->filled_haste;
+        if (detours && haste == RB_JS_HASTE_BUSY) {
+            r->detours |= bit;
+            r->detour_ns = p->now_ns + p->options.election_ns / 2;
+        }
+    }
+    return put;
 }
 
 /* Invariant 4. False: no memory. */
@@ -252,13 +269,16 @@ static void queue_last(struct rb_js_remote *remote, const struct rb_js_replica *
 /* Fills one frame; its length. */
 static size_t fill_frame(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
-    struct rb_writer writer = rb_writer_over(p->frame, RB_JS_FRAME_PAYLOAD_MAX);
+    const bool detours = rb_js_way_detours(p, remote);
+    struct rb_writer writer =
+        rb_writer_over(p->frame, detours ? DETOUR_BYTES : RB_JS_FRAME_PAYLOAD_MAX);
     p->pass++;
+    p->filled_haste = RB_JS_HASTE_NONE;
     RB_LIST_EACH_SAFE (struct rb_js_append, append, &remote->appends, link) {
         if (append->replica->blocked_pass == p->pass) {
             continue; /* invariant 3 */
         }
-        enum put put = put_append(remote, append, &writer);
+        enum put put = put_append(remote, append, &writer, detours);
         if (put == PUT_WAITS) {
             append->replica->blocked_pass = p->pass;
         } else if (put == PUT_FULL) {
@@ -302,7 +322,8 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
             queue_last(remote, first);
         }
         struct rb_js_frame frame = { .payload = rb_slice_of(p->frame, len) };
-        if (len > 0 && send_frame(p, remote, RB_CHANNEL_ENTRIES, frame) == RB_ERR_FULL) {
+        if (len > 0 &&
+            rb_js_way_send(p, remote, RB_CHANNEL_ENTRIES, frame, p->filled_haste) == RB_ERR_FULL) {
             keep_frame(p, remote, len);
         }
     }
@@ -310,8 +331,15 @@ static void send_appends(struct rb_js_peers *p, struct rb_js_remote *remote)
 
 void rb_js_remote_flush(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
+    if (rb_js_way_waits(p, remote->peer)) {
+        return;
+    }
     send_votes(p, remote);
     send_appends(p, remote);
+    if (remote->votes_bytes == 0 && !remote->beats && remote->out == NULL &&
+        rb_list_empty(&remote->appends)) {
+        remote->peer->unsent &= ~(UINT64_C(1) << remote->end.home);
+    }
 }
 
 void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote)

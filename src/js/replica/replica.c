@@ -465,6 +465,7 @@ static void deinit(struct rb_js_group *group)
     rb_list_remove(&r->tail.fetch_link);
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
     rb_assert(found);
+    rb_js_relay_unlist(r);
     rb_js_tail_free(r);
     (void)rb_js_replica_set_terms(r, rb_slice_of(NULL, 0));
     rb_js_opening_free(r);

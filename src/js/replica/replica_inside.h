@@ -1,18 +1,20 @@
 /* replica_inside.h - a replica and the home that has it, as the files of this room see them.
  *
- *   replica.c         its states and its loop      peers.c          the home's turn and heartbeat
+ *   replica.c         its states and its loop      peers.c          the home's turn
  *   replica_step.c    one step of raft             peers_send.c     frames out
  *   replica_open.c    how it begins                peers_receive.c  frames in
  *   replica_damage.c  damage and snapshots         peers_disk.c     the health of the home's disk
  *   replica_ask.c     the owner's requests         peers_known.c    how far other logs went
  *   replica_watch.c   why nobody leads             peers_clock.c    the agreed time of day
  *   tail*.c, fetch*.c its log                      peers_homes.c    which home has a replica
- *   terms.c           where its dropped terms ended */
+ *   terms.c           where its dropped terms ended peers_beat.c    the home's heartbeat
+ *                                                  peers_way.c      own link or relay (relay_inside.h) */
 #pragma once
 
 #include "base/map.h"
 #include "base/wheel.h"
 #include "js/group/engine.h"
+#include "js/replica/bundle.h"
 #include "js/replica/frame.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
@@ -117,6 +119,12 @@ struct rb_js_damage {
 
 struct rb_js_opening; /* replica_open.c */
 
+/** A replica as the other homes find it (relay.c). */
+struct rb_js_listing {
+    uint64_t number; /* 0: it is not listed */
+    uint32_t home;
+};
+
 struct rb_js_replica {
     struct rb_js_group *group;
     struct rb_js_peers *peers;
@@ -129,6 +137,13 @@ struct rb_js_replica {
         homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
     /* Likewise, as bits: a heartbeat has no answer; it had none at `looked_ns`; nor at the look before. */
     uint64_t asked, overdue, missed, looked_ns;
+    struct rb_js_listing listing;
+    /* peers_way.c */
+    enum rb_js_haste haste;
+    uint64_t haste_ns;     /* until when */
+    uint64_t command_term; /* in which it has last sent a command */
+    uint64_t detours,
+        detour_ns; /* bits as above: commands are in the relay; they count as lost then */
     enum rb_js_replica_state state;
     enum rb_js_lead lead;
     struct rb_js_opening *opening;
@@ -330,21 +345,30 @@ struct rb_js_log_mark {
     uint64_t log, session, position;
 };
 
+/** Between the groups that others say they lead, and those that follow them here. */
+struct rb_js_difference {
+    uint64_t since_ns, sum, patience_ns;
+};
+
 /** A home of a peer. */
 struct rb_js_remote {
+    struct rb_js_peer *peer;
     struct rb_home_id end;
     uint32_t shares;            /* groups that both have */
     uint64_t heard_ns, session; /* of the last frame; session 0: none yet */
     struct rb_js_log_mark known;
     uint64_t leads, told_leads; /* of groups led here, and there (rb_js_frame.leads) */
     uint64_t follows;           /* of groups that follow it */
-    uint64_t differs_ns, differs_sum, patience_ns; /* since when that is not `told_leads` */
+    struct rb_js_difference difference;
     bool full, silent, lame_duck, cut_off;
     bool anew;                     /* rb_js_frame.anew */
     bool trusts;                   /* rb_js_frame.trusts */
     bool lacks_parts;              /* rb_js_frame.parts */
     bool votes_full, appends_full; /* the link has no space */
     bool beats;                    /* a frame is due, with or without messages */
+    bool met;                      /* a frame has come since its server did */
+    bool accused;                  /* its log went back, and it does not know yet */
+    enum rb_js_haste haste;        /* of `votes` */
     uint8_t *votes;
     uint32_t votes_bytes, votes_cap;
     struct rb_list appends;
@@ -363,7 +387,6 @@ struct rb_js_clock {
 };
 
 struct rb_js_clocks {
-    uint32_t count;          /* that are known */
     int64_t low_ns, high_ns; /* offsets between which this server's clock would be the median */
     uint64_t warn_ns;        /* when the log says that it is wrong; 0: it is right */
 };
@@ -381,12 +404,35 @@ struct rb_js_known {
     bool is_read, closed;
     bool grew, replaced; /* a remote's `known`, since the last write */
     uint64_t entry_ns;   /* when a group gave an entry to the log last */
-    uint64_t told_ns;    /* `entry_ns` when home 0 was told last */
+    uint64_t told;       /* the position of this log when home 0 was told last */
     uint64_t next_ns;
+};
+
+/**
+ * How frames travel to a server; its first frame of each connection says it.
+ *
+ *   UNKNOWN --> SINGLE: release 0.3.0 or older, or this home has no relay
+ *         `--> BUNDLES
+ */
+enum rb_js_way { RB_JS_WAY_UNKNOWN, RB_JS_WAY_SINGLE, RB_JS_WAY_BUNDLES };
+
+/** As a remote's `leads` and `follows`, for all homes of its server. */
+struct rb_js_sums {
+    uint64_t leads[RB_JS_SUMS], follows[RB_JS_SUMS];
 };
 
 struct rb_js_peer {
     uint64_t node;
+    enum rb_js_way way;
+    uint64_t way_ns;        /* since when */
+    uint64_t unsent;        /* remotes for which something waits, as bits */
+    uint64_t reminded_turn; /* peers_send.c */
+    uint32_t carrier;       /* rb_js_news, like the next */
+    uint32_t wakes[RB_JS_SUMS];
+    struct rb_js_sums sums; /* as the relay has them */
+    uint32_t busy_count;    /* peers_way.c: frames of commands and reads, without a long pause */
+    uint64_t busy_ns;       /* of the last one */
+    bool linked;            /* since they began, this home's link for entries has taken one */
     struct rb_js_clock clock;
     uint32_t home_count; /* 0: not connected */
     bool vouched;        /* rb_js_known_vouches() */
@@ -425,6 +471,22 @@ struct rb_js_disk {
 
 #define RB_JS_LED_ELSEWHERE 64u
 
+struct rb_js_parcels {
+    struct rb_list list; /* struct rb_js_held */
+    uint64_t bytes;
+};
+
+/** relay_home.c */
+struct rb_js_relayed {
+    uint64_t version;           /* of the news that this home has read */
+    struct rb_js_parcels taken; /* from its inbox */
+    uint64_t look_ns;           /* when it looks at the carrier */
+    bool found_late;
+    /* What it has told. */
+    uint64_t epoch;
+    bool active, full, lame_duck, cut_off;
+};
+
 struct rb_js_peers {
     struct rb_js_peers_options options;
     struct rb_map groups; /* struct rb_js_replica by number */
@@ -444,7 +506,10 @@ struct rb_js_peers {
     bool cut_off;          /* options.is_cut_off, as of the last heartbeat */
     bool raised;           /* rb_js_peers_raise() */
     bool sums_due, went_back, muted;
-    uint64_t led_elsewhere[RB_JS_LED_ELSEWHERE]; /* numbers of groups: rb_js_peers_heard_leader() */
+    bool watches; /* the last heartbeat found a remote that needs the next one */
+    struct rb_js_relayed relayed;
+    enum rb_js_haste received_haste; /* of the frame that is being read */
+    enum rb_js_haste filled_haste;   /* of the frame that is being filled */
     uint64_t group_turns;
     uint64_t tail_bytes;
     struct rb_js_entry *spare; /* for an entry that raft makes in a step */
@@ -456,10 +521,33 @@ struct rb_js_peers {
     struct rb_js_reader readers[RB_JS_READERS_MAX];
     struct rb_list fetch_waiters; /* groups that found no free reader */
     uint64_t read_retry_ns;
-    uint8_t *frame; /* RB_JS_FRAME_PAYLOAD_MAX */
+    uint8_t *frame; /* RB_REPLICATION_FRAME_MAX */
     struct rb_log_limit refused_limit, trouble_limit;
     struct rb_js_peers_stats stats;
 };
+
+/** rb_js_frame.anew */
+static inline bool peers_anew(const struct rb_js_peers *p)
+{
+    return p->went_back && p->known.loss >= RB_JS_LOSS_NOTED;
+}
+
+static inline uint64_t replica_bit(const struct rb_js_replica *r, const struct rb_js_peer *peer)
+{
+    return UINT64_C(1) << (peer - r->peers->nodes);
+}
+
+/** The end of the turn sends what waits for it. */
+static inline void remote_want_flush(struct rb_js_remote *remote)
+{
+    remote->peer->unsent |= UINT64_C(1) << remote->end.home;
+}
+
+static inline void remote_want_frame(struct rb_js_remote *remote)
+{
+    remote->beats = true;
+    remote_want_flush(remote);
+}
 
 enum rb_js_release rb_js_peers_release(struct rb_js_peers *p, uint64_t node);
 /** NULL: that server is not connected. */
@@ -470,6 +558,8 @@ struct rb_js_remote *rb_js_peers_add_remote(struct rb_js_peers *p, uint64_t node
 void rb_js_peers_turn_all(struct rb_js_peers *p);
 /** Wakes quiet groups that this server leads or belongs to. */
 void rb_js_peers_wake(struct rb_js_peers *p, uint64_t node);
+/** Only those that count in some sums (RB_JS_SUMS), as bits. */
+void rb_js_peers_wake_some(struct rb_js_peers *p, uint64_t node, uint32_t sums);
 /** All groups of this home draw new incarnations: its log has less than it once said. */
 void rb_js_peers_went_back(struct rb_js_peers *p);
 /** Prints why something is wrong, not too often. */
@@ -493,9 +583,70 @@ void rb_js_replica_found(struct rb_js_replica *r, const struct rb_js_peer *peer,
 /** The server has come or gone; it may have moved its replicas meanwhile. */
 void rb_js_replica_doubt_home(struct rb_js_replica *r, const struct rb_js_peer *peer);
 
+/* peers_beat.c */
+void rb_js_peers_beat(struct rb_js_peers *p);
+/** False: the home needs no heartbeat until something happens. */
+bool rb_js_peers_needs_beat(const struct rb_js_peers *p);
+/** Call once a heartbeat. True: it is time to wake the groups. */
+bool rb_js_difference_lasts(const struct rb_js_peers *p, struct rb_js_difference *difference,
+                            uint64_t told, uint64_t counted);
+
+/* peers_way.c */
+/** Its messages have at least this haste for a while. */
+void rb_js_replica_hurry(struct rb_js_replica *r, enum rb_js_haste haste);
+enum rb_js_haste rb_js_replica_haste(const struct rb_js_replica *r, enum rb_raft_message_kind kind);
+/** A message of that kind has come, with p->received_haste. */
+void rb_js_replica_took(struct rb_js_replica *r, const struct rb_js_peer *peer,
+                        enum rb_raft_message_kind kind);
+/** True while this home keeps its frames for that server, until it knows their way. */
+bool rb_js_way_waits(const struct rb_js_peers *p, const struct rb_js_peer *peer);
+/** True if commands for that home go through the relay now. */
+bool rb_js_way_detours(struct rb_js_peers *p, struct rb_js_remote *remote);
+/** Fills in the head, and sends the frame over this home's own link. RB_ERR_FULL: try again; after other errors it is lost. */
+enum rb_err rb_js_way_send_own(struct rb_js_peers *p, struct rb_js_remote *remote,
+                               enum rb_channel channel, struct rb_js_frame frame);
+/** The same over the way that suits it. */
+enum rb_err rb_js_way_send(struct rb_js_peers *p, struct rb_js_remote *remote,
+                           enum rb_channel channel, struct rb_js_frame frame,
+                           enum rb_js_haste haste);
+
+/* relay*.c; all but the first three need options.relay */
+/** Lets other homes find the replica under its present number. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_relay_list(struct rb_js_replica *r);
+void rb_js_relay_unlist(struct rb_js_replica *r);
+void rb_js_parcels_clear(struct rb_js_parcels *parcels);
+/** Queues `parcel->frame` and `rest` as one frame, for the carrier's `link`. RB_ERR_FULL, RB_ERR_MEMORY: it is lost. */
+enum rb_err rb_js_relay_send(struct rb_js_peers *p, uint64_t node, enum rb_channel link,
+                             const struct rb_js_parcel *parcel, struct rb_slice rest);
+/** Gives a frame to the home that has the group. False: no other home has. */
+bool rb_js_relay_pass_on(struct rb_js_peers *p, struct rb_home_id from, uint64_t group,
+                         struct rb_js_frame frame);
+void rb_js_relay_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
+                         struct rb_slice bundle);
+/** This home's link has room again. */
+void rb_js_relay_room(struct rb_js_peers *p, uint64_t node, enum rb_channel channel);
+/** That server has come or gone. */
+void rb_js_relay_forget(struct rb_js_peers *p, uint64_t node);
+/** Brings what this home knows of other servers up to date. */
+void rb_js_relay_read(struct rb_js_peers *p);
+/** A frame that came over a link shows the way to its server. */
+void rb_js_relay_learn(struct rb_js_peers *p, struct rb_js_peer *peer, enum rb_js_way way);
+/** Replaces this home's part in the sums for that server. */
+void rb_js_relay_set_sums(struct rb_js_peers *p, struct rb_js_peer *peer,
+                          const struct rb_js_sums *sums);
+void rb_js_relay_wake_all(struct rb_js_peers *p);
+void rb_js_relay_begin_turn(struct rb_js_peers *p);
+void rb_js_relay_end_turn(struct rb_js_peers *p);
+/** The earlier of `due_ns` and the relay's next work for this home; the carrier expects a turn then. */
+uint64_t rb_js_relay_due(struct rb_js_peers *p, uint64_t due_ns);
+
 /* peers_disk.c */
 /** Looks at the log once a heartbeat. False: the home is to give its leads away. */
 bool rb_js_disk_beat(struct rb_js_peers *p);
+/** True if the log has written since the last heartbeat, or is writing. */
+bool rb_js_disk_has_news(const struct rb_js_peers *p);
+/** Brings p->durable up to date between two heartbeats. */
+void rb_js_disk_read_position(struct rb_js_peers *p);
 /** True if the log is half full, so that it keeps nothing for followers. */
 bool rb_js_disk_is_tight(const struct rb_js_peers *p);
 
@@ -511,8 +662,11 @@ void rb_js_remote_clear(struct rb_js_peers *p, struct rb_js_remote *remote);
 void rb_js_peers_forget(struct rb_js_peers *p, const struct rb_js_replica *r);
 
 /* peers_receive.c */
+/** `parcel` NULL: the frame came over a link of its sender's home. */
 void rb_js_peers_receive(struct rb_js_peers *p, struct rb_home_id from, enum rb_channel channel,
-                         struct rb_slice frame);
+                         struct rb_slice frame, const struct rb_js_parcel *parcel);
+/** Counts and logs a frame that cannot be read; RB_OK: it is of another cluster. */
+void rb_js_peers_refuse(struct rb_js_peers *p, struct rb_home_id from, enum rb_err err);
 
 /* peers_clock.c */
 /** A frame says that the clock of its server shows `wall_ns`. */
@@ -524,6 +678,8 @@ void rb_js_clocks_beat(struct rb_js_peers *p);
 void rb_js_known_read(struct rb_js_peers *p);
 void rb_js_known_was_read(struct rb_js_peers *p);
 void rb_js_known_beat(struct rb_js_peers *p);
+/** True if a later heartbeat has work. */
+bool rb_js_known_waits(const struct rb_js_peers *p);
 /** Call before any group runs: goes back if the log has the note of a loss. */
 void rb_js_known_begin(struct rb_js_peers *p);
 /** Writes or removes that note, as far as that is due. */

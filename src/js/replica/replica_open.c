@@ -293,6 +293,7 @@ enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
     bool found = rb_map_remove(&p->groups, rb_js_frame_mark(r->number, 0), r);
     r->number = number;
     enum rb_err err = rb_map_insert(&p->groups, rb_js_frame_mark(number, 0), r);
+    err = err == RB_OK ? rb_js_relay_list(r) : err;
     rb_assert(found && err == RB_OK); /* it takes the space that it had */
     rb_js_peers_forget(p, r);
     if (r->damage.hole != 0) {
@@ -344,6 +345,9 @@ static void start_raft(struct rb_js_replica *r)
     rb_js_replica_find_hole(r);
     rb_js_opening_free(r);
     p->sums_due = true;
+    if (!r->recovered) { /* whoever made the group waits for its first leader */
+        rb_js_replica_hurry(r, RB_JS_HASTE_PROMPT);
+    }
     if (outdated) {
         rb_js_replica_lose(r);
     }
@@ -550,8 +554,9 @@ enum rb_err rb_js_replica_open(struct rb_js_group *group,
     rb_list_init(&r->reads);
     rb_list_init(&r->follower_reads);
     rb_list_init(&r->tail.fetch_link);
-    if (!begin_opening(r) ||
+    if (!begin_opening(r) || rb_js_relay_list(r) != RB_OK ||
         rb_map_insert(&p->groups, rb_js_frame_mark(r->number, 0), r) != RB_OK) {
+        rb_js_relay_unlist(r);
         rb_free(p->options.budget, r->raft, r->raft_bytes);
         rb_free(p->options.budget, r->opening, sizeof(*r->opening));
         rb_free(p->options.budget, r, sizeof(*r));

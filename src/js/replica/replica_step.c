@@ -133,6 +133,26 @@ static void confirm_follower_read(struct rb_js_replica *r, const struct rb_raft_
     }
 }
 
+/* When, within `span_ns`, a voter asks for the place of a leader that is gone or silent. Requests wait in the relay, so two at random times would
+ * often cross and split the votes. Each voter therefore has a part of the time, in an order that differs by group. */
+static uint32_t take_turns(const struct rb_js_replica *r, uint32_t random, uint64_t span_ns)
+{
+    struct rb_raft_progress member;
+    uint64_t count = 0, rank = 0;
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        const uint64_t node = member.member.id.node;
+        const bool counts = member.member.voter && node != r->leader.node;
+        count += counts;
+        rank += counts && node < r->self.node;
+    }
+    if (count == 0) {
+        return random;
+    }
+    const uint64_t part_ns = span_ns / count;
+    const uint64_t place = (rank + rb_js_frame_mark(r->number, r->term) % count) % count;
+    return (uint32_t)(place * part_ns + random % (part_ns / 2 + 1));
+}
+
 enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event event)
 {
     struct rb_raft_effects *effects = &r->peers->effects;
@@ -145,6 +165,14 @@ enum rb_err rb_js_replica_decide(struct rb_js_replica *r, struct rb_raft_event e
     event.passive =
         r->lead == RB_JS_LEAD_PASSIVE || (r->damage.hole != 0 && event.now_ns < r->damage.yield_ns);
     event.random = (uint32_t)rb_env_random(r->peers->options.env);
+    if (event.kind == RB_RAFT_GONE || event.kind == RB_RAFT_WAKE) {
+        const uint64_t election_ns = r->peers->options.election_ns;
+        event.random =
+            take_turns(r, event.random, election_ns / (event.kind == RB_RAFT_GONE ? 4 : 1));
+    } else if (event.kind == RB_RAFT_PROPOSE || event.kind == RB_RAFT_READ ||
+               event.kind == RB_RAFT_FOLLOWER_READ) {
+        rb_js_replica_hurry(r, RB_JS_HASTE_BUSY);
+    }
     enum rb_err err = rb_raft_step(r->raft, &event, effects);
     if (err != RB_OK) {
         return err;

@@ -80,7 +80,11 @@ static void opened(struct home *home)
 {
     struct world *world = home->world;
     home->text_log = (struct rb_log){ .fd = -1, .sink = log_line, .sink_ctx = home };
+    const struct rb_js_relay_options relay = { .home_count = 1 };
+    enum rb_err err = world->single ? RB_OK : rb_js_relay_create(&relay, &home->relay);
+    rb_assert(err == RB_OK);
     struct rb_js_peers_options options = {
+        .relay = home->relay,
         .replication = lanes_of(home),
         .log = home->log,
         .disk = home->disk,
@@ -95,7 +99,7 @@ static void opened(struct home *home)
         .election_ns = 200000000,
         .tail_bytes = 100000,
     };
-    enum rb_err err = rb_js_peers_create(&options, &home->peers);
+    err = rb_js_peers_create(&options, &home->peers);
     rb_assert(err == RB_OK);
     rb_wal_repeat_failed(home->log, seed_chance(&world->seed, 700));
     home->opened = true;
@@ -222,7 +226,9 @@ void home_crash(struct home *home, bool power)
             seed_fail(&world->seed, "home %llu refused frames", (unsigned long long)home->node);
         }
         rb_js_peers_destroy(home->peers);
+        rb_js_relay_destroy(home->relay);
         home->peers = NULL;
+        home->relay = NULL;
     }
     rb_js_pools_deinit(&home->pools);
     rb_wal_destroy(home->log);

@@ -51,6 +51,7 @@ struct home {
     struct rb_js_pools pools;
     struct rb_list ready; /* groups of one with work */
     struct rb_js_peers *peers;
+    struct rb_js_relay *relay;
     uint64_t incarnation;
     bool up, opened, damaged;
     uint64_t up_at, paused_until, crash_at;
@@ -90,6 +91,7 @@ struct world {
     uint64_t delay_max_ns;
     uint32_t body_max, busy, trouble; /* the last two: permille per millisecond */
     bool healed, large;
+    bool single;       /* homes have no relay, and send as to an older release */
     struct home *hurt; /* this one lost something; until all groups are whole again */
     uint32_t plot_stage, plot_victim; /* hurt.c: the worst moment for it */
     uint64_t plot_until;

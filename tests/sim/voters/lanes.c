@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/replica/bundle.h"
 #include "js/replica/frame.h"
 #include "ringbus/check.h"
 #include "homes.h"
@@ -52,6 +53,21 @@ static void check_frame(struct home *home, struct rb_slice bytes)
     }
 }
 
+static void check_bundle(struct home *home, struct rb_slice bytes)
+{
+    struct rb_reader reader = rb_reader_over(bytes);
+    struct rb_js_pulse pulse;
+    struct rb_js_parcel parcel;
+    enum rb_err err = rb_js_bundle_read_head(&reader, &pulse);
+    while (err == RB_OK && reader.at != reader.end) {
+        err = rb_js_bundle_read_parcel(&reader, &parcel);
+        if (err == RB_OK && parcel.channel == RB_CHANNEL_VOTES) {
+            check_frame(home, parcel.frame);
+        }
+    }
+    rb_assert(err == RB_OK);
+}
+
 static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
                         const struct rb_slice *parts, uint32_t part_count)
 {
@@ -83,7 +99,8 @@ static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
         packet->len += (uint32_t)parts[i].len;
     }
     if (number == RB_CHANNEL_VOTES) {
-        check_frame(home, rb_slice_of(packet->bytes, packet->len));
+        const struct rb_slice bytes = rb_slice_of(packet->bytes, packet->len);
+        (rb_js_is_bundle(bytes) ? check_bundle : check_frame)(home, bytes);
     }
     if (lane->last != NULL && packet->at < lane->last->at) {
         packet->at = lane->last->at;

@@ -183,6 +183,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     world->now_ns = MS;
     seed_begin(&world->seed, seed, trace, failure, &world->now_ns);
     world->totals = totals;
+    world->single = seed % 5 == 0;
     begin(world);
     run_for(world, 500, false, true);
     run_for(world, FAULTS_MS, true, true);

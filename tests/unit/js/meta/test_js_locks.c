@@ -1,5 +1,5 @@
 /* test_js_locks.c - the shards of a cluster take locks for news, which come about once a second, and
- * not for turns. Whole servers of tests/sim/system; the linker wraps pthread_mutex_lock(). */
+ * for heartbeats in the relay; not for turns or publishes. Whole servers of tests/sim/system; the linker wraps pthread_mutex_lock(). */
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,8 +10,9 @@
 #include "system/world.h"
 
 #define SERVER_COUNT 3u
-#define STEP_COUNT 2000u /* of a ms, each with a turn of every shard */
-#define LOCKS_MAX 100u   /* of all servers in that time */
+#define STEP_COUNT 2000u                     /* of a ms, each with a turn of every shard */
+#define LOCKS_MAX 100u                       /* of all servers in that time */
+#define RELAY_LOCKS (SERVER_COUNT * 20 * 10) /* ten for each heartbeat */
 
 static _Thread_local uint64_t lock_count;
 
@@ -89,14 +90,14 @@ static uint64_t count_locks(struct world *w, struct stream *stream)
 /* The least count shows that the wrapper sees the servers' locks. */
 static void idle_turns_take_no_lock(void **state)
 {
-    assert_in_range(count_locks(*state, NULL), 1, LOCKS_MAX);
+    assert_in_range(count_locks(*state, NULL), 1, LOCKS_MAX + RELAY_LOCKS);
 }
 
 static void publishes_take_no_lock(void **state)
 {
     struct world *w = *state;
     uint64_t acked = totals.acked;
-    assert_in_range(count_locks(w, &w->streams[0]), 1, LOCKS_MAX);
+    assert_in_range(count_locks(w, &w->streams[0]), 1, LOCKS_MAX + RELAY_LOCKS);
     assert_true(totals.acked - acked > STEP_COUNT / 5);
 }
 

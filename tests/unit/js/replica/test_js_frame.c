@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "js/group/command.h"
+#include "js/replica/bundle.h"
 #include "js/replica/frame.h"
 
 static struct rb_js_message message;
@@ -122,6 +123,58 @@ static void refuses_more_entries_than_there_are(void **state)
     }
 }
 
+static size_t make_bundle(void)
+{
+    const struct rb_js_pulse pulse = { 1, 2, { [0] = 3, [RB_JS_SUMS - 1] = 4 }, 5, 6, 7, 8 };
+    const struct rb_js_parcel parcel = { 63, 9, RB_CHANNEL_NOTES, RB_JS_HASTE_BUSY, RB_S("note") };
+    struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    rb_js_bundle_write_head(&writer, &pulse);
+    rb_js_bundle_write_parcel(&writer, &parcel);
+    return rb_writer_len(&writer);
+}
+
+static enum rb_err read_bundle(size_t len, struct rb_js_pulse *pulse, struct rb_js_parcel *parcel)
+{
+    struct rb_reader reader = rb_reader_over(rb_slice_of(bytes, len));
+    enum rb_err err = rb_js_bundle_read_head(&reader, pulse);
+    return err == RB_OK ? rb_js_bundle_read_parcel(&reader, parcel) : err;
+}
+
+static void a_bundle_gives_back_what_was_written(void **state)
+{
+    const struct rb_js_pulse written = { 1, 2, { [0] = 3, [RB_JS_SUMS - 1] = 4 }, 5, 6, 7, 8 };
+    struct rb_js_pulse pulse;
+    struct rb_js_parcel parcel = { 0 };
+    assert_false(rb_js_is_bundle(rb_slice_of(bytes, make_frame(RB_COMMAND_PUBLISH, 1))));
+    const size_t len = make_bundle();
+    assert_int_equal(len, RB_JS_BUNDLE_HEAD_BYTES + RB_JS_PARCEL_HEAD_BYTES + 4);
+    assert_int_equal(read_bundle(len, &pulse, &parcel), RB_OK);
+    assert_memory_equal(&pulse, &written, sizeof(pulse));
+    assert_true(parcel.from == 63 && parcel.to == 9 && parcel.channel == RB_CHANNEL_NOTES &&
+                parcel.haste == RB_JS_HASTE_BUSY && rb_slice_equal(parcel.frame, RB_S("note")));
+}
+
+static void refuses_a_short_bundle_and_unknown_values(void **state)
+{
+    static const uint8_t wrong[][2] = {
+        { 0, 64 }, { 1, 64 }, { 2, RB_CHANNEL_SNAPSHOTS }, { 2, RB_CHANNEL_COUNT }, { 3, 3 },
+        { 4, 5 },  { 7, 255 }
+    };
+    struct rb_js_pulse pulse;
+    struct rb_js_parcel parcel;
+    const size_t len = make_bundle();
+    for (size_t i = 0; i < len; i++) {
+        assert_int_equal(read_bundle(i, &pulse, &parcel), RB_ERR_CORRUPT);
+    }
+    bytes[12] = 2;
+    assert_int_equal(read_bundle(len, &pulse, &parcel), RB_ERR_UNSUPPORTED);
+    for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
+        (void)make_bundle();
+        bytes[RB_JS_BUNDLE_HEAD_BYTES + wrong[i][0]] = wrong[i][1];
+        assert_int_equal(read_bundle(len, &pulse, &parcel), RB_ERR_CORRUPT);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -129,6 +182,8 @@ int main(void)
         cmocka_unit_test(refuses_each_flipped_bit),
         cmocka_unit_test(refuses_an_unknown_command),
         cmocka_unit_test(refuses_more_entries_than_there_are),
+        cmocka_unit_test(a_bundle_gives_back_what_was_written),
+        cmocka_unit_test(refuses_a_short_bundle_and_unknown_values),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
