@@ -3,6 +3,7 @@
 consumer_rig = files('../support/consumer_rig.c', '../support/consumer_rig_calls.c')
 simulated_nodes = declare_dependency(sources: files('../sim/cluster/node.c', '../sim/seed.c'),
   include_directories: include_directories('../sim', '../sim/cluster'), dependencies: lib_server)
+many_shards = declare_dependency(compile_args: '-DSHARDS_MAX=64', sources: files('../support/relay_rig.c'), dependencies: simulated_nodes)
 counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock',
   sources: files('../sim/system/servers.c', '../sim/system/disks.c', '../sim/system/client.c', '../sim/system/workload.c',
     '../sim/system/answers.c', '../sim/system/jobs.c', '../sim/system/values.c', '../sim/system/check.c', '../sim/system/ledger.c',
@@ -162,6 +163,7 @@ unit_tests = {
   },
   'js/replica': {
     'js_frame': [lib_js, []],
+    'js_relay': [many_shards, []],
     'js_replica': [voters_world, []],
   },
   'js/stream': {

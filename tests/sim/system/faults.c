@@ -84,8 +84,13 @@ void fault_any(struct world *w)
         }
     } else if (draw < 48 && server->node.state == NODE_UP) {
         uint64_t pause_ns = some_ms(w, 4000);
-        seed_trace(&w->seed, "n%u pauses for %llu ms", index, (unsigned long long)(pause_ns / MS));
-        server->node.paused_until_ns = w->now_ns + pause_ns;
+        const bool whole = draw < 43;
+        const uint32_t shard = seed_below(&w->seed, server->node.shard_count);
+        seed_trace(&w->seed, "n%u pauses for %llu ms (%s %u)", index,
+                   (unsigned long long)(pause_ns / MS), whole ? "all shards, also" : "only shard",
+                   shard);
+        *(whole ? &server->node.paused_until_ns : &server->node.stalled_until_ns[shard]) =
+            w->now_ns + pause_ns;
         w->totals->faults[FAULT_PAUSE]++;
     } else if (draw < 72) {
         cut_links(w, index);
@@ -114,6 +119,7 @@ void faults_heal(struct world *w)
     heal_links(w);
     for (uint32_t i = 0; i < w->server_count + (w->edge.link != EDGE_NONE); i++) {
         w->servers[i].node.paused_until_ns = 0;
+        memset(w->servers[i].node.stalled_until_ns, 0, sizeof(w->servers[i].node.stalled_until_ns));
         w->servers[i].node.start_ns = 0;
     }
 }
