@@ -48,7 +48,7 @@ SIMULATORS = {
     "js": ("js", "1..10", "11..50"),
     "replica": ("replica", "1..15", "16..70"),
     "store": ("store", "1..30", "31..150"),
-    "wal": ("wal", "1..200", "201..1000"),
+    "wal": ("wal", "1..140", "141..1000"),
 }
 # Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
 WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}

@@ -161,6 +161,9 @@ def a_conversion_may_end_at_any_time(binary):
     with tempfile.TemporaryDirectory() as store:
         with server_of(binary, store, "") as server, jetstream.Js(server) as js:
             add_messages(js, 1, count)
+            js.stream("BULK", subjects=["bulk"])
+            for _ in range(128):  # so that a conversion takes a while
+                js.store("bulk", "x" * 500000)
         for turn, keys in enumerate([ONE, ONE, AFTER_ONE, ONE, ONE, AFTER_ONE, ONE]):
             server = server_of(binary, store, keys).spawn()
             expect(server.wait_line(lambda line: "crypting: 0 of" in line or servers.READY in line), server.log())
