@@ -10,6 +10,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "ringbus/storage.h"
 #include "node.h"
 #include "server/jetstream/jetstream.h"
 #include "storage/disk/sim.h"
@@ -249,6 +250,7 @@ static void fetch(struct world *w, uint32_t number)
         number);
     assert_int_equal(sscanf(await(w, &w->clients[1], "$JS.ACK."), "%255s", ack), 1);
     say(&w->clients[1], "UNSUB 9\r\nPUB %s 0\r\n\r\n", ack);
+    pass(w, RB_WAL_WAIT_NS + MS); /* or the next ones would share its write */
 }
 
 static uint64_t used_bytes(const struct world *w)
@@ -345,7 +347,7 @@ static void with_a_stream(void **state)
             consumer);
         (void)await(w, client, "\"created\"");
         expect_counts(w, "acknowledged publish", publish, (struct counts){ 2, 2, 6, 1 });
-        expect_counts(w, "fetch and ack", fetch, (struct counts){ 3, 3, 7, 1 });
+        expect_counts(w, "fetch and ack", fetch, (struct counts){ 3, 3, 8, 1 });
         end(w);
     }
 }

@@ -71,7 +71,8 @@ static int setup(void **state)
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
     store_rig_init(&f->rig, 5);
-    f->before = f->rig.budget.used_bytes;
+    f->before =
+        f->rig.budget.used_bytes + RB_PAGE_BYTES; /* the home takes one with its first store */
     assert_int_equal(store_rig_open(&f->rig, "stream", &f->store), RB_OK);
     append(f, 3);
     assert_true(bytes_of(f) > RB_PAGE_BYTES);
