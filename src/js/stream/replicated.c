@@ -148,6 +148,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         }
         enum rb_err err = rb_js_replica_open(&stream->group, &options);
         rb_js_stream_look_at_replica(stream);
+        rb_js_tidy_size_log(stream->account->js);
         return err;
     }
     return RB_OK;
