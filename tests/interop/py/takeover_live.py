@@ -108,9 +108,14 @@ def expect_copied(js, count):
         until("an empty " + origin, lambda origin=origin: js.state(origin)["messages"] == 0)
 
 
-def kill_quiet(running, store):
+def await_quiet(store):
+    """Even at an orderly end, nats-server may leave an older state of a consumer whose write was under way."""
     looks = []
     until("a quiet store", lambda: nats_stores.states_written(store, looks))
+
+
+def kill_quiet(running, store):
+    await_quiet(store)
     running.stop(signal.SIGKILL)
 
 
@@ -275,6 +280,7 @@ def below_the_floor(ringbus, nats):
             for name in ("S", "JOBS"):
                 nats_stores.done(js, "STREAM.PURGE." + name, {"filter": name.lower() + ".b"})
             ack(js, held["acked"][:2] + [messages[3] for messages in held.values()])
+            await_quiet(store)
         with node(ringbus, store, more=SHARDS) as new, client(new) as js:
             line = ("consumer 'APP > S > %s': the files do not show whether these pending messages below its ack floor were acknowledged, "
                     "so it delivers them again: %s")
