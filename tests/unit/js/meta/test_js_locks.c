@@ -96,8 +96,8 @@ static void idle_turns_take_no_lock(void **state)
 static void publishes_take_no_lock(void **state)
 {
     struct world *w = *state;
-    uint64_t acked = totals.acked;
-    assert_in_range(count_locks(w, &w->streams[0]), 1, LOCKS_MAX + RELAY_LOCKS);
+    const uint64_t idle = count_locks(w, NULL), acked = totals.acked;
+    assert_in_range(count_locks(w, &w->streams[0]), 1, idle + LOCKS_MAX);
     assert_true(totals.acked - acked > STEP_COUNT / 5);
 }
 
