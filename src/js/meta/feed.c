@@ -101,8 +101,8 @@ void rb_js_feed_destroy(struct rb_js_feed *feed)
 
 void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home)
 {
-    rb_assert(home < feed->options.home_count && (feed->joined >> home & 1) == 0);
     (void)pthread_mutex_lock(&feed->lock);
+    rb_assert(home < feed->options.home_count && (feed->joined >> home & 1) == 0);
     feed->joined |= UINT64_C(1) << home;
     feed->wants_all = feed->posted;
     (void)pthread_mutex_unlock(&feed->lock);
