@@ -14,6 +14,7 @@ struct rb_space {
     _Atomic uint64_t free_bytes;    /* the disk's last answer to any home */
     _Atomic uint64_t owed_bytes;    /* what the stores of all homes have yet to write */
     _Atomic uint64_t claimed_bytes; /* by all homes */
+    _Atomic bool refused;           /* a log had no space for a record; js/ballast.c clears it */
 };
 
 /** The part of one home; its shard alone uses it. */

@@ -21,6 +21,7 @@
 #include "core/account/account.h"
 #include "core/core.h"
 #include "core/deliver/deliver.h"
+#include "js/ballast.h"
 #include "js/room.h"
 #include "js/doc/config.h"
 #include "js/doc/errors.h"
@@ -111,6 +112,8 @@ struct rb_js_shared {
     /* from when a log, a store or room.c finds the disk full until there is room */
     _Atomic bool out_of_space;
     struct rb_space space;
+    _Atomic bool replicates; /* a stream of a client has had other replicas since the start */
+    _Atomic uint64_t ballast_missing_bytes;
     _Atomic uint64_t clock_error_ns; /* this server's clock less the cluster's time, modulo 2^64 */
 };
 
@@ -306,6 +309,7 @@ struct rb_js {
     bool ready_to_serve, failed, closing, closed;
     struct rb_js_pace pace;
     struct rb_js_room room;
+    struct rb_js_ballast ballast;
     struct rb_js_erasure erasure;
     struct rb_js_tidy tidy;
     bool disk_full;     /* as far as stores and room.c know */

@@ -7,6 +7,7 @@
  *
  *   free >= reserve + bytes that all homes have yet to write
  *           + twice the bytes published here since the disk was asked (log and store)
+ *           + what the ballast lacks (ballast.c)
  *
  * A home tells the others what it has yet to write whenever it asks the disk. Logs and compaction
  * claim their room from the same figures (space.h).
@@ -104,7 +105,8 @@ static uint64_t needed(const struct rb_js *js)
 {
     const struct rb_js_room *room = &js->room;
     return room->reserve_bytes + room->others_bytes + rb_msgstore_home_behind(js->store_home) +
-           2 * room->taken_bytes;
+           2 * room->taken_bytes +
+           atomic_load_explicit(&js->shared->ballast_missing_bytes, memory_order_relaxed);
 }
 
 bool rb_js_room_has(const struct rb_js *js)

@@ -34,7 +34,5 @@ struct rb_js_tidy {
 void rb_js_tidy_init(struct rb_js *js);
 void rb_js_tidy_add(struct rb_js *js, struct rb_js_tidied *stream);
 void rb_js_tidy_remove(struct rb_js *js, struct rb_js_tidied *stream);
-/** Sets the least size of the log's files. Call when the home has a new replica. */
-void rb_js_tidy_size_log(struct rb_js *js);
 /** Call once a second while the home has streams, and when the timer fires. */
 void rb_js_tidy_step(struct rb_js *js);

@@ -147,7 +147,7 @@ static bool is_ours(const struct rb_convert *c, const char *name)
         return starts(name + SERIAL_DIGITS, in_log(c) ? ".wal" : ".seg");
     }
     return in_log(c)
-               ? strcmp(name, "new.tmp") == 0
+               ? strcmp(name, "new.tmp") == 0 || strcmp(name, "ballast") == 0
                : starts(name, "0.ckpt") || starts(name, "1.ckpt") || starts(name, "view.ckpt");
 }
 

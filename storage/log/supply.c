@@ -72,9 +72,18 @@ static bool may_replace_next(struct wal *w)
 }
 
 /* Invariant 9. */
+static bool claim_long_file(struct wal *w)
+{
+    if (rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes)) {
+        return true;
+    }
+    w->long_bytes = wal_max(w->long_least_bytes, w->sizes.file_bytes);
+    return rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes);
+}
+
 static void make_long_file(struct wal *w)
 {
-    if (may_replace_next(w) && rb_space_claim(w->space, w->long_bytes, w->sizes.file_bytes)) {
+    if (may_replace_next(w) && claim_long_file(w)) {
         create_file(w, MAKING_LONG, w->long_bytes);
     } else {
         w->long_retry_ns = rb_wal_now(w) + w->options.retry_ns;

@@ -438,6 +438,9 @@ static bool lacks_long_file(struct wal *w, uint64_t need, uint64_t keep)
     }
     if (w->next == SLOT_NONE || w->files[w->next].size < bytes) {
         w->long_bytes = wal_max(wal_max(bytes, w->long_bytes), w->sizes.file_bytes);
+        w->long_least_bytes = 2 * need > w->options.file_bytes
+                                  ? bytes
+                                  : rb_wal_size_for(w, need + wal_max(need / 2, keep));
     }
     return true;
 }
@@ -578,7 +581,11 @@ static enum rb_err wal_write(struct rb_wal *log, struct rb_wal_write *write,
         return RB_ERR_IO;
     }
     enum rb_err err = check_write(w, record);
-    return err == RB_OK ? rb_wal_put(w, write, record) : err;
+    err = err == RB_OK ? rb_wal_put(w, write, record) : err;
+    if (err == RB_ERR_SPACE && w->space != NULL && w->space->known) {
+        atomic_store(&w->space->space->refused, true);
+    }
+    return err;
 }
 
 /* ---- open, seal, close ---- */

@@ -215,9 +215,10 @@ struct wal {
     bool refused;       /* a write was refused for want of room */
     bool switches;      /* `next` has a new size, and becomes the current file at once */
     enum wal_making making;
-    uint64_t making_bytes;  /* size of the file that is being created */
-    uint64_t long_bytes;    /* size of the file that a long record waits for; 0: none does */
-    uint64_t long_retry_ns; /* the disk had no room for that: the next attempt; 0: none failed */
+    uint64_t making_bytes;     /* size of the file that is being created */
+    uint64_t long_bytes;       /* size of the file that a long record waits for; 0: none does */
+    uint64_t long_least_bytes; /* what would do for it on a disk with little room */
+    uint64_t long_retry_ns;    /* the disk had no room for that: the next attempt; 0: none failed */
     uint64_t rotated_ns, busy_until_ns;
     uint64_t oldest_limit; /* lowest serial of missing files not handled yet; UINT64_MAX: none */
     uint64_t lost[RB_WAL_DAMAGES_MAX]; /* files outside the chain, reported until handled */

@@ -499,6 +499,29 @@ def full_majority(scene, which):
     scene.verify()
 
 
+@check("full disks: of the followers, under a burst of the largest messages")
+def full_under_burst(scene):
+    def has_ballast(node):
+        return [os.path.getsize(path) for path in glob.glob(node.data + "/**/log/ballast", recursive=True)] == [8 << 20]
+
+    leader, *full = scene.begin()
+    for _ in range(2):
+        for node in full:
+            node.need_disk()
+            wait(lambda node=node: has_ballast(node), "%s has no ballast", node.name)
+        with scene.client(leader) as js:
+            for node in full:
+                node.fill()
+            for _ in range(3):
+                js.publish("log.large", "x" * (1 << 20), None, js.inbox())
+            wait(lambda: "error" in scene.offer(js, 2), "small messages are not refused")
+        forget_large(scene)
+        for node in full:
+            node.drain()
+        scene.put(10)
+    scene.verify()
+
+
 @check("lost disks: of a majority", short=True)
 def lost_majority(scene):
     kept, *lost = scene.begin()

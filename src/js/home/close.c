@@ -269,7 +269,7 @@ bool rb_js_close_turn(struct rb_js *js)
         js->close_stage = RB_JS_CLOSE_LOG;
         return true;
     case RB_JS_CLOSE_LOG:
-        js->closed = js->log_closed && !js->room.op.in_flight;
+        js->closed = js->log_closed && !js->room.op.in_flight && !js->ballast.op.in_flight;
         return false;
     }
     return false;

@@ -192,6 +192,8 @@ void rb_js_complete(struct rb_js *js, struct rb_disk_op *op)
         rb_msgstore_home_complete(js->store_home, op);
     } else if (op == &js->room.op) {
         rb_js_room_told(js);
+    } else if (op == &js->ballast.op) {
+        rb_js_ballast_complete(js);
     } else if (op->owner == js->peers) {
         rb_js_peers_complete(js->peers, op);
     } else if (op->owner == js->snapshots) {

@@ -61,6 +61,7 @@ bool rb_js_others_turn(struct rb_js *js)
     if (!talks(js)) {
         return false;
     }
+    rb_js_ballast_turn(js);
     rb_js_peers_spent(js->peers, js->disk_full);
     bool worked = rb_js_snapshots_turn(js);
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */

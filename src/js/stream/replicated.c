@@ -148,7 +148,9 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         }
         enum rb_err err = rb_js_replica_open(&stream->group, &options);
         rb_js_stream_look_at_replica(stream);
-        rb_js_tidy_size_log(stream->account->js);
+        if (!stream->account->hidden) {
+            atomic_store(&stream->account->js->shared->replicates, true);
+        }
         return err;
     }
     return RB_OK;

@@ -9,12 +9,9 @@
  * 3. A calm one tidies all. Costs beyond the gain are a debt, which time pays off. So a burst is tidied at
  *    once, and many streams with a message now and then cost two checkpoints a second in the long run.
  * 4. The log's reserve for a full disk grows with the stores, since more of them need more deletes.
- * 5. A leader sends an entry before it knows that the logs have room. If a majority could not store it, no later one
- *    would commit. So the reserve of a home with replicated streams holds a message of the largest size.
  */
 #include "js/tidy.h"
 
-#include "js/replica/peers.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgtidy.h"
 
@@ -30,17 +27,11 @@
 #define BUSY_BYTES_PER_S (UINT64_C(1) << 20) /* of the log */
 #define BUSY_PARTS 16u
 #define SYNCS_BYTES (UINT64_C(128) << 10) /* what the syncs of two checkpoints count as */
-#define RESERVE_PARTS 4u                  /* of a file of the log */
 #define DEBT_MAX (UINT64_C(1) << 30)
 
 static uint64_t min_of(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
-}
-
-static uint64_t max_of(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
 }
 
 void rb_js_tidy_init(struct rb_js *js)
@@ -69,25 +60,12 @@ static uint64_t own_slack(const struct rb_js *js)
     return SLACK_BYTES / js->homes->options.shard_count;
 }
 
-/* Invariant 5. */
-static uint64_t bytes_for_replicas(const struct rb_js *js)
-{
-    struct rb_js_peers_stats stats = { .groups = 0 };
-    if (js->peers != NULL) {
-        rb_js_peers_stats(js->peers, &stats);
-    }
-    const bool has_replicas = stats.groups > (js->hidden == NULL ? 0 : js->hidden->stream_count);
-    return has_replicas ? (uint64_t)RESERVE_PARTS * js->core->settings->options.max_payload : 0;
-}
-
 /* Invariant 4. */
-void rb_js_tidy_size_log(struct rb_js *js)
+static void size_log(struct rb_js *js, uint64_t stored_bytes)
 {
-    struct rb_msgstore_home_stats stores;
-    rb_msgstore_home_stats(js->store_home, &stores);
-    const uint64_t first_bytes = min_of(stores.disk_bytes / 8, own_slack(js));
+    const uint64_t first_bytes = min_of(stored_bytes / 8, own_slack(js));
     js->room.share.log_file_bytes =
-        max_of(max_of(first_bytes, stores.disk_bytes / 64), bytes_for_replicas(js));
+        first_bytes > stored_bytes / 64 ? first_bytes : stored_bytes / 64;
 }
 
 static void begin_round(struct rb_js *js, uint64_t stored_bytes)
@@ -214,7 +192,7 @@ void rb_js_tidy_step(struct rb_js *js)
     struct rb_js_tidy *const tidy = &js->tidy;
     struct rb_msgstore_home_stats stores;
     rb_msgstore_home_stats(js->store_home, &stores);
-    rb_js_tidy_size_log(js);
+    size_log(js, stores.disk_bytes);
     if (js->closing || tidy->stream_count == 0) {
         return;
     }

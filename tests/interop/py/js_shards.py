@@ -194,10 +194,25 @@ def a_cluster_changes_its_shards(binary):
         expect(len(until("a list", lambda: c.done("STREAM.LIST"))["streams"]) == 8, "the list lacks streams")
 
 
+def the_shards_of_a_replica_share_one_ballast(binary):
+    with Servers(binary, 3) as c:
+        c.kill("n1")
+        c.shards["n1"] = 8
+        c.start("n1")
+        pattern = c.store("n1") + "/jetstream/*/log/"
+        expect(not glob.glob(pattern + "ballast"), "a server without streams has a ballast")
+        for stream in NAMES:
+            until("a stream", lambda stream=stream: c.add(stream))
+            c.fill(stream, 2, 1)
+        until("one ballast", lambda: [os.path.getsize(path) for path in glob.glob(pattern + "ballast")] == [8 << 20])
+        logs = sum(map(os.path.getsize, glob.glob(pattern + "*.wal")))
+        expect(logs <= 8 << 20, "the logs take %d bytes" % logs)
+
+
 def cases(binary):
     every = (subjects_and_names_are_judged_in_order, one_of_many_clients_gets_a_subject, a_request_sees_earlier_publishes,
              limits_count_all_shards, sources_and_mirrors_follow, a_purge_takes_all_streams, any_number_of_shards,
-             a_cluster_changes_its_shards)
+             a_cluster_changes_its_shards, the_shards_of_a_replica_share_one_ballast)
     return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
 
 

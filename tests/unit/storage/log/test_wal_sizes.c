@@ -206,6 +206,30 @@ static void a_disk_without_room_for_larger_files_keeps_the_small_ones(void **sta
     }
 }
 
+static void a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room(void **state)
+{
+    struct fixture *const f = *state;
+    static uint8_t body[2 * SMALL];
+    const struct rb_slice entry = rb_slice_of(body, sizeof(body));
+    struct rb_space space = { .free_bytes = 2 * SMALL };
+    struct rb_space_share share = { .space = &space, .known = true };
+    rb_wal_share_space(f->rig.log, &share);
+    append_some(f, 1, 1, 1, 100);
+    enum rb_err err;
+    while ((err = rb_wal_append(f->rig.log, &f->writes[1], 1, 2, 1, 3, entry)) == RB_ERR_FULL) {
+        assert_false(space.refused);
+        rig_turn(&f->rig);
+    }
+    assert_int_equal(err, RB_ERR_SPACE);
+    assert_true(space.refused);
+    space.free_bytes = 6 * SMALL;
+    while (rb_wal_append(f->rig.log, &f->writes[1], 1, 2, 1, 3, entry) != RB_OK) {
+        assert_true(rig_turn(&f->rig));
+    }
+    assert_int_equal(largest_file(f), 4 * SMALL);
+    rig_close(&f->rig);
+}
+
 /* 64 files of the smallest size would be used up after 1,024 blocks. */
 static void a_slow_log_that_frees_nothing_grows(void **state)
 {
@@ -308,6 +332,7 @@ int main(void)
         ELASTIC(files_above_the_largest_size_go),
         ELASTIC(a_waiting_writer_gets_a_file_without_zeroes),
         ELASTIC(a_disk_without_room_for_larger_files_keeps_the_small_ones),
+        ELASTIC(a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room),
         ELASTIC(a_slow_log_that_frees_nothing_grows),
         ELASTIC(the_owner_keeps_files_large),
         ELASTIC(copied_states_share_blocks_but_not_with_their_twins),
