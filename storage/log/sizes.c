@@ -1,6 +1,6 @@
 /* sizes.c - the size of the log's new files, between file_bytes_min and file_bytes.
  *
- *   a span of a second fills a file ----------> larger, at once
+ *   a span of SPAN_NS fills a file -----------> larger, at once
  *   a period of rest_ns has no span above a quarter of a file --> smaller
  *   a period has no write --------------------> the log rests: no batch has memory, nothing is due
  *
@@ -12,7 +12,7 @@
  */
 #include "storage/log/wal_inside.h"
 
-#define SPAN_NS UINT64_C(1000000000)
+#define SPAN_NS UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
 #define FILES_MANY 16u
 
 uint64_t rb_wal_size_for(const struct wal *w, uint64_t bytes)

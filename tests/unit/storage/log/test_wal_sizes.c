@@ -216,14 +216,14 @@ static void a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room(void **
     rb_wal_share_space(f->rig.log, &share);
     append_some(f, 1, 1, 1, 100);
     enum rb_err err;
-    while ((err = rb_wal_append(f->rig.log, &f->writes[1], 1, 2, 1, 3, entry)) == RB_ERR_FULL) {
+    while ((err = rb_wal_append(f->rig.log, &f->writes[1], 1, 1, 2, 3, entry)) == RB_ERR_FULL) {
         assert_false(space.refused);
         rig_turn(&f->rig);
     }
     assert_int_equal(err, RB_ERR_SPACE);
     assert_true(space.refused);
     space.free_bytes = 6 * SMALL;
-    while (rb_wal_append(f->rig.log, &f->writes[1], 1, 2, 1, 3, entry) != RB_OK) {
+    while (rb_wal_append(f->rig.log, &f->writes[1], 1, 1, 2, 3, entry) != RB_OK) {
         assert_true(rig_turn(&f->rig));
     }
     assert_int_equal(largest_file(f), 4 * SMALL);
