@@ -202,7 +202,8 @@ static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_
     }
     struct rb_command command = rb_js_consumer_command(consumer, type);
     command.text = rb_slice_of(text, (size_t)(at - text));
-    command.may_wait = waiter == NULL && kind == KIND_RUNS && !awaits_acks(consumer);
+    const bool is_runs = type != RB_COMMAND_DELIVERED || kind == KIND_RUNS;
+    command.may_wait = waiter == NULL && is_runs && !awaits_acks(consumer);
     enum rb_err err = rb_js_stream_propose(consumer->stream, &command, waiter);
     if (text != small) {
         rb_free(budget, text, cap);
