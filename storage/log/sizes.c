@@ -12,7 +12,8 @@
  */
 #include "storage/log/wal_inside.h"
 
-#define SPAN_NS UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
+#define SPAN_NS                                                                                    \
+    UINT64_C(125000000) /* a longer one would make files that are zeroed and never used */
 #define FILES_MANY 16u
 
 uint64_t rb_wal_size_for(const struct wal *w, uint64_t bytes)

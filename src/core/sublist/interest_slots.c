@@ -14,8 +14,8 @@
 #define COPY UINT64_C(1)
 #define TOMBSTONE UINT64_C(2)
 #define POINTER_BITS ((UINT64_C(1) << 48) - 4)
-#define BLOCK_SLOTS 16u /* the fewest, too */
-#define MOVED_SLOTS 64u /* with each change: the new slots cannot fill up before all are moved */
+#define BLOCK_SLOTS 16u  /* the fewest, too */
+#define MOVED_SLOTS 256u /* with each change, so that readers soon have one array again */
 
 struct rb_interest_slots {
     _Atomic(struct rb_interest_slots *) old; /* NULL: no resize is under way */
