@@ -243,7 +243,11 @@ def files_of(store):
 
 def states_written(store, before):
     """nats-server writes the state of a consumer a moment after each change."""
-    now = {name: digest for name, digest in files_of(store).items() if name.endswith(("o.dat", ".blk"))}
+    try:
+        now = {name: digest for name, digest in files_of(store).items() if name.endswith(("o.dat", ".blk"))}
+    except FileNotFoundError:  # it has just renamed a new state
+        before.clear()
+        return False
     before.append(now)
     return len(before) > 30 and before[-30] == now
 
