@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "core/sublist/interest_probe.h"
 #include "core/sublist/sublist_inside.h"
 
 /* A key, and where its nodes are. */
@@ -230,12 +231,14 @@ static size_t count_levels(struct rb_interest_table *table, const struct place *
         if (level == NULL) {
             return offset;
         }
+        offset += token.len + 1;
+        const struct rb_slice next = token_at(place->key->subject, offset);
+        const uint64_t one = is_star(next) || is_full(next) ? LEVEL_WILD : LEVEL_LITERAL;
         if (in) {
-            atomic_fetch_add(&level->word, 1);
-        } else if (atomic_fetch_sub(&level->word, 1) == 1) {
+            atomic_fetch_add(&level->word, one);
+        } else if (atomic_fetch_sub(&level->word, one) == one) {
             drop(table, place, level);
         }
-        offset += token.len + 1;
     }
     return end;
 }

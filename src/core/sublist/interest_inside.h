@@ -15,8 +15,12 @@
 
 enum node_part { PART_SHARDS, PART_PEERS, PART_ORIGINS, PART_GROUPS, PART_ITEM, PART_LEVEL };
 
+/* A level counts apart the wildcards whose next token is literal, and those where it is `*` or `>`. */
+#define LEVEL_LITERAL UINT64_C(1)
+#define LEVEL_WILD (UINT64_C(1) << 32)
+
 struct shared_node {
-    /** A set; the first item; a struct weights or, with the lowest bit, one weight; a count. */
+    /** A set; the first item; a struct weights or, with the lowest bit, one weight; two counts. */
     _Atomic uint64_t word;
     uint32_t hash;
     uint32_t kind : 3, part : 3, len : 26;
@@ -90,13 +94,6 @@ void rb_interest_give(struct rb_interest_user *user, void *block, size_t bytes);
 
 /* ---- interest_slots.c: nodes by their hash. `wildcard` chooses one of the table's two maps ---- */
 
-struct probe {
-    const struct rb_interest_slots *slots, *old;
-    uint32_t hash, at;
-};
-struct probe rb_interest_probe(const struct rb_interest_table *table, bool wildcard, uint32_t hash);
-/** Returns the next node with that hash; NULL: there is none. */
-struct shared_node *rb_interest_probe_next(struct probe *probe);
 /** False: memory refused. */
 bool rb_interest_insert(struct rb_interest_user *user, struct rb_interest_table *table,
                         bool wildcard, struct shared_node *node);
@@ -138,12 +135,14 @@ void rb_interest_stamp(struct rb_interest_common *common, const struct rb_intere
 struct branch {
     uint64_t hash;
     size_t offset;
+    uint64_t counts; /* of its level */
 };
 
 struct interest_search {
     const struct rb_interest_table *table;
     uint32_t kind;
     enum node_part last_part; /* ORIGINS or GROUPS */
+    uint64_t own_shard;       /* as a bit; subjects that it alone wants are not found */
     struct rb_slice subject;
     uint64_t hash;
     struct branch *stack; /* room for one more than the subject has tokens */

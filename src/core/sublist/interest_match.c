@@ -7,6 +7,7 @@
  */
 #include "core/sublist/interest_inside.h"
 
+#include "core/sublist/interest_probe.h"
 #include "core/sublist/sublist_inside.h"
 
 uint64_t rb_interest_hash_on(uint64_t hash, struct rb_slice token)
@@ -55,11 +56,12 @@ void rb_interest_stamp(struct rb_interest_common *common, const struct rb_intere
     atomic_fetch_add(&common->stamps[at], 1);
 }
 
-static void find_subjects(const struct interest_search *search, bool wildcard, uint64_t hash)
+static inline void find_subjects(const struct interest_search *search, bool wildcard, uint64_t hash)
 {
     struct probe probe = rb_interest_probe(search->table, wildcard, (uint32_t)(hash >> 32));
     for (const struct shared_node *node; (node = rb_interest_probe_next(&probe)) != NULL;) {
         if (node->part <= search->last_part && node->kind == search->kind &&
+            (node->part != PART_SHARDS || atomic_load(&node->word) != search->own_shard) &&
             (wildcard ? rb_subject_match(shared_subject(node), search->subject)
                       : rb_slice_equal(shared_subject(node), search->subject))) {
             search->found(search->ctx, node);
@@ -67,10 +69,22 @@ static void find_subjects(const struct interest_search *search, bool wildcard, u
     }
 }
 
-static bool has_level(const struct rb_interest_table *table, uint64_t hash)
+/* Follows a token. `offset`: of the one behind it. Returns the number of branches that it has added. */
+static inline size_t follow(const struct interest_search *search, uint64_t hash, size_t offset,
+                            struct branch *ret_branch)
 {
-    struct probe probe = rb_interest_probe(table, true, (uint32_t)(hash >> 32));
-    return rb_interest_probe_next(&probe) != NULL; /* another node there costs a step, too */
+    if (offset > search->subject.len) {
+        find_subjects(search, true, hash);
+        return 0;
+    }
+    struct probe probe = rb_interest_probe(search->table, true, (uint32_t)(hash >> 32));
+    for (const struct shared_node *node; (node = rb_interest_probe_next(&probe)) != NULL;) {
+        if (node->part == PART_LEVEL) {
+            *ret_branch = (struct branch){ hash, offset, atomic_load(&node->word) };
+            return 1;
+        }
+    }
+    return 0;
 }
 
 void rb_interest_search(const struct interest_search *search)
@@ -78,20 +92,20 @@ void rb_interest_search(const struct interest_search *search)
     size_t depth = 0;
     find_subjects(search, false, search->hash);
     if (atomic_load(&search->table->slots[true]) != NULL) {
-        search->stack[depth++] = (struct branch){ ROOT_HASH, 0 };
+        search->stack[depth++] = (struct branch){ ROOT_HASH, 0, LEVEL_WILD + LEVEL_LITERAL };
     }
     while (depth > 0) {
         const struct branch at = search->stack[--depth];
-        const struct rb_slice tokens[] = { RB_S("*"), token_at(search->subject, at.offset) };
-        const size_t next = at.offset + tokens[1].len + 1;
-        find_subjects(search, true, rb_interest_hash_on(at.hash, RB_S(">")));
-        for (uint32_t i = 0; i < (is_star(tokens[1]) || is_full(tokens[1]) ? 1u : 2u); i++) {
-            const uint64_t hash = rb_interest_hash_on(at.hash, tokens[i]);
-            if (next > search->subject.len) {
-                find_subjects(search, true, hash);
-            } else if (has_level(search->table, hash)) {
-                search->stack[depth++] = (struct branch){ hash, next };
-            }
+        const struct rb_slice token = token_at(search->subject, at.offset);
+        const size_t next = at.offset + token.len + 1;
+        if (at.counts >= LEVEL_WILD) {
+            find_subjects(search, true, rb_interest_hash_on(at.hash, RB_S(">")));
+            depth += follow(search, rb_interest_hash_on(at.hash, RB_S("*")), next,
+                            &search->stack[depth]);
+        }
+        if (at.counts % LEVEL_WILD != 0 && !is_star(token) && !is_full(token)) {
+            depth +=
+                follow(search, rb_interest_hash_on(at.hash, token), next, &search->stack[depth]);
         }
     }
 }

@@ -7,54 +7,19 @@
  * 3. A scan counts blocks of slots with the bits of their number reversed. So it misses no node when
  *    the size changes between its steps.
  */
-#include "core/sublist/interest_inside.h"
+#include "core/sublist/interest_probe.h"
 
 #include <stdlib.h>
 
-#define COPY UINT64_C(1)
-#define TOMBSTONE UINT64_C(2)
-#define POINTER_BITS ((UINT64_C(1) << 48) - 4)
 #define BLOCK_SLOTS 16u  /* the fewest, too */
 #define MOVED_SLOTS 256u /* with each change, so that readers soon have one array again */
-
-struct rb_interest_slots {
-    _Atomic(struct rb_interest_slots *) old; /* NULL: no resize is under way */
-    uint32_t mask;
-    _Atomic uint64_t at[];
-};
 
 static size_t slots_bytes(uint32_t cap)
 {
     return sizeof(struct rb_interest_slots) + cap * sizeof(uint64_t);
 }
 
-static struct shared_node *node_in(uint64_t slot)
-{
-    return node_at(slot & POINTER_BITS);
-}
-
 /* Reading */
-
-struct probe rb_interest_probe(const struct rb_interest_table *table, bool wildcard, uint32_t hash)
-{
-    const struct rb_interest_slots *slots = atomic_load(&table->slots[wildcard]);
-    return (struct probe){ slots, slots == NULL ? NULL : atomic_load(&slots->old), hash, hash };
-}
-
-struct shared_node *rb_interest_probe_next(struct probe *probe)
-{
-    while (probe->slots != NULL) {
-        const uint64_t slot = atomic_load(&probe->slots->at[probe->at++ & probe->slots->mask]);
-        if (slot == 0) {
-            *probe = (struct probe){ probe->old, NULL, probe->hash, probe->hash };
-        } else if (slot >> 48 == probe->hash >> 16 && slot != TOMBSTONE &&
-                   (probe->old == NULL || (slot & COPY) == 0) &&
-                   node_in(slot)->hash == probe->hash) {
-            return node_in(slot);
-        }
-    }
-    return NULL;
-}
 
 /* Visits the nodes whose first slot is in the block that begins at `first`. */
 static void scan_block(const struct rb_interest_slots *slots, uint32_t first, uint64_t but,
@@ -82,7 +47,7 @@ uint32_t rb_interest_scan(const struct rb_interest_table *table, bool wildcard, 
     const uint32_t mask = both.slots->mask & (both.old == NULL ? UINT32_MAX : both.old->mask);
     cursor &= mask;
     for (uint32_t first = cursor; first <= both.slots->mask; first += mask + 1) {
-        scan_block(both.slots, first, both.old == NULL ? 0 : COPY, visit, ctx);
+        scan_block(both.slots, first, both.old == NULL ? 0 : SLOT_COPY, visit, ctx);
     }
     for (uint32_t first = cursor; both.old != NULL && first <= both.old->mask; first += mask + 1) {
         scan_block(both.old, first, 0, visit, ctx);
@@ -143,7 +108,7 @@ static bool move_some(struct rb_interest_user *user, struct rb_interest_slots *s
     for (uint32_t i = 0; i < MOVED_SLOTS && fill->moved_count <= old->mask; i++) {
         const struct shared_node *node = node_in(atomic_load(&old->at[fill->moved_count++]));
         if (node != NULL) {
-            put(slots, fill, node, COPY);
+            put(slots, fill, node, SLOT_COPY);
         }
     }
     if (fill->moved_count <= old->mask) {
@@ -211,7 +176,7 @@ void rb_interest_free_slots(struct rb_interest_table *table, bool wildcard,
         old = atomic_load(&slots->old);
         for (uint32_t at = 0; at <= slots->mask; at++) {
             const uint64_t slot = atomic_load(&slots->at[at]);
-            if (node_in(slot) != NULL && (old == NULL || (slot & COPY) == 0)) {
+            if (node_in(slot) != NULL && (old == NULL || (slot & SLOT_COPY) == 0)) {
                 visit(node_in(slot));
             }
         }

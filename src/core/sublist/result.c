@@ -135,6 +135,7 @@ static void find_shared(struct finder *finder, struct rb_slice subject, uint64_t
         .table = sublist->table,
         .kind = sublist->kind,
         .last_part = sublist->own_groups ? PART_ORIGINS : PART_GROUPS,
+        .own_shard = UINT64_C(1) << sublist->user->shard,
         .subject = subject,
         .hash = hash,
         .stack = grown(sublist, &sublist->result, 0, (subject.len / 2 + 2) * sizeof(struct branch)),
