@@ -41,7 +41,9 @@ def write_store(t, sig):
     deleted = [("kept/gone", "x", 1), ("kept/gone", "", 1)] * (sig == signal.SIGTERM)  # after kill -9, nats-server's store has it again
     for topic, payload, qos in (("kept/0", "old", 1), *deleted, *RETAINED):
         pub.publish(topic, payload.encode("latin-1"), qos, retain=True)
-    t.client("clean", **A).subscribe("queue/#", 1)
+    clean = t.client("clean", **A).subscribe("queue/#", 1)
+    if sig == signal.SIGTERM:  # nats-server may empty the whole stream if it deletes this consumer while it shuts down
+        clean.disconnect()
     t.session("away", **login("b")).subscribe("queue/#", 1).publish("mine", "of B", 1, retain=True)
     for _ in range(20):
         timing.let_oracle_catch_up()  # its consumers write their state behind their answers
