@@ -9,7 +9,7 @@
 #include "js/meta/meta.h"
 #include "js/stream/epochs.h"
 #include "js/stream/metadata.h"
-#include "js/stream/mqtt_fence.h"
+#include "js/leader/mqtt_fence.h"
 #include "proto/header.h"
 
 #define GROUP_NAME_MAX 16

@@ -4,7 +4,7 @@
 
 #include "js/api/api_inside.h"
 #include "js/api/message_get.h"
-#include "js/stream/letters.h"
+#include "js/leader/letters.h"
 #include "proto/subject.h"
 
 #define AT(field) offsetof(struct rb_js_message_get, field)

@@ -10,7 +10,7 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
-#include "js/stream/mqtt_fence.h"
+#include "js/leader/mqtt_fence.h"
 #include "js/stream/stream_inside.h"
 
 #define SUBJECTS 4 /* with and without a subject at the end, with and without domain */

@@ -2,7 +2,7 @@
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
-#include "js/stream/letters.h"
+#include "js/leader/letters.h"
 
 #define PAGED_TAIL ",\"total\":0,\"offset\":0,\"limit\":0"
 

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/stream/mqtt_fence.h"
+#include "js/leader/mqtt_fence.h"
 #include "js/stream/stream_inside.h"
 #include "js/stream/tiers.h"
 #include "ringbus/check.h"

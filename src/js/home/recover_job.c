@@ -15,7 +15,7 @@
 #include "js/group/saved.h"
 #include "js/group/stage.h"
 #include "js/home/home_inside.h"
-#include "js/stream/outline.h"
+#include "js/lifecycle/outline.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"

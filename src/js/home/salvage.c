@@ -8,7 +8,7 @@
  * 2. Nor is the configuration known that the log has dropped. So limits and retention remove nothing.
  */
 #include "js/home/home_inside.h"
-#include "js/stream/outline.h"
+#include "js/lifecycle/outline.h"
 
 uint64_t rb_js_salvage_outline(struct rb_js_recovery *job)
 {

@@ -25,7 +25,7 @@
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 

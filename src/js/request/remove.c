@@ -1,6 +1,6 @@
 /* remove.c - deletes one message of a stream, for MSG.DELETE and for a restore. */
 #include "js/request/request.h"
-#include "js/stream/counter.h"
+#include "js/state/counter.h"
 
 #define ARENA_BYTES 1024
 

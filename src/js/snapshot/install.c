@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "js/snapshot/inside.h"
-#include "js/stream/tables.h"
+#include "js/state/tables.h"
 
 /* Per turn, below a millisecond. */
 #define READS_MAX 1024u

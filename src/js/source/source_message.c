@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "js/source/source_inside.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "proto/transform.h"

@@ -13,7 +13,7 @@
 #include "js/consumer/consumer.h"
 #include "js/stream/metadata.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/tables.h"
+#include "js/state/tables.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
 

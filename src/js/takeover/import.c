@@ -10,7 +10,7 @@
  */
 #include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "js/stream/stream_inside.h"
 #include "js/takeover/takeover_inside.h"
 #include "proto/subject.h"

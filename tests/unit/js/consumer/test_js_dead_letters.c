@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/stream/letters.h"
+#include "js/leader/letters.h"
 #include "js_worker.h"
 
 #define SECOND UINT64_C(1000000000)

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "js/source/source_inside.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)

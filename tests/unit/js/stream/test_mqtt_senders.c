@@ -1,5 +1,5 @@
 /* test_mqtt_senders.c - a stream's table of senders, when it has as many as MQTT clients bring. */
-#include "js/stream/senders.h"
+#include "js/state/senders.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

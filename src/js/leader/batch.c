@@ -3,7 +3,7 @@
  * as if the publisher had been too slow. */
 #include <string.h>
 
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "proto/header.h"
 
 #define ID_MAX 64u

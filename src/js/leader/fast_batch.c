@@ -21,7 +21,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "ringbus/check.h"
 
 #define ID_MAX 64u

@@ -1,4 +1,4 @@
-/* retention.c - removes messages by limits, lifetimes and acks, and tells consumers about them.
+/* consumer_removals.c - removes messages by limits, lifetimes and acks, and tells consumers about them.
  *
  * 1. The store must not be called from its own callbacks: so rb_js_removed() only notes the
  *    consumers to tell, and rb_js_stream_settle() tells them when the command is done.

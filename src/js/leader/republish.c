@@ -1,5 +1,5 @@
 /* republish.c - republishes a stored message, with its place in the stream in the headers. */
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
 

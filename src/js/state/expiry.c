@@ -1,5 +1,5 @@
 /* expiry.c - messages that expire (expiry.h). */
-#include "js/stream/expiry.h"
+#include "js/state/expiry.h"
 
 #include <string.h>
 

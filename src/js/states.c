@@ -1,4 +1,4 @@
-/* home_state.c - states of the home group, which concern all streams of the log: group ids in use,
+/* states.c - states of the home group, which concern all streams of the log: group ids in use,
  * and groups whose files are still to be removed. Deriving the latter from the directory instead
  * would remove the files of a stream whose record in the log was damaged. */
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* source_place.c - positions of sources, by the request to the origin.
+/* places.c - positions of sources, by the request to the origin.
  *
  * Release 0.3.0 knows only a position's key, sequence and identity. So a checkpoint stores each further detail as an
  * extra position, which that release keeps without using it. Its key is the position's key and a word, its sequence

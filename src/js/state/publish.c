@@ -19,7 +19,7 @@
  *   17. room in the account (10002)          18. Nats-TTL is valid (10165)
  *   19. limits with `discard: new` (10077)
  */
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 
 #include <string.h>
 

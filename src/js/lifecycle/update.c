@@ -4,7 +4,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/source/source.h"
-#include "js/stream/letters.h"
+#include "js/leader/letters.h"
 #include "js/stream/stream_inside.h"
 
 #define NAMES_MAX (RB_JS_ERROR_TEXT_MAX - 100)

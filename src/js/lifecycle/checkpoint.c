@@ -21,7 +21,7 @@
  */
 #include "base/steps.h"
 #include "js/replica/replica.h"
-#include "js/stream/outline.h"
+#include "js/lifecycle/outline.h"
 #include "js/stream/stream_inside.h"
 #include "ringbus/msgstage.h"
 #include "ringbus/msgview.h"

@@ -1,12 +1,12 @@
 /* schedule.c - scheduled messages (schedule.h). */
-#include "js/stream/schedule.h"
+#include "js/state/schedule.h"
 
 #include <string.h>
 
 #include "base/steps.h"
 #include "js/doc/cron.h"
 #include "js/group/saved.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "proto/gotime.h"
 #include "proto/header.h"
 #include "proto/subject.h"

@@ -7,8 +7,8 @@
 #include <string.h>
 
 #include "core/deliver/trace.h"
-#include "js/stream/mqtt_fence.h"
-#include "js/stream/publish.h"
+#include "js/leader/mqtt_fence.h"
+#include "js/state/publish.h"
 #include "js/stream/tiers.h"
 
 static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)

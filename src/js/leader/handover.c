@@ -1,4 +1,4 @@
-/* late.c - answers the messages that no leader stores while the lead of a stream moves.
+/* handover.c - answers the messages that no leader stores while the lead of a stream moves.
  *
  *   takes the lead --> LEADS --5 s--> (none)
  *   planned change --> WITHDRAWN --the transfer fails--> LEADS

@@ -1,5 +1,5 @@
 /* brake.c - holds back clients and other servers that publish faster than the disk writes (brake.h). */
-#include "js/stream/brake.h"
+#include "js/leader/brake.h"
 
 #include "core/conn/conn.h"
 #include "core/gates.h"

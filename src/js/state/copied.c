@@ -1,5 +1,5 @@
 /* copied.c - applies the messages of mirrors, sources and restores, and moves their positions (source/source.h). */
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 
 void rb_js_ask_again(struct rb_js_outcome *outcome)
 {

@@ -1,4 +1,4 @@
-/* stream_state.c - a checkpoint's state beside the messages: everything that commands made of the
+/* saved.c - a checkpoint's state beside the messages: everything that commands made of the
  * stream. Little-endian:
  *
  *   version 3 or 4, clock, id of the last message, configuration as JSON, ids seen, due messages,
@@ -14,7 +14,7 @@
 #include "js/consumer/consumer.h"
 #include "js/group/saved.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/tables.h"
+#include "js/state/tables.h"
 
 #define VERSION 3u
 #define VERSION_WITH_SETTINGS 4u /* only where it is needed: release 0.2.0 refuses it */

@@ -10,7 +10,7 @@
  *    letter with the number 0 and a higher stamp ends it (senders.h). */
 #pragma once
 
-#include "js/stream/senders.h"
+#include "js/state/senders.h"
 
 /** The request's subject, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
 #define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."

@@ -1,5 +1,5 @@
 /* tables.c - see tables.h. Each list is its number of items, then those; stream_state.c has their order. */
-#include "js/stream/tables.h"
+#include "js/state/tables.h"
 
 #include "base/steps.h"
 #include "js/stream/stream_inside.h"

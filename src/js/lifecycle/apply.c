@@ -1,4 +1,4 @@
-/* work.c - commands that take longer than a slice (stream_inside.h, struct rb_js_work).
+/* apply.c - commands that take longer than a slice (stream_inside.h, struct rb_js_work).
  *
  *   apply: rb_js_stream_go_on() -> first slice -> done at once, like any command
  *       `-> group suspended, chore queued -> slices -> settled, group resumed, reply

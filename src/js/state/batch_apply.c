@@ -1,7 +1,7 @@
 /* batch_apply.c - applies a batch: checks every message against the stream and the messages before
  * it in the batch, then stores all or none. The order of checks differs from that for single
  * messages. A long batch comes in parts, and is stored in slices. */
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* kept.c - the consumers of a stream that has one replica in memory, as the meta group keeps them
+/* consumer_meta_copy.c - the consumers of a stream that has one replica in memory, as the meta group keeps them
  * (assignment.h). When its server restarts, the stream is back empty, and these with it.
  *
  * One line for each, by name: time of creation, a blank, its configuration as JSON.

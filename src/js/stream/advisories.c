@@ -1,4 +1,4 @@
-/* stream_advisories.c - advisories about streams and consumers: created, changed, deleted, out of
+/* advisories.c - advisories about streams and consumers: created, changed, deleted, out of
  * disk space. */
 #include <stdio.h>
 

@@ -4,7 +4,7 @@
  * Ids at the front of `order` may be forgotten (`since_ns`) and still exist, since each command
  * frees only some of them.
  */
-#include "js/stream/dedup.h"
+#include "js/state/dedup.h"
 
 #include "js/group/saved.h"
 #include "ringbus/check.h"

@@ -11,11 +11,11 @@
  *    is not to be stored it proposes an empty letter. So few commands wait that none of their senders is forgotten
  *    before the write is applied.
  */
-#include "js/stream/mqtt_fence.h"
+#include "js/leader/mqtt_fence.h"
 
 #include "js/consumer/consumer.h"
 #include "js/stream/metadata.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 
 /* Invariants 1 and 3. The sequence is at least that of the sender's last message. */
 static void answer_not_above(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq)

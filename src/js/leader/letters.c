@@ -1,10 +1,10 @@
 /* letters.c - stores dead letters (letters.h). */
-#include "js/stream/letters.h"
+#include "js/leader/letters.h"
 
 #include <string.h>
 
 #include "js/stream/metadata.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "js/stream/tiers.h"
 
 #define RESERVE_PARTS 16

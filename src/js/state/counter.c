@@ -1,5 +1,5 @@
 /* counter.c - message counters (counter.h). */
-#include "js/stream/counter.h"
+#include "js/state/counter.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -8,7 +8,7 @@
 
 #include "js/doc/decimal.h"
 #include "js/group/saved.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 #include "proto/header.h"
 
 #define SOURCES RB_S("Nats-Counter-Sources")

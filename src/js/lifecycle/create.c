@@ -1,4 +1,4 @@
-/* change.c - creates and deletes streams on request, step by step. update.c changes them.
+/* create.c - creates and deletes streams on request, step by step. update.c changes them.
  *
  *   make:  id -> state written -> store opens -> SERVING, answered
  *   drop:  names removed -> two writes: "its files are to be removed", the drop
@@ -13,7 +13,7 @@
 #include "js/group/saved.h"
 #include "js/source/source.h"
 #include "js/stream/stream_inside.h"
-#include "js/stream/tables.h"
+#include "js/state/tables.h"
 #include "ringbus/check.h"
 
 #define ARENA_BYTES 1024

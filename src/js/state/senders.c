@@ -1,6 +1,6 @@
 /* senders.c - see senders.h. An item of the saved rest is kind, id, number and stamp; that of the kind RB_JS_RECENT has
  * `forgotten` as its stamp. The number of items stands before them and behind them, then MAGIC. */
-#include "js/stream/senders.h"
+#include "js/state/senders.h"
 
 #include <string.h>
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "js/group/saved.h"
-#include "js/stream/publish.h"
+#include "js/state/publish.h"
 
 static bool was_index_refused(const struct rb_js_fast_refused *refused, uint64_t index)
 {

@@ -4,7 +4,7 @@
  *
  * An outline is of use until the log drops the entries behind its index, so one that the log refuses only
  * costs that protection until the next checkpoint. */
-#include "js/stream/outline.h"
+#include "js/lifecycle/outline.h"
 
 #include "js/group/saved.h"
 #include "js/stream/stream_inside.h"
