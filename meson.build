@@ -97,7 +97,9 @@ subdir('src/mqtt')
 subdir('src/server')
 if not meson.is_subproject() and dependency('cmocka', required: false).found()
   subdir('tests')
-  subdir('bench')
+  if get_option('sanitizers') == 'none'
+    subdir('bench')
+  endif
 endif
 
 # The binary and the libraries are made of the same objects.

@@ -1,16 +1,26 @@
 #!/usr/bin/env python3
-"""Which folder may include whose headers: compares the includes of each library with its file ROOMS."""
+"""Which room may use which: compares the includes and the calls of each library with its file ROOMS.
+
+  rooms.py SOURCE_FOLDER BUILD_FOLDER
+
+Calls are read from the symbols of the built objects, so a function that a lower header declares cannot hide one.
+"""
+import json
 import re
+import subprocess
 import sys
 from pathlib import Path
 
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
+LIBRARY = re.compile(r"^subdir\('(src/\w+|storage|transport)'\)", re.MULTILINE)
+ADVICE = 'Move the function to a room that both may use, or let the upper room do the calling.'
 
 
-def read_rooms(path: Path) -> dict[str, list[str]]:
-    """The rooms of a library in their order, each with the rooms that it may include."""
+def read_rooms(folder: Path) -> dict[str, list[str]]:
+    """The rooms of a library from the bottom up, each with the rooms that it may include. Empty: it is one room."""
+    path = folder / 'ROOMS'
     rooms: dict[str, list[str]] = {}
-    for number, line in enumerate(path.read_text().splitlines(), 1):
+    for number, line in enumerate(path.read_text().splitlines() if path.exists() else [], 1):
         if line.strip() == '' or line.startswith('#'):
             continue
         fields = [field.strip() for field in line.split('|')]
@@ -25,47 +35,70 @@ def room_of(path: str) -> str:
     return path.split('/')[0] if '/' in path else '.'
 
 
-def check(folder: Path, name: str) -> list[str]:
-    """Faults of one library; `name` begins its headers in includes."""
-    rooms = read_rooms(folder / 'ROOMS')
+def check_includes(folder: Path) -> list[str]:
+    """Faults in the includes of one library."""
+    rooms = read_rooms(folder)
     order = list(rooms)
     list_of = f'{folder.name}/ROOMS'
-    faults = []
-    for room, allowed in rooms.items():
-        for other in allowed:
-            if other.lstrip('!') not in rooms:
-                faults.append(f'{list_of}: {room} may include "{other}", which is no room')
-            elif (order.index(other.lstrip('!')) > order.index(room)) != other.startswith('!'):
-                faults.append(f'{list_of}: {room} may only include rooms above it in the list, and {other} is not, '
-                              'or is marked as an exception without need')
+    faults = [f'{list_of}: {room} may only include rooms before it in the list, and "{other}" is none of them'
+              for at, room in enumerate(order) for other in rooms[room] if other not in order[:at]]
     used = set()
     for file in sorted([*folder.rglob('*.c'), *folder.rglob('*.h')]):
         room = room_of(str(file.relative_to(folder)))
-        if room not in rooms:
+        if rooms and room not in rooms:
             faults.append(f'{file}: the room "{room}" is not in {list_of}: give it a line there')
             continue
         for header in INCLUDE.findall(file.read_text()):
-            if not header.startswith(name + '/'):
-                continue
-            other = room_of(header[len(name) + 1:])
-            used.add((room, other))
-            if other != room and other not in [allowed.lstrip('!') for allowed in rooms[room]]:
-                faults.append(f'{file} includes {header}, but the room "{room}" may not use "{other}" ({list_of}). Move the function to a '
-                              f'room that both may use, or give it to "{room}" as a hook at the start; a line in ROOMS only allows '
-                              'rooms above.')
-    faults += [f'{list_of}: {room} may include {other}, but no file does: take it off the line'
-               for room, allowed in rooms.items() for other in allowed if (room, other.lstrip('!')) not in used]
-    return faults
+            library, _, rest = header.partition('/')
+            other = room_of(rest)
+            if rest.endswith('inside.h') and (library, other) != (folder.name, room):
+                faults.append(f'{file} includes {header}, which is for its own room. Declare what others need in another header.')
+            if rooms and library == folder.name and other != room:
+                used.add((room, other))
+                if other not in rooms[room]:
+                    faults.append(f'{file} includes {header}, but the room "{room}" may not use "{other}" ({list_of}). {ADVICE}')
+    return faults + [f'{list_of}: {room} may include {other}, but no file does: take it off the line'
+                     for room, allowed in rooms.items() for other in allowed if (room, other) not in used]
+
+
+def read_symbols(root: Path, build: Path) -> list[tuple[Path, str, str]]:
+    """(source, symbol, its type as nm prints it) for the objects of all static libraries."""
+    commands = json.loads((build / 'compile_commands.json').read_text())
+    sources = {command['output']: (build / command['file']).resolve() for command in commands
+               if re.match(r'(src/\w+|storage|transport)/librb\w+\.a\.p/', command['output'])}
+    listing = subprocess.run(['nm', '-AgP', *sources], cwd=build, capture_output=True, text=True, check=False)
+    if listing.returncode != 0 or not sources:
+        sys.exit(f'build {build} first: {listing.stderr[:500]}')
+    lines = (line.split() for line in listing.stdout.splitlines())
+    return [(sources[name[:-1]], symbol, kind) for name, symbol, kind, *_ in lines if sources[name[:-1]].is_relative_to(root)]
+
+
+def check_calls(libraries: list[Path], symbols: list[tuple[Path, str, str]]) -> list[str]:
+    """Calls that go up, to a later library or a later room. Without them no circle of calls crosses a room."""
+    orders = {library: list(read_rooms(library)) for library in libraries}
+
+    def height(source: Path) -> tuple[int, int]:
+        for at, library in enumerate(libraries):
+            if source.is_relative_to(library):
+                room = room_of(str(source.relative_to(library)))
+                return at, orders[library].index(room) if room in orders[library] else 0
+        return 0, 0  # generated data
+
+    heights = {source: height(source) for source in {source for source, _, _ in symbols}}
+    owners = {symbol: source for source, symbol, kind in symbols if kind not in 'Uw'}
+    return [f'{source} uses {symbol} of {owners[symbol]}, in a room above it. {ADVICE}' for source, symbol, kind in symbols
+            if kind == 'U' and symbol in owners and heights[owners[symbol]] > heights[source]]
 
 
 def main() -> None:
-    """Checks every library below the folder given that has a file ROOMS."""
-    root = Path(sys.argv[1])
-    lists = sorted([*root.glob('src/*/ROOMS'), *root.glob('*/ROOMS')])
-    if not lists:
-        sys.exit(f'no file ROOMS below {root}')
-    faults = [fault for rooms in lists for fault in check(rooms.parent, rooms.parent.name)]
-    print('\n'.join(faults) or f'{len(lists)} libraries are as their ROOMS say')
+    """Checks the libraries that meson.build lists, which is from the bottom up."""
+    root, build = (Path(word).resolve() for word in sys.argv[1:3])
+    libraries = [root / name for name in LIBRARY.findall((root / 'meson.build').read_text())]
+    if not libraries:
+        sys.exit(f'{root}/meson.build lists no library')
+    faults = [fault for library in libraries for fault in check_includes(library)]
+    faults += check_calls(libraries, read_symbols(root, build))
+    print('\n'.join(faults) or f'{len(libraries)} libraries include and call only downwards')
     sys.exit(1 if faults else 0)
 
 

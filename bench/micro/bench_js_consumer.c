@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "consumer_rig.h"
+#include "js/consumer/consumer.h"
 
 #define MESSAGES 1000000u
 #define BATCH 100u

@@ -4,6 +4,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 #define PAIRS 20000u

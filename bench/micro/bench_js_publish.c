@@ -5,7 +5,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/home/home.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 static double now_ns(void)

@@ -5,9 +5,6 @@
 #include <stdint.h>
 
 #include "base/wheel.h"
-#include "ringbus/errors.h"
-
-struct rb_js;
 
 struct rb_js_erasure {
     struct rb_timer timer; /* RB_JS_TIMER_ERASURE; armed while there is work */
@@ -18,9 +15,3 @@ struct rb_js_erasure {
     uint64_t log_begun_ns;
     uint64_t begin_ns, warn_ns; /* no wipe begins, and no warning is logged, before these */
 };
-
-/** Call once a second while the home has streams or `noted`, `log_due` or an erasure to hear of; and when the
- * timer fires. */
-void rb_js_erasure_step(struct rb_js *js);
-/** Call before the log records that a store's files are to be removed. Errors as of the log's writes. */
-RB_MUST_CHECK enum rb_err rb_js_erasure_keep(struct rb_js *js);

@@ -7,7 +7,7 @@
  *
  * One turn (rb_js_turn): completions of disk -> log -> committed commands applied -> bodies loaded
  * -> consumers deliver -> timers -> proposals to the log, one write. Everything that clients send
- * comes in between, through the specials of account.h.
+ * comes in between, through internal subscriptions.
  */
 #pragma once
 
@@ -73,6 +73,11 @@ struct rb_js_limits {
         tier_mask; /* of an account's: bit n is set if the tier of n + 1 replicas holds instead */
 };
 #define RB_JS_CONSUMERS_MAX 1000
+/** The meta group's stream (meta/meta.h). Its group's number has this bit, that of no other has. */
+#define RB_JS_META_ACCOUNT "$SYS"
+
+#define RB_JS_META_STREAM "_meta_"
+#define RB_JS_META_BIT (UINT64_C(1) << 63)
 /** JetStream settings of the server; fixed while it runs. Slices live as long as the node. */
 struct rb_js_settings {
     int64_t max_memory, max_storage; /* of the server; -1: none */
@@ -99,7 +104,7 @@ struct rb_js_settings {
     uint64_t snapshot_bytes_per_s; /* that a home sends to other servers; 0: 120 MiB */
     /* These three are for simulators, whose streams are small. */
     uint32_t segment_bytes;       /* 0: 32 MiB */
-    uint32_t stage_message_bytes; /* stream/staging.c; 0: 32 KiB */
+    uint32_t stage_message_bytes; /* lifecycle/staging.c; 0: 32 KiB */
     uint32_t stage_backlog_bytes; /* 0: 2 MiB */
 };
 /** Counters that all shards of a node share; any thread reads and adds. */
@@ -267,13 +272,14 @@ struct rb_js {
     struct rb_js_account *hidden; /* of them the one without an id; NULL: not made yet */
     struct rb_js_account **by_id; /* the others, by the account's slot; NULL: not here */
     uint32_t by_id_cap;
+    struct rb_list reviewed, spare_accounts; /* struct rb_js_account.review_link (accounts.c) */
     struct rb_list groups_ready; /* struct rb_js_group.link: to be sent or committed this turn */
     struct rb_list ready;        /* struct rb_js_consumer.link: may have something to deliver */
     /* requests of deleted accounts that still wait for an outcome (api.c) */
     struct rb_list orphans;
     struct rb_list braking;  /* struct rb_js_brake.link: streams that hold clients back */
-    struct rb_list stagings; /* stream/staging.c: streams for which it is not OFF */
-    uint64_t release_ns;     /* stream/checkpoint.c: the next look for indexes with many changes */
+    struct rb_list stagings; /* lifecycle/staging.c: streams for which it is not OFF */
+    uint64_t release_ns; /* lifecycle/checkpoint.c: the next look for indexes with many changes */
     struct rb_js_stage_bounds {
         uint32_t message_bytes, backlog_bytes;
     } stage_from[2];         /* for streams without replicas, and with */
@@ -287,7 +293,7 @@ struct rb_js {
     struct rb_js_start *start;   /* recover.c; NULL once everything is recovered */
     struct rb_js_taking *taking; /* takeover/home.c; NULL: no take-over is under way */
     bool awaits_records; /* set by a take-over, until meta/adopt.c finds a record for each stream */
-    /* home_state.c: states that concern all streams, being written */
+    /* states.c: states that concern all streams, being written */
     struct rb_js_home_writes *home_writes;
     struct rb_js_home_read *home_read; /* recover.c: which ids were given out */
     /* id of the next stream's group; the log records ids below `reserved_group` as used */
@@ -358,7 +364,7 @@ struct rb_js_requests {
     uint64_t dropped, dropped_told_ns; /* since the last advisory; its time */
 };
 
-/** One account's JetStream in one home. */
+/** One account's JetStream in one home. The owner of each map initialises it with its first item. */
 struct rb_js_account {
     struct rb_list link;
     struct rb_js *js;
@@ -369,6 +375,10 @@ struct rb_js_account {
     struct rb_js_limits *tiers;  /* [RB_JS_TIERS], allocated; NULL: `limits` hold for all streams */
     struct rb_js_ledger *ledger; /* held */
     bool enabled;
+    struct rb_list review_link;
+    bool answers;           /* its API is to be open, at least for errors */
+    bool returns;           /* it was enabled since its API was last opened */
+    bool gone;              /* another account has its slot */
     bool is_home;           /* this home gets its requests */
     bool hidden;            /* has the meta group's stream (meta/meta.h), which no client sees */
     struct rb_list streams; /* struct rb_js_stream.link, by name */
@@ -395,58 +405,11 @@ struct rb_js_account {
     char hash[RB_JS_ACCOUNT_HASH_LEN + 1]; /* first byte 0: not known yet */
 };
 
-RB_MUST_CHECK enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);
-/** Takes a completion of the disk; op->owner is the log, the store's home or `js`. */
-void rb_js_complete(struct rb_js *js, struct rb_disk_op *op);
-/**
- * Begins a turn of the shard. `now_ns` (core's clock) is the time of whatever clients send until
- * the next call, and of rb_js_turn.
- */
-void rb_js_begin(struct rb_js *js, uint64_t now_ns);
-/** One turn, after rb_js_begin; true if it did work. */
-bool rb_js_turn(struct rb_js *js);
-/**
- * Time (core's clock) when rb_js_turn has work even if nothing completes or arrives; UINT64_MAX:
- * never; the present time: at once.
- */
-uint64_t rb_js_due(struct rb_js *js);
-/**
- * Call after accounts or their limits changed (start, reload). Checks accounts from `*at` on (0 at
- * first); false: call again in the next slice.
- */
-bool rb_js_accounts_changed(struct rb_js *js, uint32_t *at, uint32_t *steps);
-/** The same for one account; also for an account that is new on this shard. */
-void rb_js_account_changed(struct rb_js *js, struct rb_account *account);
-/**
- * Tells push consumers that interest in a subject of this account began or ended somewhere on the
- * node.
- */
-void rb_js_interest(struct rb_js *js, struct rb_account *account, struct rb_slice subject);
-/** True once a home that `inspects` has recovered its streams, which stay in phase OPENING. */
-bool rb_js_inspected(const struct rb_js *js);
-/** "recovering 1,200,000 of 3,000,000 messages" or empty once it serves. */
-struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap);
-/**
- * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Streams give
- * their leads away first. Then they stop listening, in slices; from then on proposals are refused.
- */
-void rb_js_close(struct rb_js *js);
-bool rb_js_closed(const struct rb_js *js);
 /** True in lame duck mode, and after rb_js_close(): the home wants no leads and no new replicas. */
 static inline bool rb_js_leaves(const struct rb_js *js)
 {
     return js->core->lame_duck || js->close_stage != RB_JS_CLOSE_NONE;
 }
-/** When the disk last finished a stream's checkpoint, or its store, for the end; 0: not yet. */
-uint64_t rb_js_close_progress_ns(const struct rb_js *js);
-/**
- * Call after rb_js_closed(), or after a simulated power loss of disk and store home; then the
- * caller has dealt with js->store_home and set it to NULL.
- */
-void rb_js_destroy(struct rb_js *js);
-
-/** For whoever has the replication links to other servers, from when js->peers is there until the end. */
-struct rb_replication_user rb_js_replication_user(struct rb_js *js);
 
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account);
 /** The account's JetStream state, created if there is none; NULL: memory refused. */
@@ -455,6 +418,12 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
 struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name);
 /** The owner of the meta group's stream, likewise. The core does not know it. */
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
+/** Reads whether the account has JetStream, and its limits. Its API follows in this turn or the next. */
+void rb_js_account_review(struct rb_js *js, struct rb_account *account);
+/** Logs that JetStream is off for the account. */
+void rb_js_account_lacks_memory(const struct rb_js *js, const struct rb_account *account);
+/** Call when its streams and assignments are freed. */
+void rb_js_account_free(struct rb_js_account *own);
 
 /** True if the server is in no cluster. */
 static inline bool rb_js_is_alone(const struct rb_js *js)

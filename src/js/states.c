@@ -1,13 +1,15 @@
 /* states.c - states of the home group, which concern all streams of the log: group ids in use,
  * and groups whose files are still to be removed. Deriving the latter from the directory instead
  * would remove the files of a stream whose record in the log was damaged. */
+#include "js/states.h"
+
 #include <stdio.h>
 #include <string.h>
 
+#include "js/group/group.h"
 #include "js/group/saved.h"
-#include "js/home/home_inside.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
+#include "ringbus/msgwipe.h"
 
 #define IDS_AHEAD 64u /* ids recorded as used with one write */
 
@@ -84,7 +86,7 @@ static enum rb_err write_state(struct rb_js *js, enum home_kind kind, uint64_t g
     return write_record(js, kind, &record);
 }
 
-bool rb_js_home_queues(const struct rb_js *js)
+bool rb_js_states_are_queued(const struct rb_js *js)
 {
     return js->home_writes != NULL && !rb_list_empty(&js->home_writes->queue);
 }
@@ -94,7 +96,7 @@ static enum rb_err queue_state(struct rb_js *js, enum home_kind kind, uint64_t g
                                uint64_t key, struct rb_slice body)
 {
     const enum rb_err err =
-        rb_js_home_queues(js) ? RB_ERR_FULL : write_state(js, kind, group, type, key, body);
+        rb_js_states_are_queued(js) ? RB_ERR_FULL : write_state(js, kind, group, type, key, body);
     if (err != RB_ERR_FULL) {
         return err;
     }
@@ -126,10 +128,10 @@ static bool is_outdated(struct rb_js *js, const struct rb_wal_record *record)
              rb_js_has_state(js->log, record->group, record->type, record->index)));
 }
 
-void rb_js_home_write_queued(struct rb_js *js)
+void rb_js_states_write_queued(struct rb_js *js)
 {
     struct rb_js_home_writes *const home = js->home_writes;
-    while (rb_js_home_queues(js)) {
+    while (rb_js_states_are_queued(js)) {
         struct queued_state *const queued =
             RB_CONTAINER(home->queue.next, struct queued_state, link);
         const enum rb_err err = is_outdated(js, &queued->record)
@@ -147,19 +149,19 @@ void rb_js_home_write_queued(struct rb_js *js)
     }
 }
 
-enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record)
+enum rb_err rb_js_states_write(struct rb_js *js, const struct rb_wal_record *record)
 {
     return write_record(js, RECORD, record);
 }
 
-enum rb_err rb_js_home_remove(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key)
+enum rb_err rb_js_states_remove(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key)
 {
     return write_state(js, REMOVED, group, type, key, rb_slice_of(NULL, 0));
 }
 
-enum rb_err rb_js_home_durable(const struct rb_js *js)
+enum rb_err rb_js_states_durable(const struct rb_js *js)
 {
-    return !rb_js_home_settled(js)   ? RB_ERR_BUSY
+    return !rb_js_states_settled(js) ? RB_ERR_BUSY
            : js->home_writes == NULL ? RB_OK
                                      : js->home_writes->failed;
 }
@@ -175,7 +177,7 @@ bool rb_js_has_state(struct rb_wal *log, uint64_t group, uint8_t type, uint64_t 
     return false;
 }
 
-enum rb_err rb_js_recover_next_group(struct rb_js *js, uint64_t *ret_group)
+enum rb_err rb_js_states_next_group(struct rb_js *js, uint64_t *ret_group)
 {
     if (js->next_group >= js->reserved_group) {
         uint8_t body[8];
@@ -194,17 +196,33 @@ enum rb_err rb_js_recover_next_group(struct rb_js *js, uint64_t *ret_group)
     return RB_OK;
 }
 
-enum rb_err rb_js_recover_dropping(struct rb_js *js, uint64_t group)
+enum rb_err rb_js_states_note_erasure(struct rb_js *js)
 {
-    const enum rb_err err = rb_js_erasure_keep(js);
+    return rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0)
+               ? RB_OK
+               : write_state(js, RECORD, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0, RB_S("e"));
+}
+
+enum rb_err rb_js_files_mark(struct rb_js *js, uint64_t group)
+{
+    enum rb_err err = RB_OK;
+    if (rb_msgwipe_any(js->store_home)) { /* the store may be the last to know of an erasure */
+        js->erasure.log_due = true;
+        err = rb_js_states_note_erasure(js);
+    }
     return err != RB_OK ? err
                         : write_state(js, DROPPING, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group,
                                       RB_S("d"));
 }
 
-void rb_js_recover_dropped(struct rb_js *js, uint64_t group)
+void rb_js_store_directory(uint64_t id, char out[RB_JS_DIRECTORY_MAX])
 {
-    enum rb_err err = rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group);
+    (void)snprintf(out, RB_JS_DIRECTORY_MAX, "streams/%llu", (unsigned long long)id);
+}
+
+void rb_js_files_unmark(struct rb_js *js, uint64_t group)
+{
+    enum rb_err err = rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_DROPPING, group);
     if (err != RB_OK) { /* the next start looks for the files again, and finds none */
         rb_log_dbg(js->text_log, "JetStream group %llu: removal not recorded: %s",
                    (unsigned long long)group, rb_err_text(err));
@@ -241,9 +259,9 @@ static void look_decided(struct rb_js *js)
     }
 }
 
-void rb_js_recover_remove_offline(struct rb_js *js, uint64_t group)
+void rb_js_states_remove_offline(struct rb_js *js, uint64_t group)
 {
-    enum rb_err err = rb_js_home_remove(js, group, RB_JS_STATE_OFFLINE, 0);
+    enum rb_err err = rb_js_states_remove(js, group, RB_JS_STATE_OFFLINE, 0);
     if (err != RB_OK) { /* the next start tries again */
         rb_log_dbg(js->text_log, "JetStream group %llu: state not removed: %s",
                    (unsigned long long)group, rb_err_text(err));
@@ -267,7 +285,7 @@ static void write_decision(struct rb_js *js, uint64_t group, uint8_t type, uint6
     }
 }
 
-void rb_js_recover_put_passed(struct rb_js *js, uint64_t group, uint64_t index)
+void rb_js_states_put_passed(struct rb_js *js, uint64_t group, uint64_t index)
 {
     write_decision(js, group, RB_JS_STATE_PASSED, index, RB_S("p"));
 }
@@ -284,8 +302,8 @@ void rb_js_home_note_missing(struct rb_js *js, uint64_t serial, bool refilled)
     write_decision(js, RB_JS_HOME_GROUP, RB_JS_STATE_MISSED, serial, RB_S("m"));
 }
 
-void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, struct rb_slice body,
-                              bool lost)
+void rb_js_states_put_record(struct rb_js *js, uint64_t group, uint64_t key, struct rb_slice body,
+                             bool lost)
 {
     if (lost) {
         write_decision(js, group, RB_JS_STATE_STREAM, key, body);
@@ -298,19 +316,19 @@ void rb_js_recover_put_record(struct rb_js *js, uint64_t group, uint64_t key, st
     }
 }
 
-enum rb_err rb_js_recover_put_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
-                                   struct rb_slice body)
+enum rb_err rb_js_states_put(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                             struct rb_slice body)
 {
     return write_state(js, RECORD, group, type, key, body);
 }
 
-void rb_js_recover_queue_note(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
-                              struct rb_slice body)
+void rb_js_states_queue(struct rb_js *js, uint64_t group, uint8_t type, uint64_t key,
+                        struct rb_slice body)
 {
     (void)queue_state(js, RECORD, group, type, key, body);
 }
 
-void rb_js_recover_decided(struct rb_js *js)
+void rb_js_states_decided(struct rb_js *js)
 {
     struct rb_js_home_writes *home = home_of(js);
     if (home != NULL && !home->damaged) {
@@ -331,7 +349,7 @@ static void end_left(struct rb_js_home_writes *home, bool keep)
     }
 }
 
-void rb_js_recover_home_written(struct rb_js *js, struct rb_wal_write *write)
+void rb_js_states_written(struct rb_js *js, struct rb_wal_write *write)
 {
     struct home_write *own = write->owner;
     struct rb_js_home_writes *home = js->home_writes;
@@ -380,7 +398,7 @@ bool rb_js_store_used(struct rb_js *js, uint64_t id)
  * removed. */
 enum rb_err rb_js_store_move(struct rb_js *js, uint64_t group, uint64_t from, uint64_t to)
 {
-    enum rb_err err = rb_js_recover_dropping(js, from);
+    enum rb_err err = rb_js_files_mark(js, from);
     return err == RB_OK ? write_state(js, MOVE, group, RB_JS_STATE_STORE, to, RB_S("s")) : err;
 }
 
@@ -389,7 +407,7 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
     struct rb_js_home_writes *home = home_of(js);
     struct orphan *orphan = rb_alloc(js->budget, sizeof(*orphan));
     if (from != group) { /* a record too many does not matter */
-        (void)!rb_js_home_remove(js, group, RB_JS_STATE_STORE, from);
+        (void)!rb_js_states_remove(js, group, RB_JS_STATE_STORE, from);
     }
     if (home == NULL || orphan == NULL) { /* the next start removes the files */
         rb_free(js->budget, orphan, sizeof(*orphan));
@@ -405,7 +423,7 @@ void rb_js_store_leave(struct rb_js *js, uint64_t group, uint64_t from, struct r
     }
 }
 
-bool rb_js_home_settled(const struct rb_js *js)
+bool rb_js_states_settled(const struct rb_js *js)
 {
     const struct rb_js_home_writes *const home = js->home_writes;
     return home == NULL || (rb_list_empty(&home->writes) && rb_list_empty(&home->queue));
@@ -424,7 +442,7 @@ static enum rb_err open_files(struct rb_js *js, uint64_t group, struct rb_js_scr
     orphan->group = group;
     orphan->scratch = scratch;
     char directory[RB_JS_DIRECTORY_MAX];
-    rb_js_stream_directory(group, directory);
+    rb_js_store_directory(group, directory);
     struct rb_msgstore_options options = { .owner = &orphan->owner, .directory = directory };
     enum rb_err err = rb_msgstore_open(js->store_home, &options, &orphan->store);
     if (err != RB_OK) {
@@ -440,7 +458,7 @@ static enum rb_err open_files(struct rb_js *js, uint64_t group, struct rb_js_scr
     return RB_OK;
 }
 
-enum rb_err rb_js_recover_remove_files(struct rb_js *js, uint64_t group)
+enum rb_err rb_js_files_remove(struct rb_js *js, uint64_t group)
 {
     return open_files(js, group, NULL);
 }
@@ -450,10 +468,10 @@ static enum rb_err begin_scratch(struct rb_js *js, struct rb_js_scratch *scratch
 {
     enum rb_err err = RB_OK;
     if (scratch->group == 0) {
-        err = rb_js_recover_next_group(js, &scratch->group);
+        err = rb_js_states_next_group(js, &scratch->group);
     }
     if (err == RB_OK && !scratch->marked) {
-        err = rb_js_recover_dropping(js, scratch->group);
+        err = rb_js_files_mark(js, scratch->group);
         scratch->marked = err == RB_OK;
     }
     return err == RB_OK ? open_files(js, scratch->group, scratch) : err;
@@ -497,13 +515,9 @@ void rb_js_scratch_keep(struct rb_js *js, struct rb_js_scratch *scratch)
     *scratch = (struct rb_js_scratch){ .store = NULL };
 }
 
-void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
-                          const struct rb_msgstore_event *event)
+void rb_js_files_event(struct rb_js *js, struct rb_js_store_owner *owner,
+                       const struct rb_msgstore_event *event)
 {
-    if (owner->find != NULL) {
-        rb_js_find_event(js, owner->find, event);
-        return;
-    }
     struct orphan *orphan = RB_CONTAINER(owner, struct orphan, owner);
     if (event->kind == RB_MSGSTORE_OPENED && orphan->scratch != NULL && event->err == RB_OK) {
         orphan->opened = true;
@@ -514,19 +528,19 @@ void rb_js_recover_orphan(struct rb_js *js, struct rb_js_store_owner *owner,
         }
         rb_msgstore_destroy(orphan->store);
     } else if (event->kind == RB_MSGSTORE_CLOSED) {
-        rb_js_recover_dropped(js, orphan->group);
+        rb_js_files_unmark(js, orphan->group);
         rb_list_remove(&orphan->link);
         rb_free(js->budget, orphan, sizeof(*orphan));
     }
 }
 
-bool rb_js_home_idle(const struct rb_js *js)
+bool rb_js_states_idle(const struct rb_js *js)
 {
-    return rb_js_home_settled(js) &&
+    return rb_js_states_settled(js) &&
            (js->home_writes == NULL || rb_list_empty(&js->home_writes->orphans));
 }
 
-void rb_js_home_deinit(struct rb_js *js)
+void rb_js_states_deinit(struct rb_js *js)
 {
     struct rb_js_home_writes *home = js->home_writes;
     if (home == NULL) {

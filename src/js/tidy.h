@@ -1,4 +1,4 @@
-/* tidy.h - a home gives the disk space of removed messages and of its log back (stream/tidy.c). */
+/* tidy.h - a home gives the disk space of removed messages and of its log back (lifecycle/tidy.c). */
 #pragma once
 
 #include <stdbool.h>
@@ -6,8 +6,6 @@
 
 #include "base/list.h"
 #include "base/wheel.h"
-
-struct rb_js;
 
 /** A stream's part. */
 struct rb_js_tidied {
@@ -30,9 +28,3 @@ struct rb_js_tidy {
     bool busy, log_due;
     uint64_t log_gain_bytes; /* for each stream */
 };
-
-void rb_js_tidy_init(struct rb_js *js);
-void rb_js_tidy_add(struct rb_js *js, struct rb_js_tidied *stream);
-void rb_js_tidy_remove(struct rb_js *js, struct rb_js_tidied *stream);
-/** Call once a second while the home has streams, and when the timer fires. */
-void rb_js_tidy_step(struct rb_js *js);

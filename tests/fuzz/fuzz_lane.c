@@ -34,7 +34,7 @@ static void see(struct seen *seen, const struct rb_frame *frame)
 static bool feed(struct rb_frame_reader *reader, struct seen *seen, const uint8_t *data,
                  size_t size)
 {
-    uint8_t *copy = malloc(size);
+    uint8_t *copy = calloc(1, size);
     struct rb_slice input = rb_slice_of(copy, size);
     struct rb_frame frame;
     enum rb_frame_read result;

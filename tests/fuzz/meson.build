@@ -39,15 +39,15 @@ fuzz_targets = {
   'checkpoint': lib_storage,
 }
 fuzz_support = {
-  'ocsp': files('../support/cert_rig.c'),
-  'tls_hello': files('../support/cert_rig.c'),
-  'tls_record': files('../support/cert_rig.c'),
-  'jwt': files('../support/jwt_rig.c'),
-  'link': files('../sim/cluster/node.c', '../sim/seed.c'),
-  'wal': files('../support/log_rig.c'),
-  'segment': files('../support/store_rig.c'),
-  'checkpoint': files('../support/store_rig.c'),
-  'monitor': files('../support/fake_view.c'),
+  'ocsp': rig['cert_rig'],
+  'tls_hello': rig['cert_rig'],
+  'tls_record': rig['cert_rig'],
+  'jwt': rig['jwt_rig'],
+  'link': [rig['node'], rig['seed']],
+  'wal': rig['log_rig'],
+  'segment': rig['store_rig'],
+  'checkpoint': rig['store_rig'],
+  'monitor': rig['fake_view'],
 }
 if get_option('fuzz')
   fuzz_driver = declare_dependency(compile_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
@@ -57,8 +57,8 @@ else
 endif
 fuzzers = []
 foreach name, lib : fuzz_targets
-  fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', fuzz_support.get(name, []),
-    include_directories: [inc_public, include_directories('../support')], dependencies: [lib, fuzz_driver],
+  fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', override_options: quick_to_compile,
+    include_directories: [inc_public, include_directories('../support')], dependencies: [fuzz_support.get(name, []), lib, fuzz_driver],
     build_by_default: get_option('sanitizers') == 'address')
 endforeach
 alias_target('fuzzers', fuzzers)

@@ -9,7 +9,6 @@
 #include <cmocka.h>
 
 #include "js/stream/barrier.h"
-#include "js/stream/stream_inside.h"
 #include "proto/subject.h"
 
 struct rig *the_rig;
@@ -94,7 +93,6 @@ struct rig *rig_create(void)
     rig->account.js = js;
     rig->account.ledger = &rig->ledger;
     rig->account.account = &rig->core_account;
-    rb_js_watches_init(&rig->account);
     rig->account.limits = (struct rb_js_limits){ -1, -1, -1, -1, -1, -1, -1, false };
     assert_int_equal(rb_sublist_create(&rig->budget, 2, &rig->core_account.sublist), RB_OK);
     rig->subjects[0] = RB_S("s.>");
@@ -323,6 +321,7 @@ void rig_commit(struct rig *rig)
         struct rb_js_outcome outcome = { 0 };
         assert_int_equal(rb_command_decode(kept.type, rb_slice_of(kept.bytes, kept.len), &command),
                          RB_OK);
+        rig->stream.clock_ns = rig->js.wall_ns;
         rb_js_consumer_apply(&rig->stream, &command, &outcome);
         struct rb_js_work work = { .command = command };
         while (rig->step != NULL) {

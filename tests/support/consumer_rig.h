@@ -8,7 +8,6 @@
 
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/stream/stream_inside.h"
 #include "msgstore_model.h"
 
 #define RIG_MS UINT64_C(1000000)

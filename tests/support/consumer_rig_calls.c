@@ -11,8 +11,8 @@
 #include <cmocka.h>
 
 #include "core/deliver/service.h"
+#include "js/consumer/consumer_inside.h"
 #include "js/stream/barrier.h"
-#include "js/stream/stream_inside.h"
 #include "proto/subject.h"
 
 static struct rig *rig_of(const struct rb_js_stream *stream)
@@ -45,11 +45,6 @@ struct rb_slice rb_js_account_hash(struct rb_js_account *account)
     return RB_S("hash");
 }
 
-uint64_t rb_js_stream_time(const struct rb_js_stream *stream)
-{
-    return stream->account->js->wall_ns;
-}
-
 void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rig *rig = rig_of(stream);
@@ -60,15 +55,15 @@ void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *cons
     }
 }
 
-void rb_js_stream_released(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
+void rb_js_consumer_released(struct rb_js_consumer *consumer)
 {
-    rig_of(stream)->released_count++;
+    rig_of(consumer->stream)->released_count++;
     rb_js_consumer_close(consumer, RB_S(""));
 }
 
-void rb_js_stream_refiltered(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
+void rb_js_consumer_refiltered(struct rb_js_consumer *consumer)
 {
-    rig_of(stream)->refiltered_count++;
+    rig_of(consumer->stream)->refiltered_count++;
 }
 
 void rb_js_stream_go_on(struct rb_js_stream *stream, const struct rb_command *command,
@@ -198,13 +193,14 @@ void rb_js_advise(struct rb_js_account *account, struct rb_slice subject, struct
     (void)rb_js_send(account, subject, RB_S(""), RB_S(""), 0, rb_slice_of(text, (size_t)len));
 }
 
-void rb_js_advise_consumer(struct rb_js_consumer *consumer, const char *action)
+void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
+                           const char *action)
 {
     char subject[600];
     int len = snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.CONSUMER.%s.%.*s", action,
-                       RB_S_ARG(consumer->name));
-    (void)rb_js_send(consumer->stream->account, rb_slice_of(subject, (size_t)len), RB_S(""),
-                     RB_S(""), 0, RB_S("{}"));
+                       RB_S_ARG(name));
+    (void)rb_js_send(stream->account, rb_slice_of(subject, (size_t)len), RB_S(""), RB_S(""), 0,
+                     RB_S("{}"));
 }
 
 bool rb_service_wanted(struct rb_core *core, struct rb_slice subject)
@@ -255,6 +251,6 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
     internal->sub.sid_len = 0;
 }
 
-void rb_js_kept_changed(const struct rb_js_consumer *consumer)
+void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer)
 {
 }

@@ -1,4 +1,5 @@
 /* js_lanes.c - see js_lanes.h. */
+#include "js/home/home.h"
 #include "js_lanes.h"
 
 #include <stdlib.h>

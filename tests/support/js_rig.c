@@ -1,4 +1,6 @@
 /* js_rig.c - runs JetStream of one shard for tests (js_rig.h). */
+#include "js/home/home.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js_rig.h"
 
 #include <stdio.h>
@@ -276,13 +278,14 @@ void js_rig_settle(struct js_rig *rig)
 {
     const uint64_t soon_ns = 2000000;
     for (uint32_t i = 0; i < 1000000; i++) {
-        if (js_rig_turn(rig)) {
+        /* Time passes now and then, since a stream that takes steps may wait for the disk. */
+        if (js_rig_turn(rig) && (i + 1) % 16384 != 0) {
             continue;
         }
         uint64_t disk_due = rb_sim_disk_due(rig->disk), due = rb_js_due(rig->js);
         if (disk_due != UINT64_MAX) {
             rig->now_ns = disk_due > rig->now_ns ? disk_due : rig->now_ns;
-        } else if (due <= rig->now_ns) {
+        } else if (due <= rig->now_ns || (i + 1) % 16384 == 0) {
             rig->now_ns++;
         } else if (due != UINT64_MAX && due - rig->now_ns <= soon_ns) {
             rig->now_ns = due;

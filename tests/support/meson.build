@@ -8,6 +8,27 @@ if dep_dpdk.found()
   executable('lossy_ringbus', 'lossy_ringbus.c', include_directories: [inc_public], dependencies: lib_server)
 endif
 
+dep_cmocka = dependency('cmocka')
+inc_support = include_directories('.')
+# Under the sanitizers a test takes longer to optimise than to run.
+quick_to_compile = get_option('sanitizers') == 'none' or get_option('fuzz') ? [] : ['optimization=0']
+
+# Files that several programs link, each compiled once: rig[NAME].
+rig = {}
+foreach path : [
+  'auth_rig', 'cert_rig', 'cluster_rig', 'config_rig', 'consumer_rig', 'consumer_rig_calls', 'disk_copy', 'disk_suite',
+  'docs_rig', 'fake_view', 'index_rig', 'js_lanes', 'js_worker', 'jwt_rig', 'log_rig', 'msgstore_rig', 'notes', 'old_archive',
+  'pipe_client', 'pipe_rig', 'raft_owner', 'raft_rig', 'replication_rig', 'servers_ask', 'shards_rig', 'socket_suite',
+  'socket_threads', 'socket_unix', 'store_rig', 'sublist_rig', 'suite_many', 'suite_rig', 'tls_pair', 'tls_rig',
+  'transport_suite', 'wal_rig', 'wire_client', 'ws_rig', '../sim/seed', '../sim/sweep', '../sim/cluster/node',
+]
+  name = path.split('/')[-1]
+  rig += {name: declare_dependency(include_directories: inc_support, link_whole: static_library('rig_' + name, path + '.c',
+    c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', build_by_default: false, dependencies: dep_cmocka,
+    include_directories: [inc_public, inc_base, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_js,
+                          inc_mqtt, inc_server, inc_transport, inc_storage, include_directories('../sim')]))}
+endforeach
+
 # A message store in arrays, with the symbols of the real one. Whole, so that it comes before storage's.
 lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c', 'msgstore_model_stage.c',
   include_directories: [inc_public, inc_proto], dependencies: [lib_proto, lib_base])
@@ -32,11 +53,12 @@ lib_js_rig_real = declare_dependency(link_with: lib_js_rig_real_static,
 
 # Homes of several servers with groups of several members, for their simulator and tests.
 voters_world = declare_dependency(
-  sources: files('disk_copy.c', '../sim/seed.c', '../sim/voters/group.c', '../sim/voters/home.c', '../sim/voters/hurt.c', '../sim/voters/lanes.c'),
-  include_directories: include_directories('.', '../sim', '../sim/voters'), dependencies: [lib_js, lib_raft, lib_storage])
+  link_whole: static_library('votersworld', '../sim/voters/group.c', '../sim/voters/home.c', '../sim/voters/hurt.c', '../sim/voters/lanes.c',
+    include_directories: include_directories('../sim'), dependencies: [lib_js, lib_raft, lib_storage]),
+  include_directories: include_directories('../sim', '../sim/voters'),
+  dependencies: [rig['disk_copy'], rig['seed'], lib_js, lib_raft, lib_storage])
 
 # Several servers of a cluster, each with a whole JetStream, in one thread.
-servers_rig_static = static_library('serversrig', '../sim/seed.c', 'js_lanes.c', 'servers_rig.c',
-  include_directories: include_directories('../sim'), dependencies: lib_js_rig_real)
-servers_rig = declare_dependency(link_with: servers_rig_static,
-  include_directories: include_directories('../sim'), dependencies: lib_js_rig_real)
+servers_rig = declare_dependency(
+  link_with: static_library('serversrig', 'servers_rig.c', include_directories: include_directories('../sim'), dependencies: lib_js_rig_real),
+  include_directories: include_directories('../sim'), dependencies: [rig['seed'], rig['js_lanes'], lib_js_rig_real])

@@ -1,4 +1,5 @@
 /* servers_rig.c - the turns, ends and starts of the servers of a test. */
+#include "js/home/home.h"
 #include "servers_rig.h"
 
 #include <stdio.h>

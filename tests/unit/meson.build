@@ -1,16 +1,10 @@
-# One binary per module, named after it, in the folder of its module: what it links, and further files.
+# One program for each module, in the folder of its module: what it links, and its rigs (tests/support/meson.build).
 
-consumer_rig = files('../support/consumer_rig.c', '../support/consumer_rig_calls.c')
-simulated_nodes = declare_dependency(sources: files('../sim/cluster/node.c', '../sim/seed.c'),
-  include_directories: include_directories('../sim', '../sim/cluster'), dependencies: lib_server)
-many_shards = declare_dependency(compile_args: '-DSHARDS_MAX=64', sources: files('../support/relay_rig.c'), dependencies: simulated_nodes)
-counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock',
-  sources: files('../sim/system/servers.c', '../sim/system/disks.c', '../sim/system/client.c', '../sim/system/workload.c',
-    '../sim/system/answers.c', '../sim/system/jobs.c', '../sim/system/values.c', '../sim/system/check.c', '../sim/system/ledger.c',
-    '../sim/system/edge.c', '../sim/system/copies.c', '../sim/system/faults.c',
-    '../sim/system/devices.c', '../sim/system/devices_faults.c', '../sim/system/mqtt_client.c',
-    '../sim/cluster/node.c', '../sim/seed.c', '../support/disk_copy.c'),
-  include_directories: include_directories('../sim'), dependencies: [lib_server, lib_transport, lib_core, lib_base])
+simulated_nodes = declare_dependency(include_directories: include_directories('../sim', '../sim/cluster'),
+  dependencies: [rig['node'], rig['seed'], lib_server])
+many_shards = declare_dependency(compile_args: '-DSHARDS_MAX=64', sources: files('../sim/cluster/node.c'),
+  include_directories: include_directories('../sim', '../sim/cluster'), dependencies: [rig['seed'], lib_server])
+counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock', dependencies: system_world)
 
 unit_tests = {
   'base': {
@@ -29,49 +23,49 @@ unit_tests = {
     'folders': [lib_base, []],
   },
   'storage': {
-    'disk': [lib_storage, files('../support/log_rig.c', '../support/disk_suite.c')],
-    'crypt': [lib_storage, files('../support/log_rig.c', '../support/store_rig.c', '../support/disk_suite.c')],
-    'convert': [lib_storage, files('../support/log_rig.c', '../support/disk_suite.c')],
+    'disk': [lib_storage, ['log_rig', 'disk_suite']],
+    'crypt': [lib_storage, ['log_rig', 'store_rig', 'disk_suite']],
+    'convert': [lib_storage, ['log_rig', 'disk_suite']],
   },
   'storage/log': {
-    'wal': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
-    'wal_damage': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
-    'wal_repeat': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
-    'wal_room': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
-    'wal_sizes': [lib_storage, files('../support/log_rig.c', '../support/wal_rig.c')],
+    'wal': [lib_storage, ['log_rig', 'wal_rig']],
+    'wal_damage': [lib_storage, ['log_rig', 'wal_rig']],
+    'wal_repeat': [lib_storage, ['log_rig', 'wal_rig']],
+    'wal_room': [lib_storage, ['log_rig', 'wal_rig']],
+    'wal_sizes': [lib_storage, ['log_rig', 'wal_rig']],
   },
   'storage/index': {
-    'index': [lib_storage, files('../support/index_rig.c')],
-    'index_images': [lib_storage, files('../support/index_rig.c')],
+    'index': [lib_storage, ['index_rig']],
+    'index_images': [lib_storage, ['index_rig']],
     'index_edges': [lib_storage, []],
     'postings': [lib_storage, []],
   },
   'storage/store': {
     'msgstore_model': [lib_msgstore_model, []],
-    'msgstore': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
-    'msgstore_damage': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
-    'msgstore_packed': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_index': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_index_cache': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_cache': [lib_storage, files('../support/store_rig.c')],
+    'msgstore': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_damage': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_packed': [lib_storage, ['store_rig']],
+    'msgstore_index': [lib_storage, ['store_rig']],
+    'msgstore_index_cache': [lib_storage, ['store_rig']],
+    'msgstore_cache': [lib_storage, ['store_rig']],
     'frames': [lib_storage, []],
-    'msgstore_mark': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_rest': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_blob': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
-    'msgstore_clear': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
-    'msgstore_grow': [lib_storage, files('../support/store_rig.c')],
-    'msgstore_mend': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
-    'msgstore_view': [lib_storage, files('../support/store_rig.c', '../support/msgstore_rig.c')],
+    'msgstore_mark': [lib_storage, ['store_rig']],
+    'msgstore_rest': [lib_storage, ['store_rig']],
+    'msgstore_blob': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_clear': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_grow': [lib_storage, ['store_rig']],
+    'msgstore_mend': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_view': [lib_storage, ['store_rig', 'msgstore_rig']],
   },
   'proto': {
-    'parse': [lib_proto, files('../support/notes.c')],
+    'parse': [lib_proto, ['notes']],
     'connect': [lib_proto, []],
     'encode': [lib_proto, []],
     'header': [lib_proto, []],
     'proxy': [lib_proto, []],
     'http': [lib_proto, []],
-    'ws': [lib_proto, files('../support/ws_rig.c')],
-    'ws_deflate': [lib_proto, files('../support/ws_rig.c')],
+    'ws': [lib_proto, ['ws_rig']],
+    'ws_deflate': [lib_proto, ['ws_rig']],
     'ws_dial': [lib_proto, []],
     'ws_upgrade': [lib_proto, []],
     'subject': [lib_proto, []],
@@ -82,31 +76,31 @@ unit_tests = {
     'gojson': [lib_proto, []],
     'route_encode': [lib_proto, []],
     'route_info': [lib_proto, []],
-    'route_parse': [lib_proto, files('../support/notes.c')],
+    'route_parse': [lib_proto, ['notes']],
     's2_pack': [lib_proto, []],
   },
   'auth': {
-    'auth': [lib_auth, files('../support/auth_rig.c')],
-    'auth_callback': [lib_auth, files('../support/auth_rig.c')],
+    'auth': [lib_auth, ['auth_rig']],
+    'auth_callback': [lib_auth, ['auth_rig']],
     'creds': [lib_auth, []],
     'nkey': [lib_auth, []],
     'password': [lib_auth, []],
     'tlsmap': [lib_auth, []],
   },
   'jwt': {
-    'jwt': [lib_jwt, files('../support/jwt_rig.c')],
+    'jwt': [lib_jwt, ['jwt_rig']],
   },
   'tls': {
-    'tls': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
-    'tls_context': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
-    'tls_data': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
+    'tls': [lib_tls, ['tls_pair', 'tls_rig']],
+    'tls_context': [lib_tls, ['tls_pair', 'tls_rig']],
+    'tls_data': [lib_tls, ['tls_pair', 'tls_rig']],
     'tls_resumed': [lib_tls, []],
-    'tls_verify': [lib_tls, files('../support/tls_pair.c', '../support/tls_rig.c')],
+    'tls_verify': [lib_tls, ['tls_pair', 'tls_rig']],
   },
   'raft': {
-    'raft': [lib_raft, files('../support/raft_owner.c', '../support/raft_rig.c')],
-    'raft_members': [lib_raft, files('../support/raft_owner.c', '../support/raft_rig.c')],
-    'raft_search': [lib_raft, files('../support/raft_owner.c')],
+    'raft': [lib_raft, ['raft_owner', 'raft_rig']],
+    'raft_members': [lib_raft, ['raft_owner', 'raft_rig']],
+    'raft_search': [lib_raft, ['raft_owner']],
   },
   'cluster': {
     'dedicated': [lib_cluster, []],
@@ -114,13 +108,13 @@ unit_tests = {
     'discovery': [lib_cluster, []],
     'renewal': [simulated_nodes, []],
     'replication_frame': [lib_cluster, []],
-    'replication_login': [lib_server, files('../support/replication_rig.c')],
-    'replication': [lib_server, files('../support/replication_rig.c', '../support/tls_pair.c')],
+    'replication_login': [lib_server, ['replication_rig']],
+    'replication': [lib_server, ['replication_rig', 'tls_pair']],
   },
   'core': {
-    'sublist': [lib_core, files('../support/sublist_rig.c')],
-    'sublist_cache': [lib_core, files('../support/sublist_rig.c')],
-    'sublist_memory': [lib_core, files('../support/sublist_rig.c')],
+    'sublist': [lib_core, ['sublist_rig']],
+    'sublist_cache': [lib_core, ['sublist_rig']],
+    'sublist_memory': [lib_core, ['sublist_rig']],
     'interest': [lib_core, []],
     'sublist_walk': [lib_core, []],
     'perms': [lib_core, []],
@@ -129,25 +123,25 @@ unit_tests = {
     'deliver': [lib_server, []],
     'settle': [lib_server, []],
     'large': [lib_server, []],
-    'gates': [lib_server, files('../support/shards_rig.c')],
-    'accounts': [lib_server, files('../support/shards_rig.c')],
-    'kinds': [lib_server, files('../support/shards_rig.c')],
+    'gates': [lib_server, ['shards_rig']],
+    'accounts': [lib_server, ['shards_rig']],
+    'kinds': [lib_server, ['shards_rig']],
     'stall': [simulated_nodes, []],
     'churn': [lib_server, []],
     'visit': [lib_server, []],
-    'link': [lib_server, files('../support/tls_pair.c')],
+    'link': [lib_server, ['tls_pair']],
   },
   'transport': {
     'sim_net': [lib_transport, []],
     'mux': [lib_transport, []],
-    'pipe_mux': [lib_transport, files('../support/pipe_rig.c', '../support/pipe_client.c')],
-    'pipe_threads': [lib_transport, files('../support/pipe_rig.c', '../support/pipe_client.c')],
+    'pipe_mux': [lib_transport, ['pipe_rig', 'pipe_client']],
+    'pipe_threads': [lib_transport, ['pipe_rig', 'pipe_client']],
     'uring_bulk': [lib_transport, []],
     'uring_refused': [lib_transport, []],
-    'transport_sim': [lib_transport, files('../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c')],
-    'transport_pipe': [lib_transport, files('../support/pipe_rig.c', '../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/pipe_client.c')],
-    'transport_uring': [lib_transport, files('../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/socket_suite.c', '../support/socket_threads.c', '../support/socket_unix.c')],
-    'transport_epoll': [lib_transport, files('../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/socket_suite.c', '../support/socket_threads.c', '../support/socket_unix.c')],
+    'transport_sim': [lib_transport, ['transport_suite', 'suite_rig', 'suite_many']],
+    'transport_pipe': [lib_transport, ['pipe_rig', 'transport_suite', 'suite_rig', 'suite_many', 'pipe_client']],
+    'transport_uring': [lib_transport, ['transport_suite', 'suite_rig', 'suite_many', 'socket_suite', 'socket_threads', 'socket_unix']],
+    'transport_epoll': [lib_transport, ['transport_suite', 'suite_rig', 'suite_many', 'socket_suite', 'socket_threads', 'socket_unix']],
   },
   'js/doc': {
     'js_config': [lib_js_rig, []],
@@ -156,14 +150,14 @@ unit_tests = {
   },
   'js/archive': {
     's2': [lib_js, []],
-    'js_archive': [lib_js, files('../support/old_archive.c')],
+    'js_archive': [lib_js, ['old_archive']],
   },
   'js/group': {
-    'js_group': [lib_js, files('../support/log_rig.c')],
+    'js_group': [lib_js, ['log_rig']],
   },
   'js/replica': {
     'js_frame': [lib_js, []],
-    'js_relay': [many_shards, []],
+    'js_relay': [[many_shards, declare_dependency(sources: '../support/relay_rig.c')], []],
     'js_replica': [voters_world, []],
   },
   'js/stream': {
@@ -183,16 +177,16 @@ unit_tests = {
     'js_update': [lib_js_rig, []],
   },
   'js/consumer': {
-    'js_consumer': [[lib_msgstore_model, lib_js], consumer_rig],
-    'js_consumer_acks': [[lib_msgstore_model, lib_js], consumer_rig],
-    'js_consumer_random': [[lib_msgstore_model, lib_js], consumer_rig],
-    'js_consumer_config': [[lib_msgstore_model, lib_js], consumer_rig],
-    'js_consumer_pull': [[lib_msgstore_model, lib_js], consumer_rig],
-    'js_consumer_push': [[lib_msgstore_model, lib_js], consumer_rig],
+    'js_consumer': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_acks': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_random': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_config': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_pull': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_push': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
     'js_consumer_sets': [lib_js, []],
-    'js_order': [lib_js_rig_real, files('../support/js_worker.c')],
-    'js_delays': [lib_js_rig_real, files('../support/js_worker.c')],
-    'js_dead_letters': [lib_js_rig_real, files('../support/js_worker.c')],
+    'js_order': [lib_js_rig_real, ['js_worker']],
+    'js_delays': [lib_js_rig_real, ['js_worker']],
+    'js_dead_letters': [lib_js_rig_real, ['js_worker']],
   },
   'js/source': {
     'js_source': [lib_js_rig, []],
@@ -200,32 +194,32 @@ unit_tests = {
     'js_epochs': [lib_js_rig, []],
   },
   'js/snapshot': {
-    'js_snapshots': [servers_rig, files('../support/servers_ask.c')],
+    'js_snapshots': [servers_rig, ['servers_ask']],
   },
   'js/meta': {
     'js_meta': [lib_js_rig_real, []],
     'js_locks': [counted_locks, []],
     'js_place': [lib_js, []],
     'js_assign': [lib_js_rig_real, []],
-    'js_servers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_answers': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_placement': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_replace': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_claims': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_moves': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_outdated': [servers_rig, files('../support/cluster_rig.c', '../support/disk_copy.c', '../support/servers_ask.c')],
-    'js_rescue': [servers_rig, files('../support/cluster_rig.c', '../support/servers_ask.c')],
-    'js_replicas': [servers_rig, files('../support/servers_ask.c')],
+    'js_servers': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_answers': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_placement': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_replace': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_claims': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_moves': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_outdated': [servers_rig, ['cluster_rig', 'disk_copy', 'servers_ask']],
+    'js_rescue': [servers_rig, ['cluster_rig', 'servers_ask']],
+    'js_replicas': [servers_rig, ['servers_ask']],
   },
   'js/api': {
     'js_api': [lib_js_rig, []],
     'js_api_cluster': [lib_js_rig_real, []],
     'js_api_direct': [lib_js_rig, []],
-    'js_read_after_write': [servers_rig, files('../support/servers_ask.c')],
+    'js_read_after_write': [servers_rig, ['servers_ask']],
   },
   'js/backup': {
-    'js_backup': [lib_js_rig, files('../support/old_archive.c')],
-    'js_restore': [servers_rig, files('../support/servers_ask.c')],
+    'js_backup': [lib_js_rig, ['old_archive']],
+    'js_restore': [servers_rig, ['servers_ask']],
   },
   'js/control': {
     'js_control': [servers_rig, []],
@@ -236,21 +230,21 @@ unit_tests = {
     'js_move': [lib_js_rig_real, []],
     'js_erasure': [lib_js_rig_real, []],
     'js_tidy': [lib_js_rig_real, []],
-    'js_damage': [lib_js_rig_real, files('../support/disk_copy.c')],
+    'js_damage': [lib_js_rig_real, ['disk_copy']],
   },
   'server/text': {
     'json_out': [lib_server, []],
   },
   'server/config': {
     'conf': [lib_server, []],
-    'config': [lib_server, files('../support/config_rig.c')],
-    'config_blocks': [lib_server, files('../support/config_rig.c')],
+    'config': [lib_server, ['config_rig']],
+    'config_blocks': [lib_server, ['config_rig']],
     'args': [lib_server, []],
     'config_auth': [lib_server, []],
     'config_cluster': [lib_server, []],
     'config_diff': [lib_server, []],
-    'config_links': [lib_server, files('../support/config_rig.c')],
-    'config_ocsp': [lib_server, files('../support/config_rig.c')],
+    'config_links': [lib_server, ['config_rig']],
+    'config_ocsp': [lib_server, ['config_rig']],
     'config_tls': [lib_server, []],
     'config_transport': [lib_server, []],
   },
@@ -262,29 +256,29 @@ unit_tests = {
   },
   'server/shard': {
     'mailbox': [lib_server, []],
-    'costs': [declare_dependency(compile_args: '-DSHARDS_MAX=64', dependencies: simulated_nodes), []],
+    'costs': [many_shards, []],
   },
   'server/jetstream': {
-    'jetstream': [lib_server, files('../support/wire_client.c')],
+    'jetstream': [lib_server, ['wire_client']],
   },
   'server/node': {
     'node': [lib_server, []],
     'driver': [lib_server, []],
-    'route_tls': [lib_server, files('../support/tls_pair.c')],
+    'route_tls': [lib_server, ['tls_pair']],
     'advertise': [lib_server, []],
   },
   'server/monitor': {
-    'docs': [lib_server, files('../support/docs_rig.c', '../support/fake_view.c')],
-    'docs_options': [lib_server, files('../support/docs_rig.c', '../support/fake_view.c')],
-    'metrics_text': [lib_server, files('../support/fake_view.c')],
+    'docs': [lib_server, ['docs_rig', 'fake_view']],
+    'docs_options': [lib_server, ['docs_rig', 'fake_view']],
+    'metrics_text': [lib_server, ['fake_view']],
     'history': [lib_server, []],
     'http_server': [lib_server, []],
-    'monitor': [lib_server, files('../support/fake_view.c', '../support/tls_pair.c')],
-    'probe': [lib_server, files('../support/fake_view.c')],
+    'monitor': [lib_server, ['fake_view', 'tls_pair']],
+    'probe': [lib_server, ['fake_view']],
   },
   'server/system': {
     'filter': [lib_server, []],
-    'system': [lib_server, files('../support/wire_client.c')],
+    'system': [lib_server, ['wire_client']],
   },
   'server/process': {
     'logfile': [lib_server, []],
@@ -292,16 +286,13 @@ unit_tests = {
     'signal_target': [lib_server, []],
     'switches': [lib_server, []],
     'embed': [lib_server, []],
-    'embed_options': [lib_server, files('../support/tls_pair.c', '../support/tls_rig.c')],
-    'embed_config': [lib_server, files('../support/tls_pair.c')],
-    'embed_pipes': [lib_server, files('../support/jwt_rig.c')],
+    'embed_options': [lib_server, ['tls_pair', 'tls_rig']],
+    'embed_config': [lib_server, ['tls_pair']],
+    'embed_pipes': [lib_server, ['jwt_rig']],
     'sdnotify': [lib_server, []],
     'watchdog': [lib_server, []],
   },
 }
-dep_cmocka = dependency('cmocka')
-inc_support = include_directories('../support')
-
 # Tests in these folders and in server/ have threads or use the kernel's I/O: they also run under TSan, and without io_uring.
 with_threads = ['base', 'storage', 'auth', 'cluster', 'core', 'transport']
 threaded_tests = []
@@ -311,10 +302,14 @@ long_tests = ['js_damage', 'js_power_cuts', 'js_stream', 'msgstore_mark']
 
 foreach folder, tests : unit_tests
   foreach name, needs : tests
-    exe = executable('test_' + name, folder / 'test_' + name + '.c', needs[1],
-      include_directories: [inc_public, inc_support],
+    rigs = []
+    foreach rig_name : needs[1]
+      rigs += rig[rig_name]
+    endforeach
+    exe = executable('test_' + name, folder / 'test_' + name + '.c',
+      include_directories: [inc_public, inc_support], override_options: quick_to_compile,
       c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"',
-      dependencies: [needs[0], dep_cmocka])
+      dependencies: [rigs, needs[0], dep_cmocka])
     threaded = folder in with_threads or folder.startswith('server/')
     test(name, exe, suite: threaded ? ['unit', 'threads'] : 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
     threaded_tests += threaded ? [exe] : []
@@ -342,14 +337,15 @@ endif
 # The streams' tests once more, over the real message store.
 foreach name, folder : {'js_backup': 'js/backup', 'js_stream': 'js/stream', 'js_power_cuts': 'js/home', 'js_recover': 'js/home', 'js_retention': 'js/stream', 'js_trim': 'js/stream',
   'js_update': 'js/stream'}
-  exe = executable('test_' + name + '_real', [folder / 'test_' + name + '.c'] + (name == 'js_backup' ? ['../support/old_archive.c'] : []), include_directories: [inc_public, inc_support],
-    c_args: '-DJS_RIG_REAL', dependencies: [lib_js_rig_real, dep_cmocka])
+  exe = executable('test_' + name + '_real', folder / 'test_' + name + '.c', include_directories: [inc_public, inc_support],
+    c_args: '-DJS_RIG_REAL', override_options: quick_to_compile,
+    dependencies: [name == 'js_backup' ? rig['old_archive'] : [], lib_js_rig_real, dep_cmocka])
   test(name + '_real', exe, suite: 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
 endforeach
 
 # Not a test: the monitor over a server that does not exist, for the dashboard and tests/interop/py/monitor.py.
-executable('monitor_demo', 'monitor_demo.c', '../support/fake_view.c',
-  include_directories: [inc_public, inc_support], dependencies: lib_server)
+executable('monitor_demo', 'monitor_demo.c',
+  include_directories: [inc_public, inc_support], dependencies: [rig['fake_view'], lib_server])
 
 # docs/examples as a user would build them, and an unmodified client of one.
 nkey_auth = executable('nkey_auth', '../../docs/examples/nkey_auth.c', include_directories: [inc_public],

@@ -89,7 +89,7 @@ struct rb_importer {
 /** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
 #define RB_REPLICA_QUEUE RB_S("_sys_")
 /**
- * Queue names for a change of a stream's leader (js/stream/late.c). Their members get no messages.
+ * Queue names for a change of a stream's leader (js/leader/handover.c). Their members get no messages.
  * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
  * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
  * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so

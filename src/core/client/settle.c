@@ -2,7 +2,7 @@
 #include "core/client/settle.h"
 
 #include "base/steps.h"
-#include "core/account/account_inside.h"
+#include "core/account/imports.h"
 #include "core/conn/conn.h"
 #include "core/account/domain.h"
 #include "core/account/mapping.h"

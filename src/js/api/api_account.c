@@ -5,6 +5,7 @@
 #include "core/account/account.h"
 #include "js/api/api_inside.h"
 #include "js/control/control.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
 
 #define PURGE_STEPS 256u /* steps of a chore for each stream that is removed */

@@ -6,6 +6,7 @@
 
 #include "js/api/api_inside.h"
 #include "js/doc/short_hash.h"
+#include "js/leader/leader.h"
 #include "js/meta/meta.h"
 #include "js/stream/epochs.h"
 #include "js/stream/metadata.h"
@@ -262,7 +263,7 @@ static void create(struct rb_js_request *request, enum form form)
         doc->config.name = request->consumer;
     }
     struct rb_js_consumer *stored = rb_js_consumer_find(stream, doc->config.name);
-    if (stored != NULL && rb_js_is_mqtt_stream(stream)) {
+    if (stored != NULL && stream->traits.mqtt) {
         rb_js_consumer_use(stored); /* for rb_js_mqtt_keeps() */
     }
     if (!rb_js_request_fits(request, doc->config.filter_subjects.count,

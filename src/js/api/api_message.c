@@ -5,6 +5,7 @@
 #include "js/api/api_inside.h"
 #include "js/api/message_get.h"
 #include "js/leader/letters.h"
+#include "js/state/state.h"
 #include "proto/subject.h"
 
 #define AT(field) offsetof(struct rb_js_message_get, field)

@@ -5,7 +5,10 @@
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
+#include "js/stream/rules.h"
 #include "proto/subject.h"
 
 /* StreamConfig with the fields that only requests have. */

@@ -18,7 +18,6 @@
 #include "js/api/api_inside.h"
 #include "js/api/direct_multi.h"
 #include "js/api/message_get.h"
-#include "js/stream/stream_inside.h"
 #include "proto/subject.h"
 
 #define TURN_BYTES (512u << 10)

@@ -11,7 +11,6 @@
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
 #include "js/leader/mqtt_fence.h"
-#include "js/stream/stream_inside.h"
 
 #define SUBJECTS 4 /* with and without a subject at the end, with and without domain */
 
@@ -55,7 +54,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
 {
     struct direct *direct = ctx;
     struct rb_js_stream *stream = direct->stream;
-    if (!stream->account->enabled) {
+    if (!stream->account->enabled || stream->phase == RB_JS_STREAM_OFFLINE) {
         return false;
     }
     if (msg->reply.len == 0) {
@@ -111,7 +110,7 @@ void rb_js_directs_close(struct rb_js_api *api)
 static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
 {
     struct rb_slice domain = api->account->js->settings->domain;
-    bool shared = (rb_js_in_cluster(api->account->js) && !rb_js_is_mqtt_stream(direct->stream)) ||
+    bool shared = (rb_js_in_cluster(api->account->js) && !direct->stream->traits.mqtt) ||
                   !rb_slice_equal(direct->name, direct->stream->name);
     for (int i = 0; i < (domain.len > 0 ? SUBJECTS : 2); i++) {
         char subject[2 * RB_JS_NAME_MAX + 64];
@@ -265,8 +264,7 @@ void rb_js_direct_stand_in(struct rb_js_stream *stream)
  * for the leader gets its request. */
 static bool answers(const struct rb_js_stream *stream)
 {
-    bool leader_only = rb_slice_starts(stream->name, RB_S("OBJ_")) ||
-                       rb_js_is_mqtt_stream(stream) ||
+    bool leader_only = stream->traits.objects || stream->traits.mqtt ||
                        (stream->read_after_write && !rb_js_metadata_usable(stream->account->js));
     return stream->config->allow_direct && (rb_js_stream_leads(stream) || !leader_only);
 }

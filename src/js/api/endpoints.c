@@ -3,6 +3,7 @@
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/leader/letters.h"
+#include "js/stream/metadata.h"
 
 #define PAGED_TAIL ",\"total\":0,\"offset\":0,\"limit\":0"
 

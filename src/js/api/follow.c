@@ -12,6 +12,7 @@
 #include "base/steps.h"
 #include "js/api/api_inside.h"
 #include "js/control/control.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
 #include "js/replica/peers.h"
 

@@ -10,7 +10,7 @@
 
 #include "js/archive/archive_old.h"
 #include "js/backup/backup.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 
 #define FILES_FIRST 64u
 #define END_BYTES (2 * RB_TAR_BLOCK)

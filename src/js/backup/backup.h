@@ -19,3 +19,13 @@ void rb_js_restore_here(struct rb_js_request *request, struct rb_js_stream *stre
 
 /** Ends the backups and restores of a stream (NULL: of the whole account). */
 void rb_js_transfers_end(struct rb_js_account *account, const struct rb_js_stream *stream);
+
+/**
+ * Reads a consumer's entry of an archive: its configuration (in `arena`) and the state for
+ * rb_js_consumer_restore(), which stays empty if its deliver policy decides. `stream` has all messages.
+ * `created_ns` 0: not known. False: `why` says what is wrong.
+ */
+bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena *arena,
+                             struct rb_slice payload, uint64_t created_ns,
+                             struct rb_js_consumer_config *ret_config, struct rb_out *state,
+                             char why[RB_DOC_ERROR_MAX]);

@@ -29,6 +29,8 @@
 #include "js/archive/archive_old.h"
 #include "js/backup/archive_sort.h"
 #include "js/backup/restore_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
 #include "proto/s2.h"
 

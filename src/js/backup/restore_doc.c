@@ -1,5 +1,6 @@
 /* restore_doc.c - reads the request $JS.API.STREAM.RESTORE, and state.json of an archive. */
 #include "js/backup/transfer_inside.h"
+#include "js/stream/rules.h"
 
 struct lost {
     uint64_t bytes;

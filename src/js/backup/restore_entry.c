@@ -4,6 +4,8 @@
 #include <stdio.h>
 
 #include "js/backup/restore_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/stream/metadata.h"
 #include "js/stream/tiers.h"
 

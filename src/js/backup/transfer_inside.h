@@ -49,15 +49,3 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
 /** Reads state.json of an archive. False: invalid; `why` says where. */
 bool rb_js_restore_read_state(struct rb_arena *arena, struct rb_slice text, uint64_t *ret_last_seq,
                               char why[RB_DOC_ERROR_MAX]);
-
-/* restore_consumer.c */
-
-/**
- * Reads a consumer's entry of an archive: its configuration (in `arena`) and the state for
- * rb_js_consumer_restore(), which stays empty if its deliver policy decides. `stream` has all messages.
- * `created_ns` 0: not known. False: `why` says what is wrong.
- */
-bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena *arena,
-                             struct rb_slice payload, uint64_t created_ns,
-                             struct rb_js_consumer_config *ret_config, struct rb_out *state,
-                             char why[RB_DOC_ERROR_MAX]);

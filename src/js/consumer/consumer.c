@@ -26,11 +26,6 @@ struct block {
     uint8_t name[];
 };
 
-struct rb_js_consumer *rb_js_consumer_find(struct rb_js_stream *stream, struct rb_slice name)
-{
-    return rb_map_find(&stream->consumer_map, rb_slice_hash(name), name);
-}
-
 void rb_js_consumer_ready(struct rb_js_consumer *consumer)
 {
     if (consumer->inside->running) {
@@ -122,78 +117,6 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
     return true;
 }
 
-static struct rb_slice name_of(const struct rb_list *link)
-{
-    return RB_CONTAINER(link, const struct rb_js_consumer, of_stream)->name;
-}
-
-static bool comes_before(const struct rb_list *a, const struct rb_list *b)
-{
-    return rb_slice_order(name_of(a), name_of(b)) < 0;
-}
-
-static void link_to_stream(struct rb_js_stream *stream, struct rb_js_consumer *consumer)
-{
-    if (!rb_list_empty(&stream->consumers) &&
-        comes_before(&consumer->of_stream, stream->consumers.prev)) {
-        stream->consumers_mixed = true;
-    }
-    rb_list_append(&stream->consumers, &consumer->of_stream);
-}
-
-/* Merges two sorted lists that are linked forwards only. */
-static struct rb_list *merge(struct rb_list *a, struct rb_list *b)
-{
-    struct rb_list head, *tail = &head;
-    while (a != NULL && b != NULL) {
-        struct rb_list **least = comes_before(b, a) ? &b : &a;
-        tail->next = *least;
-        tail = *least;
-        *least = (*least)->next;
-    }
-    tail->next = a != NULL ? a : b;
-    return head.next;
-}
-
-/* Merge sort from below: sorted[i] has 2^i consumers, or is empty. */
-void rb_js_consumers_sort(struct rb_js_stream *stream)
-{
-    struct rb_list *sorted[32] = { NULL }, *all = NULL;
-    if (!stream->consumers_mixed) {
-        return;
-    }
-    for (struct rb_list *link; (link = rb_list_pop(&stream->consumers)) != NULL;) {
-        uint32_t i = 0;
-        link->next = NULL;
-        for (; sorted[i] != NULL; i++) {
-            link = merge(sorted[i], link);
-            sorted[i] = NULL;
-        }
-        sorted[i] = link;
-    }
-    for (uint32_t i = 0; i < 32; i++) {
-        all = merge(sorted[i], all);
-    }
-    while (all != NULL) {
-        struct rb_list *link = all;
-        all = all->next;
-        rb_list_init(link);
-        rb_list_append(&stream->consumers, link);
-    }
-    stream->consumers_mixed = false;
-}
-
-struct rb_js_consumer *rb_js_consumer_after(struct rb_js_stream *stream, struct rb_slice name)
-{
-    rb_js_consumers_sort(stream);
-    const struct rb_js_consumer *there = rb_js_consumer_find(stream, name);
-    struct rb_list *at = there != NULL ? there->of_stream.next : stream->consumers.next;
-    while (there == NULL && at != &stream->consumers && rb_slice_order(name_of(at), name) <= 0) {
-        at = at->next; /* the consumer was deleted */
-    }
-    return at == &stream->consumers ? NULL : RB_CONTAINER(at, struct rb_js_consumer, of_stream);
-}
-
 static void count_consumer(struct rb_js_consumer *consumer, int32_t by)
 {
     struct rb_js_stream *stream = consumer->stream;
@@ -249,7 +172,7 @@ struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct r
         free_block(js, consumer);
         return NULL;
     }
-    link_to_stream(stream, consumer);
+    rb_js_consumers_link(stream, consumer);
     count_consumer(consumer, 1);
     rb_list_init(&consumer->inside->overheard);
     rb_js_consumer_overhear(consumer);

@@ -32,6 +32,14 @@ struct rb_js_consumer {
     struct rb_js_consumer_inside *inside; /* consumer_inside.h */
 };
 
+#ifdef RB_SLOW_CHECKS
+void rb_js_check_consumer(const struct rb_js_consumer *consumer);
+#else
+static inline void rb_js_check_consumer(const struct rb_js_consumer *consumer)
+{
+}
+#endif
+
 enum rb_js_consumer_action { RB_JS_CONSUMER_ANY, RB_JS_CONSUMER_CREATE, RB_JS_CONSUMER_UPDATE };
 
 /**
@@ -118,34 +126,11 @@ void rb_js_coming_end(struct rb_js_stream *stream);
 
 /* Calls from the stream */
 
-/** Call when a message that the consumer's filters match was stored. */
-void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq);
-/**
- * Call when a message that the consumer's filters match was removed, except by this consumer's ack.
- */
-void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq);
-/**
- * For consumers with order per key, call this as well for every such message, at once: it does not call the store.
- */
-void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice subject);
 /**
  * Finds the consumer's start and counts its pending messages, if that is still to be done. False:
  * call again with the next slice.
  */
 bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps);
-/**
- * Call after many messages were removed at once: has the effect of rb_js_consumer_removed() for
- * each of them, and counts pending messages anew. `moves`: for a purge, which also moves the
- * consumer's places to the stream's beginning. False: `steps` were not enough; call again with the
- * next slice, and apply no other command in between.
- */
-bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps);
-/** Interest retention: true if the consumer still needs this message, which its filters match. */
-bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq);
-/**
- * True if the log has a delivery of this message and no ack, whatever the consumer's filters are.
- */
-bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq);
 /** Starts the consumer when the stream leads: subscribes, arms timers. */
 void rb_js_consumer_opened(struct rb_js_consumer *consumer);
 /**
@@ -199,7 +184,6 @@ void rb_js_consumer_ready(struct rb_js_consumer *consumer);
  * (rb_account_watch).
  */
 void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subject);
-void rb_js_watches_init(struct rb_js_account *account);
 /**
  * Sorts the stream's consumers by name, since they are created in any order; call before listing
  * them.
@@ -225,3 +209,57 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
  * delivering, or has nothing to deliver.
  */
 struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, size_t cap);
+
+/* All consumers of a stream */
+
+/** RB_ERR_MEMORY; rb_js_consumers_deinit() follows in any case. */
+RB_MUST_CHECK enum rb_err rb_js_consumers_init(struct rb_js_stream *stream);
+void rb_js_consumers_deinit(struct rb_js_stream *stream);
+/** Closes the stream's consumers; their waiting pull requests get the status `line`. */
+void rb_js_stream_close_consumers(struct rb_js_stream *stream, struct rb_slice line);
+/** Proposes what consumers have kept to themselves as long as the stream was alone. */
+void rb_js_consumers_log_more(struct rb_js_stream *stream);
+/**
+ * Logs what the log gets only now and then: places of consumers without acks. Call before a planned
+ * change of the leader, and before the server closes.
+ */
+void rb_js_stream_log_all(struct rb_js_stream *stream);
+/** The store's callback for a message that it removes; `owner` is a struct rb_js_store_owner. */
+void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
+/** Tells consumers that a message was stored. */
+void rb_js_stream_announce(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq);
+/** True if filters of a consumer match `subject`. */
+bool rb_js_stream_wanted(struct rb_js_stream *stream, struct rb_slice subject);
+/** Call when a purge begins: consumers move to the stream's beginning and recount. */
+void rb_js_stream_purged(struct rb_js_stream *stream);
+/**
+ * After a command that removed many messages: lets consumers recount. False: call again with the
+ * next slice.
+ */
+bool rb_js_consumers_look_over(struct rb_js_stream *stream, uint32_t steps);
+/** Tells consumers, all at once, which messages were removed since the last call. */
+void rb_js_consumers_settle(struct rb_js_stream *stream);
+#define RB_JS_CLEAR_KEPT_MAX 256u
+/**
+ * Removes all messages but the newest `keep` with one call of the store, if that saves a slice, and adds their number to
+ * *removed. False: they have to be removed one by one.
+ */
+bool rb_js_stream_clear(struct rb_js_stream *stream, uint64_t keep, uint64_t *removed);
+/** Removes messages that no consumer needs, as the stream's retention says. False: call again with the next slice. */
+bool rb_js_remove_unwanted(struct rb_js_stream *stream, struct rb_js_release_walk *walk,
+                           uint32_t *steps);
+
+/* The meta group keeps a copy of the consumers of a stream with one replica in memory. */
+
+void rb_js_meta_copy_write(struct rb_js_stream *stream, struct rb_out *out);
+/** Gives a stream that was made anew those of `text`, once. False: call again, with the same text. */
+bool rb_js_meta_copy_restore(struct rb_js_stream *stream, struct rb_slice text);
+
+/** Interest retention: true if the consumer still needs this message, which its filters match. */
+bool rb_js_consumer_needs(const struct rb_js_consumer *consumer, uint64_t seq);
+/**
+ * True if the log has a delivery of this message and no ack, whatever the consumer's filters are.
+ */
+bool rb_js_consumer_holds(const struct rb_js_consumer *consumer, uint64_t seq);
+/** True if the filters of a consumer match the message, and that consumer still needs it. */
+bool rb_js_stream_needs(struct rb_js_stream *stream, uint64_t seq);

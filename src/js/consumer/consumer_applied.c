@@ -7,7 +7,6 @@
  */
 #include "js/consumer/consumer_inside.h"
 #include "js/consumer/consumer_varint.h"
-#include "js/stream/stream_inside.h"
 
 void rb_js_consumer_follow(struct rb_js_consumer *consumer)
 {
@@ -168,7 +167,7 @@ void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *rea
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
     uint64_t from = rb_js_get_varint(reader), floor = rb_js_get_varint(reader);
     if (from > applied->next_seq) { /* a purge was faster, or a damaged log has lost a command */
-        rb_js_applied_adopt(consumer, from, rb_js_stream_time(consumer->stream));
+        rb_js_applied_adopt(consumer, from, consumer->stream->clock_ns);
     }
     rb_js_applied_runs(consumer, reader);
     if (floor > applied->ack_floor.stream_seq) {
@@ -181,7 +180,7 @@ void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *rea
 static void release(struct rb_js_consumer *consumer)
 {
     if (consumer->stream->config->retention == RB_JS_INTEREST) {
-        rb_js_stream_refiltered(consumer->stream, consumer);
+        rb_js_consumer_refiltered(consumer);
     }
 }
 

@@ -8,7 +8,6 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 void rb_js_consumer_give_up(struct rb_js_consumer *consumer)
@@ -256,10 +255,10 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
     }
     if (filters_changed) {
         rb_js_consumer_recount(consumer);
-        rb_js_stream_refiltered(consumer->stream, consumer);
+        rb_js_consumer_refiltered(consumer);
     }
     rb_js_pending_reorder(&in->acks);
-    rb_js_kept_changed(consumer);
+    rb_js_meta_copy_changed(consumer);
     in->full_ns = 0;
     if (moved) {
         rb_js_times_moved(consumer);
@@ -298,7 +297,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
     }
     outcome->consumer = consumer;
     outcome->created = true;
-    rb_js_kept_changed(consumer);
+    rb_js_meta_copy_changed(consumer);
     if (rb_js_stream_leads(stream)) {
         rb_js_consumer_opened(consumer);
         if (consumer->inside->flow != NULL) {
@@ -308,7 +307,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
             if (stream->replicated) {
                 stream->account->js->api.lead_changed(stream, consumer, true);
             }
-            rb_js_advise_consumer(consumer, "create");
+            rb_js_advise_consumer(stream, consumer->name, "create");
         }
     }
 }
@@ -426,10 +425,10 @@ static void apply_delete(struct rb_js_consumer *consumer)
 {
     struct rb_js_stream *stream = consumer->stream;
     if (rb_js_stream_leads(stream) && !consumer->config->direct) {
-        rb_js_advise_consumer(consumer, "delete");
+        rb_js_advise_consumer(stream, consumer->name, "delete");
     }
-    rb_js_kept_changed(consumer);
-    rb_js_stream_released(stream, consumer);
+    rb_js_meta_copy_changed(consumer);
+    rb_js_consumer_released(consumer);
 }
 
 static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
@@ -438,7 +437,7 @@ static void apply_pause(struct rb_js_consumer *consumer, uint64_t until_ns)
     struct rb_js *js = rb_js_consumer_js(consumer);
     int64_t was = in->config->pause_until;
     rb_js_consumer_set_pause(in->config, until_ns == 0 ? RB_DOC_NO_TIME : (int64_t)until_ns);
-    rb_js_kept_changed(consumer);
+    rb_js_meta_copy_changed(consumer);
     if (!in->opened) {
         return;
     }
@@ -510,7 +509,7 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
     }
     rb_js_starts_clear(&in->starts);
     if (seq > floor + 1) { /* releases messages that only this consumer held */
-        rb_js_stream_refiltered(consumer->stream, consumer);
+        rb_js_consumer_refiltered(consumer);
     }
     reset_done(consumer);
 }

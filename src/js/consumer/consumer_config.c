@@ -14,7 +14,7 @@
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/duration.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
 #include "js/stream/tiers.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"

@@ -11,9 +11,8 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/leader/mqtt_fence.h"
-#include "js/stream/stream_inside.h"
 #include "js/stream/tiers.h"
+#include "proto/mqtt_order.h"
 #include "ringbus/check.h"
 
 #define NAME_RANDOM 8
@@ -97,11 +96,20 @@ static bool queue_rules(struct rb_js_stream *stream, const struct rb_js_consumer
     return code == 0;
 }
 
+/* Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
+ * count against a session's later owner: the earlier one may stand still. */
+static bool may_move(const struct rb_js_stream *stream, struct rb_slice from, struct rb_slice to,
+                     bool heard)
+{
+    const uint64_t number = stream->traits.mqtt ? rb_mqtt_deliver_number(to) : 0;
+    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
+}
+
 /* Consumers that the server's settings allow a stream without a limit of its own. */
 static uint64_t server_consumers_max(const struct rb_js_stream *stream)
 {
     int64_t max = stream->account->js->settings->default_max_consumers;
-    if (max == 0 && rb_js_holds_mqtt_messages(stream)) {
+    if (max == 0 && stream->traits.mqtt_messages) {
         return INT64_MAX; /* it has one for each subscription of an MQTT client */
     }
     return max == 0 ? RB_JS_CONSUMERS_MAX : max < 0 ? INT64_MAX : (uint64_t)max;
@@ -313,8 +321,8 @@ static bool prepare(struct plan *plan, bool pedantic)
         return true;
     }
     if (!rb_slice_equal(was->deliver_subject, config->deliver_subject) &&
-        !rb_js_mqtt_may_move(stream, was->deliver_subject, config->deliver_subject,
-                             rb_js_consumer_heard(stream, was))) {
+        !may_move(stream, was->deliver_subject, config->deliver_subject,
+                  rb_js_consumer_heard(stream, was))) {
         return refuse(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
     }
     if (find_plan(stream, config->name) == NULL &&

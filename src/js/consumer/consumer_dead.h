@@ -6,7 +6,7 @@
  *                                                                `-------a second later----'
  *
  * 1. DEAD gives the letter its number, so each leader sends it under the same one, and the target stores it once
- *    (stream/letters.h). Numbers are times, so that a consumer whose state is lost does not use one again.
+ *    (leader/letters.h). Numbers are times, so that a consumer whose state is lost does not use one again.
  * 2. The message's entry has RB_JS_PENDING_DEAD as long as there is a letter. It is not delivered again, and an ack of
  *    it is confirmed when the letter is stored.
  * 3. A letter that can never fit is given up, and its message stays in the stream as a spent one. No later letter goes

@@ -8,7 +8,6 @@
 
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/msg_headers.h"
-#include "js/leader/letters.h"
 
 #define WINDOW_COUNT 128u
 #define WINDOW_BYTES (1u << 20)

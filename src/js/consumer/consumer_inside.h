@@ -13,6 +13,8 @@
  *   consumer_order.c    next message by key        consumer_held.c      held messages in the log
  *   consumer_keys.c     keys and held messages     consumer_dead.c      dead letters that wait
  *   consumer_dead_send.c  their way to the target
+ *   consumer_set.c      those of one stream         consumer_removals.c  who is told of a message
+ *   consumer_interest.c  messages that none needs   consumer_meta_copy.c  copies in the meta group
  *   consumer_again.c    refused, overdue messages  consumer_times.c     their due times in the log
  *
  * 1. A leader's view runs ahead of the commands: a delivery counts when it was sent, and its
@@ -41,6 +43,19 @@
 #define RB_JS_SECOND_NS 1000000000u
 /** Wait before a command that the log refused is proposed again. */
 #define RB_JS_RETRY_NS 10000000u
+
+/** A filter of a consumer, in stream->filters. */
+struct rb_js_filter {
+    struct rb_sub_ref ref;
+    struct rb_js_consumer *consumer;
+    bool overlaps; /* another filter of the consumer may match the same message */
+};
+
+/** A message removed during a call of the store; its consumer is told afterwards. */
+struct rb_js_gone {
+    struct rb_js_consumer *consumer;
+    uint64_t seq;
+};
 
 /**
  * A pull request. Sizes and counts are what remains to be served; times are of the monotonic clock,
@@ -208,11 +223,6 @@ static inline struct rb_js *rb_js_consumer_js(const struct rb_js_consumer *consu
 static inline bool rb_js_consumer_is_push(const struct rb_js_consumer *consumer)
 {
     return consumer->config->deliver_subject.len > 0;
-}
-/** Counts the steps of a turn; a replay, which is not cut into slices, does not count. */
-static inline void rb_js_steps_take(const struct rb_js_stream *stream, uint32_t count)
-{
-    rb_steps_take(rb_js_stream_recovers(stream) ? 0 : count);
 }
 /** True if the consumer's state is lost on restart. */
 static inline bool rb_js_consumer_is_volatile(const struct rb_js_consumer *consumer)
@@ -465,7 +475,7 @@ void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
 /** Call when unacked messages were removed: counts as an ack at the command's time. */
 static inline void rb_js_consumer_floor_touched(struct rb_js_consumer *consumer, bool logged)
 {
-    int64_t time_ns = (int64_t)rb_js_stream_time(consumer->stream);
+    int64_t time_ns = (int64_t)consumer->stream->clock_ns;
     struct rb_js_consumer_place *floors[] = { &consumer->ack_floor,
                                               &consumer->inside->applied.ack_floor };
     for (int i = 0; i <= (int)logged; i++) {
@@ -628,3 +638,54 @@ static inline void rb_js_consumer_retry(struct rb_js_consumer *consumer, uint64_
     consumer->inside->retry_ns = rb_js_consumer_js(consumer)->now_ns + wait_ns;
     rb_js_consumer_want(consumer, consumer->inside->retry_ns);
 }
+
+/* consumer_set.c */
+
+void rb_js_consumers_link(struct rb_js_stream *stream, struct rb_js_consumer *consumer);
+
+/* consumer_interest.c */
+
+static inline struct rb_js_filter *rb_js_filter_of(struct rb_sub_ref *ref)
+{
+    return RB_CONTAINER(ref, struct rb_js_filter, ref);
+}
+/**
+ * Called at apply when a consumer is done with a message (acked or terminated). Retention may
+ * remove the message.
+ */
+void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq);
+/**
+ * Called when a consumer is deleted. An interest stream removes messages that only this consumer
+ * wanted; then the consumer is closed. Runs in slices, at the end of apply.
+ */
+void rb_js_consumer_released(struct rb_js_consumer *consumer);
+/**
+ * Called when a consumer's filters changed. An interest stream removes messages that only the old
+ * filters wanted, except those that wait for an ack. Runs in slices, too.
+ */
+void rb_js_consumer_refiltered(struct rb_js_consumer *consumer);
+
+/* consumer_stored.c */
+
+/** Call when a message that the consumer's filters match was stored. */
+void rb_js_consumer_stored(struct rb_js_consumer *consumer, uint64_t seq);
+/**
+ * Call when a message that the consumer's filters match was removed, except by this consumer's ack.
+ */
+void rb_js_consumer_removed(struct rb_js_consumer *consumer, uint64_t seq);
+/**
+ * For consumers with order per key, call this as well for every such message, at once: it does not call the store.
+ */
+void rb_js_order_removed(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice subject);
+/**
+ * Call after many messages were removed at once: has the effect of rb_js_consumer_removed() for
+ * each of them, and counts pending messages anew. `moves`: for a purge, which also moves the
+ * consumer's places to the stream's beginning. False: `steps` were not enough; call again with the
+ * next slice, and apply no other command in between.
+ */
+bool rb_js_consumer_purged(struct rb_js_consumer *consumer, bool moves, uint32_t *steps);
+
+/* consumer_meta_copy.c */
+
+/** Call when a command creates, changes or deletes the consumer. */
+void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer);

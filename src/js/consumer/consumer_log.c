@@ -21,7 +21,6 @@
 
 #include "js/consumer/consumer_inside.h"
 #include "js/consumer/consumer_varint.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 #define RECORD_FIRST 64

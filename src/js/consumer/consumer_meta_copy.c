@@ -6,7 +6,8 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/consumer/consumer_inside.h"
+#include "js/stream/rules.h"
 
 #define BYTES_MAX (256u << 10)
 #define BRIEF_NS INT64_C(60000000000)
@@ -21,7 +22,7 @@ static bool is_kept(const struct rb_js_consumer_config *config)
     return !config->direct && (config->durable_name.len > 0 || !brief);
 }
 
-void rb_js_kept_changed(const struct rb_js_consumer *consumer)
+void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer)
 {
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js *js = stream->account->js;
@@ -32,7 +33,7 @@ void rb_js_kept_changed(const struct rb_js_consumer *consumer)
     }
 }
 
-void rb_js_kept_write(struct rb_js_stream *stream, struct rb_out *out)
+void rb_js_meta_copy_write(struct rb_js_stream *stream, struct rb_out *out)
 {
     struct rb_js *js = stream->account->js;
     uint64_t skipped;
@@ -87,18 +88,17 @@ static enum rb_err restore(struct rb_js_stream *stream, struct rb_slice line)
     return err;
 }
 
-bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text)
+bool rb_js_meta_copy_restore(struct rb_js_stream *stream, struct rb_slice text)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
     if (rb_js_group_suspended(&stream->group)) {
         return false; /* a consumer may be half made */
     }
-    if (!stream->in_memory || inside->kept_at == SIZE_MAX) {
+    if (!stream->in_memory || stream->restore_at == SIZE_MAX) {
         return true;
     }
-    for (uint32_t i = 0; inside->kept_at < text.len; i++) {
-        const uint8_t *begin = text.ptr + inside->kept_at;
-        const uint8_t *end = memchr(begin, '\n', text.len - inside->kept_at);
+    for (uint32_t i = 0; stream->restore_at < text.len; i++) {
+        const uint8_t *begin = text.ptr + stream->restore_at;
+        const uint8_t *end = memchr(begin, '\n', text.len - stream->restore_at);
         if (end == NULL) {
             break;
         }
@@ -106,12 +106,12 @@ bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text)
             restore(stream, rb_slice_of(begin, (size_t)(end - begin))) != RB_OK) {
             return false;
         }
-        inside->kept_at = (size_t)(end + 1 - text.ptr);
-        inside->kept_index = rb_js_group_newest(&stream->group);
+        stream->restore_at = (size_t)(end + 1 - text.ptr);
+        stream->restore_index = rb_js_group_newest(&stream->group);
     }
-    if (stream->group.applied < inside->kept_index) {
+    if (stream->group.applied < stream->restore_index) {
         return false;
     }
-    inside->kept_at = SIZE_MAX;
+    stream->restore_at = SIZE_MAX;
     return true;
 }

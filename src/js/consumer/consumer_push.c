@@ -50,11 +50,6 @@ static uint64_t watch_hash(const void *item)
     return rb_slice_hash(rb_slice_of(watch->subject, watch->len));
 }
 
-void rb_js_watches_init(struct rb_js_account *account)
-{
-    rb_map_init(&account->watches, account->js->budget, 0, watch_equal, watch_hash);
-}
-
 static void free_watch(struct rb_js_account *account, struct rb_js_watch *watch)
 {
     bool removed = rb_map_remove(&account->watches, watch_hash(watch), watch);
@@ -76,6 +71,9 @@ static struct rb_js_watch *need_watch(struct rb_js_account *account, struct rb_s
     rb_list_init(&watch->consumers);
     watch->len = subject.len;
     memcpy(watch->subject, subject.ptr, subject.len);
+    if (account->watches.equal == NULL) {
+        rb_map_init(&account->watches, account->js->budget, 0, watch_equal, watch_hash);
+    }
     if (rb_map_insert(&account->watches, watch_hash(watch), watch) != RB_OK) {
         rb_free(budget, watch, sizeof(*watch) + watch->len);
         return NULL;

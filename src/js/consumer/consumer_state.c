@@ -19,7 +19,6 @@
 #include "base/steps.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/consumer/consumer_varint.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 #define VERSION 1

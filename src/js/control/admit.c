@@ -13,9 +13,10 @@
  *    after a crash two streams would have the same subject.
  * 5. A ticket holds up others for two seconds at most. */
 #include "js/control/control_inside.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/claims.h"
 #include "js/source/source.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
 
 #define ARENA_BYTES 1024
 #define TICKET_NS UINT64_C(2000000000)
@@ -363,6 +364,9 @@ static struct asking *begin_asking(struct rb_js_account *account, struct rb_slic
         location == NULL || taken ? NULL : rb_alloc(js->budget, sizeof(*asking));
     if (asking != NULL) {
         *asking = (struct asking){ .location = location, .number = ++js->last_number };
+        if (account->admitting.equal == NULL) {
+            rb_map_init(&account->admitting, account->js->budget, 0, asking_equal, asking_hash);
+        }
         if (rb_map_insert(&account->admitting, asking_hash(asking), asking) == RB_OK) {
             return asking;
         }
@@ -398,12 +402,6 @@ void rb_js_admit(struct rb_js_account *account, struct rb_js_admission *admissio
 }
 
 /* ---- life ---- */
-
-void rb_js_admit_init(struct rb_js_account *account)
-{
-    rb_list_init(&account->tickets);
-    rb_map_init(&account->admitting, account->js->budget, 0, asking_equal, asking_hash);
-}
 
 void rb_js_admit_end(struct rb_js_account *account)
 {

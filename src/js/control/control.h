@@ -66,7 +66,6 @@ void rb_js_admit(struct rb_js_account *account, struct rb_js_admission *admissio
 void rb_js_admit_tell(struct rb_js_account *account, struct rb_slice name);
 /** The request with this ticket has ended. */
 void rb_js_admit_answered(struct rb_js_account *account, uint64_t ticket);
-void rb_js_admit_init(struct rb_js_account *account);
 /** Refuses what waits. */
 void rb_js_admit_end(struct rb_js_account *account);
 

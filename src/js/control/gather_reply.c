@@ -7,6 +7,7 @@
 
 #include "base/steps.h"
 #include "js/control/gather_inside.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 
 #define INFO_STEPS 8u

@@ -48,7 +48,7 @@ struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct
 static void take_request(struct rb_js *js, struct rb_js_call *call)
 {
     if (!call->account->enabled) { /* at a start or reload, the account's home may be ahead */
-        rb_js_account_changed(js, call->account->account);
+        rb_js_account_review(js, call->account->account);
     }
     struct rb_js_request *request = rb_js_request_unpack(call->account, call->body);
     if (request == NULL) {

@@ -24,6 +24,7 @@
 #include "js/meta/place.h"
 #include "js/source/source.h"
 #include "js/stream/metadata.h"
+#include "js/stream/rules.h"
 #include "js/stream/tiers.h"
 
 #define AGAIN_NS UINT64_C(10000000)

@@ -15,6 +15,7 @@
  * 5. A stream in memory begins anew when none of its servers has anything of it. */
 #include "js/control/control_inside.h"
 #include "js/control/gather_inside.h"
+#include "js/lifecycle/lifecycle.h"
 
 #define WAIT_NS UINT64_C(2000000000)
 #define OFFLINE UINT64_MAX /* as last_term: the server has a replica, and cannot read it now */

@@ -45,7 +45,7 @@ enum rb_command_type {
     /* name; seq: the message becomes a dead letter; time_ns; flags: TERMINATED; text: the client's reason */
     RB_COMMAND_DEAD = 16,
     /* a dead letter of another stream, as PUBLISH; name: its sender; seq: its number; value: that of the letter
-     * which must be here before, or 0 (stream/letters.h) */
+     * which must be here before, or 0 (leader/letters.h) */
     RB_COMMAND_LETTER = 17,
 };
 enum rb_command_flags {

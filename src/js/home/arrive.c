@@ -69,7 +69,7 @@ bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t n
 
 static enum rb_err write_records(struct rb_js *js, struct rb_js_arrival *arrival)
 {
-    enum rb_err err = arrival->group != 0 ? RB_OK : rb_js_recover_next_group(js, &arrival->group);
+    enum rb_err err = arrival->group != 0 ? RB_OK : rb_js_states_next_group(js, &arrival->group);
     while (err == RB_OK && arrival->records.at != arrival->records.end) {
         struct rb_reader in = arrival->records;
         uint64_t numbers[4];
@@ -80,10 +80,10 @@ static enum rb_err write_records(struct rb_js *js, struct rb_js_arrival *arrival
                                               numbers[2],
                                               numbers[3],
                                               rb_js_get_text(&in) };
-        err = rb_js_home_write(js, &record);
+        err = rb_js_states_write(js, &record);
         arrival->records = err == RB_OK ? in : arrival->records;
     }
-    return err == RB_OK ? rb_js_home_durable(js) : err;
+    return err == RB_OK ? rb_js_states_durable(js) : err;
 }
 
 static void free_arrival(struct rb_js *js, struct rb_js_arrival *arrival)
@@ -134,12 +134,12 @@ static enum rb_err list_marked(struct rb_js *js)
 static enum rb_err settle_group(struct rb_js *js, uint64_t group, enum rb_err found)
 {
     if (found == RB_ERR_MISSING) {
-        return rb_js_home_write(js, &(struct rb_wal_record){ RB_WAL_GROUP_DROP, .group = group });
+        return rb_js_states_write(js, &(struct rb_wal_record){ RB_WAL_GROUP_DROP, .group = group });
     }
     if (found != RB_OK && found != RB_ERR_FULL) { /* that is: more names than were asked for */
         return found;
     }
-    enum rb_err err = rb_js_home_remove(js, group, RB_JS_STATE_MOVING, 0);
+    enum rb_err err = rb_js_states_remove(js, group, RB_JS_STATE_MOVING, 0);
     return err != RB_OK || rb_js_recover_add(js, group) ? err : RB_ERR_MEMORY;
 }
 
@@ -161,7 +161,7 @@ static enum rb_err step(struct rb_js *js)
         own->step = RB_JS_SETTLING_LOOKS;
         return own->op.err;
     case RB_JS_SETTLING_LOOKS:
-        rb_js_stream_directory(rb_js_store_of(js->log, own->groups[own->next]), own->directory);
+        rb_js_store_directory(rb_js_store_of(js->log, own->groups[own->next]), own->directory);
         err = rb_disk_list(js->disk, &own->op, own->directory, own->names, sizeof(own->names));
         own->step = err == RB_OK ? RB_JS_SETTLING_LOOKED : own->step;
         return err;

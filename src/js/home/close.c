@@ -13,10 +13,11 @@
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
-#include "js/stream/stream_inside.h"
 #include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
@@ -42,7 +43,7 @@ static void each_stream(struct rb_js *js, stream_visit visit, void *ctx)
 static void enlist(struct rb_js_stream *stream, void *ctx)
 {
     struct rb_js *js = ctx;
-    rb_list_append(&js->close_left, &stream->inside->close_link);
+    rb_list_append(&js->close_left, &stream->life->close_link);
 }
 
 static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
@@ -54,7 +55,7 @@ static void begin_stage(struct rb_js *js, enum rb_js_close_stage stage)
 
 static struct rb_js_stream *stream_of(struct rb_list *link)
 {
-    return RB_CONTAINER(link, struct rb_js_stream_inside, close_link)->stream;
+    return RB_CONTAINER(link, struct rb_js_life, close_link)->stream;
 }
 
 /* Begins with further streams. True: the stage is done with all. `is_busy` may be NULL. */
@@ -87,10 +88,7 @@ static bool run_stage(struct rb_js *js, stream_visit begin,
 
 static void stop_listening(struct rb_js_stream *stream, void *ctx)
 {
-    rb_js_stream_unlisten(stream);
-    rb_js_sources_stop(stream);
-    rb_js_schedules_stop(stream);
-    rb_js_batches_drop(stream);
+    rb_js_stream_stop_serving(stream);
 }
 
 /* A checkpoint has only what the log has. */
@@ -101,8 +99,11 @@ static void log_all(struct rb_js_stream *stream, void *ctx)
 
 static void unlisten(struct rb_js_stream *stream, void *ctx)
 {
-    rb_js_late_begin(stream);
-    rb_js_stream_unlisten(stream);
+    rb_js_handover_begin(stream);
+    if (rb_js_stream_leads(stream)) {
+        rb_js_stream_unlisten(stream);
+    }
+    rb_js_stream_stop_reads(stream);
 }
 
 /* Ending subscriptions is what takes long. The rest happens at once, also for streams that were
@@ -179,9 +180,8 @@ void rb_js_close(struct rb_js *js)
 
 static void look_unwritten(struct rb_js_stream *stream, void *ctx)
 {
-    const struct rb_js_progress *progress = &stream->inside->progress;
     *(bool *)ctx |=
-        !rb_js_group_idle(&stream->group) || progress->logging || progress->opening_store;
+        !rb_js_group_idle(&stream->group) || stream->life->awaits != RB_JS_AWAITS_NOTHING;
 }
 
 static void leave_others(struct rb_js_stream *stream, void *ctx)
@@ -216,24 +216,17 @@ static void begin_checkpoint(struct rb_js_stream *stream, void *ctx)
 
 static bool is_checkpointing(const struct rb_js_stream *stream)
 {
-    return stream->inside->checkpointing;
+    return stream->life->checkpointing;
 }
 
 static void close_store(struct rb_js_stream *stream, void *ctx)
 {
-    rb_js_stream_close_consumers(stream, RB_S("409 Server Shutdown"));
-    if (stream->store != NULL) {
-        rb_js_stream_uncount(stream);
-        rb_msgstore_close(stream->store);
-        stream->store = NULL;
-        stream->inside->progress.closing = true;
-    }
+    rb_js_stream_close_store(stream, RB_S("409 Server Shutdown"));
 }
 
 static bool is_closing(const struct rb_js_stream *stream)
 {
-    const struct rb_js_progress *progress = &stream->inside->progress;
-    return progress->closing && !progress->store_gone;
+    return stream->life->step == RB_JS_LIFE_STORE_CLOSES;
 }
 
 bool rb_js_close_turn(struct rb_js *js)
@@ -310,10 +303,12 @@ void rb_js_destroy(struct rb_js *js)
     }
     each_stream(js, free_stream, NULL);
     for (struct rb_list *link; (link = rb_list_pop(&js->dropped)) != NULL;) {
-        free_stream(RB_CONTAINER(link, struct rb_js_stream_inside, drop_link)->stream, NULL);
+        free_stream(RB_CONTAINER(link, struct rb_js_life, drop_link)->stream, NULL);
     }
     for (struct rb_list *link; (link = rb_list_pop(&js->accounts)) != NULL;) {
-        rb_js_account_free(RB_CONTAINER(link, struct rb_js_account, link));
+        struct rb_js_account *const own = RB_CONTAINER(link, struct rb_js_account, link);
+        rb_js_assignments_free(own);
+        rb_js_account_free(own);
     }
     rb_js_takeover_end(js);
     rb_js_api_abandon(js);

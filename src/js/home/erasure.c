@@ -13,6 +13,8 @@
 #include "js/erasure.h"
 
 #include "js/home/home_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 #include "ringbus/msgwipe.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -25,22 +27,6 @@
 static bool is_noted(const struct rb_js *js)
 {
     return rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
-}
-
-static enum rb_err note(struct rb_js *js)
-{
-    return is_noted(js)
-               ? RB_OK
-               : rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0, RB_S("e"));
-}
-
-enum rb_err rb_js_erasure_keep(struct rb_js *js)
-{
-    if (!rb_msgwipe_any(js->store_home)) {
-        return RB_OK;
-    }
-    js->erasure.log_due = true;
-    return note(js);
 }
 
 static bool should_warn(struct rb_js *js, uint64_t begun_ns)
@@ -64,13 +50,13 @@ static bool step_store(struct rb_js_stream *stream, enum rb_msgwipe_state state)
                                      "room on the disk, a leader, or the end of a snapshot",
                    RB_JS_STREAM_ARGS(stream));
     }
-    if (state == RB_MSGWIPE_WORKS || stream->inside->checkpointing || rb_js_staging_keeps(stream)) {
+    if (state == RB_MSGWIPE_WORKS || stream->life->checkpointing || rb_js_staging_keeps(stream)) {
         return false;
     }
     /* Their state has subjects, and a checkpoint from before the erasure may have put it into the log. */
     js->erasure.log_due |= stream->config->allow_msg_counter || stream->config->allow_msg_schedules;
     rb_js_checkpoint_unless_failed(stream);
-    return stream->inside->checkpointing;
+    return stream->life->checkpointing;
 }
 
 static void step_stores(struct rb_js *js, bool may_begin)
@@ -161,13 +147,13 @@ void rb_js_erasure_step(struct rb_js *js)
     join(js, stores || erasure->log_due);
     if (!stores && !erasure->log_due && !log_wipes(js)) {
         if (all_have_joined(js) && noted) { /* after an error: in the next step */
-            (void)!rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
+            (void)!rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0);
         }
         return;
     }
     erasure->noted = true;
     rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + STEP_NS);
-    if (note(js) == RB_OK && rb_js_home_durable(js) == RB_OK) {
+    if (rb_js_states_note_erasure(js) == RB_OK && rb_js_states_durable(js) == RB_OK) {
         const bool may_begin = js->now_ns >= erasure->begin_ns;
         (void)all_have_joined(js);
         step_stores(js, may_begin);

@@ -1,15 +1,15 @@
-/* home_inside.h - declarations shared by the files of a home: js.c (the turn, the end), accounts.c,
- * recover.c (the start), recover_job.c, move.c, arrive.c, siblings.c, others.c. */
+/* home_inside.h - declarations shared by the files of a home. */
 #pragma once
 
-#include "js/stream/stream_inside.h"
+#include "js/home/home.h"
+#include "js/states.h"
 
 /* accounts.c */
+/** Opens or closes the API of the accounts that were reviewed. True: there were some. */
+bool rb_js_accounts_turn(struct rb_js *js);
 
 /** Stops serving the account's API; its streams stay. */
 void rb_js_account_turn_off(struct rb_js_account *own);
-/** Call when its streams are freed. */
-void rb_js_account_free(struct rb_js_account *own);
 
 /* others.c */
 
@@ -36,28 +36,6 @@ void rb_js_others_end(struct rb_js *js);
 
 /** True: there were events. */
 bool rb_js_take_stores(struct rb_js *js);
-
-/* home_state.c */
-
-/** A state of RB_JS_HOME_GROUP, key: the serial of a missing file of the log, which was noted. */
-enum { RB_JS_STATE_MISSED = 22 };
-
-/** Calls options.note_missing, unless an earlier start has met this file, or other servers refill all. */
-void rb_js_home_note_missing(struct rb_js *js, uint64_t serial, bool refilled);
-/** The home's incarnation, as the log has it; 0: none yet. */
-uint64_t rb_js_home_incarnation(struct rb_js *js);
-/** Draws one and writes it into the log. */
-RB_MUST_CHECK enum rb_err rb_js_home_draw(struct rb_js *js);
-/** Errors as of the log's writes. */
-RB_MUST_CHECK enum rb_err rb_js_home_write(struct rb_js *js, const struct rb_wal_record *record);
-RB_MUST_CHECK enum rb_err rb_js_home_remove(struct rb_js *js, uint64_t group, uint8_t type,
-                                            uint64_t key);
-/** Once a turn: gives the log the states for which it had no room. */
-void rb_js_home_write_queued(struct rb_js *js);
-/** True while there are such states. */
-bool rb_js_home_queues(const struct rb_js *js);
-/** RB_OK: all that this file wrote is durable. RB_ERR_BUSY: not yet. */
-RB_MUST_CHECK enum rb_err rb_js_home_durable(const struct rb_js *js);
 
 /* siblings.c */
 
@@ -116,6 +94,24 @@ void rb_js_arrivals_turn(struct rb_js *js);
 /** True: no group is marked any more. rb_js_arrivals_end() prepares another call. */
 bool rb_js_arrivals_settle(struct rb_js *js);
 void rb_js_arrivals_end(struct rb_js *js);
+
+/* recover_find.c */
+/**
+ * A store that is opened to read the stream's record from its checkpoint; embedded in the recovery
+ * that waits for it.
+ */
+struct rb_js_find {
+    struct rb_js_store_owner owner;
+    struct rb_msgstore *store; /* NULL: no search is under way */
+    struct rb_js_recovery *job;
+    struct rb_out record; /* as RB_JS_STATE_STREAM has it; empty: not found */
+};
+/** Starts the search; rb_js_recover_found() follows. RB_ERR_FULL: try later. */
+RB_MUST_CHECK enum rb_err rb_js_find_begin(struct rb_js *js, struct rb_js_find *find,
+                                           uint64_t group);
+void rb_js_find_event(struct rb_js *js, struct rb_js_find *find,
+                      const struct rb_msgstore_event *event);
+void rb_js_recover_found(struct rb_js_recovery *job);
 
 /* recover_job.c */
 
@@ -239,3 +235,31 @@ static inline struct rb_pass rb_js_pass(const struct rb_js *js)
 {
     return rb_pass_of(js->env, js->core->chores.slice_steps);
 }
+
+/* erasure.c */
+/** Call once a second while the home has streams or `noted`, `log_due` or an erasure to hear of; and when the
+ * timer fires. */
+void rb_js_erasure_step(struct rb_js *js);
+
+/* upkeep.c */
+/** Runs once a second, while the home has streams or other work for it. */
+void rb_js_upkeep_timer(struct rb_js *js);
+/** Once a turn: starts that timer again if it is needed. */
+void rb_js_upkeep_wake(struct rb_js *js);
+
+/* recover.c */
+RB_MUST_CHECK enum rb_err rb_js_recover_create(struct rb_js *js);
+void rb_js_recover_deinit(struct rb_js *js);
+/** Starts recovery; called when the log is open. */
+void rb_js_recover_begin(struct rb_js *js);
+/** Continues with streams that wait for their turn. */
+void rb_js_recover_turn(struct rb_js *js);
+/** True if no recovery is under way. */
+bool rb_js_recover_idle(const struct rb_js *js);
+struct rb_slice rb_js_recover_progress(struct rb_js *js, char *out, size_t cap);
+void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read);
+void rb_js_recover_disk(struct rb_js *js, struct rb_disk_op *op);
+void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err);
+/** Called when an unusable store was removed: an empty one takes its place. */
+void rb_js_recover_store_closed(struct rb_js_stream *stream);
+void rb_js_recover_damage(struct rb_js *js, const struct rb_wal_damage *damage);

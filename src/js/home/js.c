@@ -12,11 +12,14 @@
 #include "js/control/control.h"
 #include "js/home/home_inside.h"
 #include "js/js.h"
+#include "js/leader/brake.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 #include "js/snapshot/snapshots.h"
+#include "js/source/source.h"
 #include "js/stream/barrier.h"
-#include "js/stream/stream_inside.h"
 #include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
@@ -55,22 +58,6 @@ static void room_for_all(struct rb_js *js)
     }
 }
 
-static void stream_written(struct rb_js_stream *stream, struct rb_wal_write *write)
-{
-    if (write != &stream->inside->write) {
-        return; /* dropped a prefix; after an error the next checkpoint tries again */
-    }
-    if (stream->inside->growth != NULL) {
-        rb_js_grow_written(stream, write->err);
-        return;
-    }
-    struct rb_js_progress *progress = &stream->inside->progress;
-    progress->logging = false;
-    progress->logged = write->err == RB_OK;
-    progress->err = write->err != RB_OK ? write->err : progress->err;
-    rb_js_stream_step(stream);
-}
-
 static void fail(struct rb_js *js, const char *what, enum rb_err err)
 {
     js->failed = true;
@@ -83,7 +70,7 @@ static void begin(struct rb_js *js)
     if (!js->log_waits || js->closing || js->failed) {
         return;
     }
-    enum rb_err err = rb_js_home_durable(js);
+    enum rb_err err = rb_js_states_durable(js);
     if (err != RB_OK && err != RB_ERR_BUSY) {
         fail(js, "the log cannot be written", err);
         return;
@@ -106,10 +93,10 @@ static void take_written(struct rb_js *js, struct rb_wal_write *write)
         rb_js_group_written(write);
         break;
     case RB_JS_WRITE_STREAM:
-        stream_written(write->owner, write);
+        rb_js_stream_written(write->owner, write);
         break;
     case RB_JS_WRITE_HOME:
-        rb_js_recover_home_written(js, write);
+        rb_js_states_written(js, write);
         break;
     case RB_JS_WRITE_META:
         rb_js_meta_written(js, write);
@@ -211,13 +198,15 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
     struct rb_js_alarm *alarm = RB_CONTAINER(timer, struct rb_js_alarm, timer);
     switch ((enum rb_js_timer)timer->kind) {
     case RB_JS_TIMER_CONSUMER:
+        rb_js_check_consumer(alarm->owner);
         rb_js_consumer_timer(alarm->owner, timer);
+        rb_js_check_consumer(alarm->owner);
         break;
     case RB_JS_TIMER_STREAM:
         rb_js_stream_timer(alarm->owner, timer);
         break;
     case RB_JS_TIMER_CHECKPOINT:
-        rb_js_checkpoint_timer(js);
+        rb_js_upkeep_timer(js);
         break;
     case RB_JS_TIMER_ERASURE:
         if (!js->closing) {
@@ -270,9 +259,11 @@ static bool run_consumers(struct rb_js *js)
             continue;
         }
         worked = true;
+        rb_js_check_consumer(consumer);
         if (rb_js_consumer_run(consumer, RUN_MAX) && rb_list_empty(&consumer->link)) {
             rb_list_append(&js->ready, &consumer->link);
         }
+        rb_js_check_consumer(consumer);
     }
     return worked;
 }
@@ -298,7 +289,7 @@ static bool turn_steps(struct rb_js *js)
     rb_list_splice(&steps, &js->stepping);
     bool worked = !rb_list_empty(&steps);
     for (struct rb_list *link; (link = rb_pass_next(&pass, &steps, &js->stepping)) != NULL;) {
-        rb_js_stream_step(RB_CONTAINER(link, struct rb_js_stream_inside, step_link)->stream);
+        rb_js_stream_step(RB_CONTAINER(link, struct rb_js_stream, step_link));
     }
     return worked;
 }
@@ -327,7 +318,7 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_room_open(js, true);    /* commands from the log are applied */
     worked |= take_log(js);
     rb_js_room_open(js, false);
-    rb_js_home_write_queued(js);
+    rb_js_states_write_queued(js);
     worked |= rb_js_take_stores(js);
     look_at_disk(js);
     begin(js);
@@ -347,10 +338,11 @@ bool rb_js_turn(struct rb_js *js)
     rb_js_room_open(js, false);
     js->tally.waits = false;
     rb_js_tally_flush(js);
+    worked |= rb_js_accounts_turn(js);
     worked |= rb_js_barriers_turn(js, worked);
     rb_js_brakes_turn(js);
     worked |= rb_js_close_turn(js);
-    rb_js_checkpoint_wake(js);
+    rb_js_upkeep_wake(js);
     rb_msgstore_home_flush(js->store_home);
     if (!js->log_closed && !js->log_closing) {
         (rb_list_empty(&js->barriers) ? rb_wal_flush_awaited : rb_wal_flush)(js->log);
@@ -372,8 +364,8 @@ static bool group_wants_turn(const struct rb_js *js)
 
 uint64_t rb_js_due(struct rb_js *js)
 {
-    bool now = !rb_list_empty(&js->ready) || group_wants_turn(js) ||
-               (js->start != NULL && js->start->goes_on && !js->failed);
+    bool now = !rb_list_empty(&js->ready) || !rb_list_empty(&js->reviewed) ||
+               group_wants_turn(js) || (js->start != NULL && js->start->goes_on && !js->failed);
     uint64_t now_ns = rb_env_now(js->env);
     if ((now && !js->closing) || js->close_goes_on || rb_js_calls_wait(js)) {
         return now_ns;
@@ -429,6 +421,8 @@ enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret
     js->log = options->log;
     js->disk = options->disk;
     rb_list_init(&js->accounts);
+    rb_list_init(&js->reviewed);
+    rb_list_init(&js->spare_accounts);
     rb_js_notes_init(js);
     js->notes.take[RB_JS_NOTE_API] = rb_js_control_note;
     js->notes.take[RB_JS_NOTE_TAKEOVER] = rb_js_takeover_note;

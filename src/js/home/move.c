@@ -13,7 +13,9 @@
 
 #include "js/group/saved.h"
 #include "js/home/home_inside.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/replica/replica.h"
+#include "js/stream/stream.h"
 
 #define MOVES_MAX 32u /* under way at once */
 #define CHECKPOINTS_MAX 2u
@@ -57,12 +59,11 @@ static bool can_move(const struct rb_js_stream *stream)
     const struct rb_js *js = stream->account->js;
     uint64_t group = stream->group.options.id, applied = stream->group.applied;
     struct rb_wal_group_info info;
-    if (stream->phase != RB_JS_STREAM_OPENING || stream->inside->damaged ||
-        js->start->damages > 0 || rb_msgstore_lacks(stream->store) ||
-        !rb_wal_group(js->log, group, &info)) {
+    if (stream->phase != RB_JS_STREAM_OPENING || stream->life->damaged || js->start->damages > 0 ||
+        rb_msgstore_lacks(stream->store) || !rb_wal_group(js->log, group, &info)) {
         return false;
     }
-    return stream->inside->replica.len == 0 || (info.base <= applied && applied <= info.last);
+    return stream->group_origin.len == 0 || (info.base <= applied && applied <= info.last);
 }
 
 static int by_size(const void *a, const void *b)
@@ -113,7 +114,7 @@ static void choose(struct rb_js *js)
         for (uint32_t i = 0; i < moves->count; i++) {
             struct rb_js_leaver *leaver = &moves->leavers[i];
             if ((i % shards == 0) == (round == 1)) {
-                leaver->location = rb_js_location_move(leaver->stream->inside->location,
+                leaver->location = rb_js_location_move(leaver->stream->life->location,
                                                        wanted_home(leaver->stream));
             }
         }
@@ -162,7 +163,7 @@ static void begin_records(struct rb_js *js, struct move *move)
 static void save(struct rb_js *js, struct move *move)
 {
     struct rb_js_stream *stream = move->stream;
-    if (stream->inside->checkpointing || stream->inside->saving.wanted) {
+    if (rb_js_stream_saves(stream)) {
         return;
     }
     if (rb_msgstore_durable_index(stream->store) < stream->group.applied &&
@@ -172,25 +173,21 @@ static void save(struct rb_js *js, struct move *move)
         return;
     }
     begin_records(js, move);
-    rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
-    rb_js_stream_uncount(stream);
-    rb_msgstore_close(stream->store);
-    stream->store = NULL;
-    stream->inside->progress.closing = true;
+    rb_js_stream_close_store(stream, rb_slice_of(NULL, 0));
     move->step = CLOSES;
 }
 
 static enum rb_err mark(struct rb_js *js, struct move *move)
 {
     if (move->stream != NULL) {
-        if (!move->stream->inside->progress.store_gone ||
-            move->stream->inside->prefix_write.in_flight) {
+        if (move->stream->life->step != RB_JS_LIFE_STORE_GONE ||
+            move->stream->life->prefix_write.in_flight) {
             return RB_ERR_BUSY;
         }
         rb_js_stream_free(move->stream);
         move->stream = NULL;
     }
-    enum rb_err err = rb_js_recover_put_note(js, move->group, RB_JS_STATE_MOVING, 0, RB_S("m"));
+    enum rb_err err = rb_js_states_put(js, move->group, RB_JS_STATE_MOVING, 0, RB_S("m"));
     if (err != RB_OK && err != RB_ERR_FULL &&
         !rb_js_recover_add(js, move->group)) { /* it is opened again */
         rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
@@ -281,9 +278,9 @@ static enum rb_err send(struct rb_js *js, struct move *move)
 static enum rb_err rename_files(struct rb_js *js, struct move *move)
 {
     char directory[RB_JS_DIRECTORY_MAX];
-    enum rb_err err = rb_js_home_durable(js);
+    enum rb_err err = rb_js_states_durable(js);
     if (err == RB_OK) {
-        rb_js_stream_directory(move->new_group, directory);
+        rb_js_store_directory(move->new_group, directory);
         (void)snprintf(move->to_name, sizeof(move->to_name), "../%u/%s", move->to, directory);
         err = rb_disk_rename(js->disk, &move->op, move->from_name, move->to_name);
     }
@@ -342,11 +339,11 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
         return false;
     }
     leaver->stream = NULL;
-    stream->inside->leaves = true;
+    stream->life->moving_out = true;
     move->stream = stream;
     move->to = leaver->location->home;
     move->group = stream->group.options.id;
-    rb_js_stream_directory(rb_js_stream_files(stream), move->from_name);
+    rb_js_store_directory(rb_js_stream_files(stream), move->from_name);
     rb_out_init(&move->records, js->budget);
     move->read = (struct rb_wal_read){ .owner = move,
                                        .tag = RB_JS_READ_MOVE,

@@ -5,6 +5,7 @@
  * and nothing may read it for a follower any more.
  */
 #include "core/replication.h"
+#include "js/home/home.h"
 #include "js/home/home_inside.h"
 #include "js/meta/assignment.h"
 #include "js/meta/meta.h"
@@ -12,7 +13,7 @@
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 #include "js/snapshot/snapshots.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/stream.h"
 
 #define END_NS UINT64_C(1000000000)
 
@@ -67,7 +68,7 @@ bool rb_js_others_turn(struct rb_js *js)
     worked |= rb_js_peers_turn(js->peers); /* records of a switch are before those of its group */
     if (js->damaged && rb_js_peers_settled(js->peers)) {
         js->damaged = false;
-        rb_js_recover_decided(js);
+        rb_js_states_decided(js);
     }
     return worked;
 }
@@ -133,7 +134,7 @@ bool rb_js_others_leave(struct rb_js_stream *stream)
         return false; /* a checkpoint must not have half a command */
     }
     bool proposed = rb_js_group_status(group).leads ? !rb_js_group_idle(group)
-                                                    : group->applied < stream->inside->led_index;
+                                                    : group->applied < stream->led_index;
     if (proposed && js->now_ns < js->close_ns + END_NS) {
         return false;
     }

@@ -24,8 +24,10 @@
 
 #include "base/nuid.h"
 #include "js/home/home_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/stream.h"
 #include "js/takeover/takeover.h"
 #include "ringbus/check.h"
 
@@ -205,13 +207,13 @@ static bool remove_dropped(struct rb_js *js)
             js->next_group = keys[i] + 1;
         }
         if (rb_js_store_used(js, keys[i])) {
-            rb_js_recover_dropped(js, keys[i]);
+            rb_js_files_unmark(js, keys[i]);
         } else {
             rb_log_inf(js->text_log,
                        "JetStream: the files in streams/%llu are removed: they were given up "
                        "before the last stop",
                        (unsigned long long)keys[i]);
-            good &= rb_js_recover_remove_files(js, keys[i]) == RB_OK;
+            good &= rb_js_files_remove(js, keys[i]) == RB_OK;
         }
     }
     return good;
@@ -289,7 +291,8 @@ static void log_restored(const struct rb_js_stream *stream, uint64_t ms)
 static void expired(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
     struct rb_js_start *start =
-        RB_CONTAINER(waiter, struct rb_js_stream_inside, expire_waiter)->stream->account->js->start;
+        ((struct rb_js_stream *)RB_CONTAINER(waiter, struct rb_js_replier, waiter)->ctx)
+            ->account->js->start;
     if (start != NULL) { /* otherwise the server is shutting down */
         start->expiring--;
     }
@@ -340,7 +343,7 @@ static void finish(struct rb_js *js)
                 /* Forced for a damaged stream, whose checkpoints may be lost and whose log may be
                  * shorter than it. For others, a checkpoint after a long replay avoids a second
                  * one. */
-                rb_js_checkpoint(stream, stream->inside->damaged);
+                rb_js_checkpoint(stream, stream->life->damaged);
                 (void)rb_js_staging_end(stream);
             }
         }
@@ -350,7 +353,7 @@ static void finish(struct rb_js *js)
     }
     js->damaged = start->damages > 0 && js->peers != NULL;
     if (start->damages > 0 && !js->damaged) {
-        rb_js_recover_decided(js);
+        rb_js_states_decided(js);
     }
     if (streams > 0) {
         rb_log_inf(js->text_log,
@@ -371,7 +374,7 @@ static void finish(struct rb_js *js)
     }
     js->ready_to_serve = true;
     rb_wal_repeat_failed(js->log, js->peers != NULL);
-    rb_js_checkpoint_timer(js);
+    rb_js_upkeep_timer(js);
 }
 
 void rb_js_recover_read(struct rb_js *js, struct rb_wal_read *read)
@@ -471,7 +474,7 @@ static bool recover_own(struct rb_js *js)
             return false;
         }
     }
-    if (look_for_stores(js) || !run_jobs(js) || rb_js_home_queues(js)) {
+    if (look_for_stores(js) || !run_jobs(js) || rb_js_states_are_queued(js)) {
         return false;
     }
     if (js->meta != NULL && js->options.home == 0) {
@@ -504,7 +507,7 @@ static bool has_retired(struct rb_js *js)
 static bool record_siblings(struct rb_js *js)
 {
     enum rb_err err = rb_js_siblings_record(js);
-    err = err == RB_OK && js->homes->options.home_count > 1 ? rb_js_home_durable(js) : err;
+    err = err == RB_OK && js->homes->options.home_count > 1 ? rb_js_states_durable(js) : err;
     if (err != RB_OK && err != RB_ERR_FULL && err != RB_ERR_BUSY) {
         rb_js_start_fail(js, "the log cannot be written", err);
     }
@@ -527,7 +530,7 @@ static bool take_step(struct rb_js *js)
     case RB_JS_START_SETTLES_MOVES:
         return rb_js_arrivals_settle(js);
     case RB_JS_START_RECOVERS_MOVED:
-        return run_jobs(js) && !rb_js_home_queues(js) && has_retired(js) &&
+        return run_jobs(js) && !rb_js_states_are_queued(js) && has_retired(js) &&
                rb_js_homes_reach(homes, js->options.home, RB_JS_HOME_ARRIVED);
     case RB_JS_START_RECORDS_SIBLINGS:
         return record_siblings(js);
@@ -576,7 +579,7 @@ bool rb_js_recover_idle(const struct rb_js *js)
             busy |= rb_js_job_busy(job);
         }
     }
-    return !busy && rb_js_home_idle(js);
+    return !busy && rb_js_states_idle(js);
 }
 
 static size_t with_commas(char *out, uint64_t value)
@@ -627,7 +630,7 @@ void rb_js_recover_deinit(struct rb_js *js)
             struct rb_js_recovery *job =
                 RB_CONTAINER(js->start->jobs.next, struct rb_js_recovery, link);
             if (job->stream != NULL) {
-                job->stream->inside->recovery = NULL;
+                job->stream->recovery = NULL;
             }
             rb_js_job_free(job);
         }
@@ -637,5 +640,5 @@ void rb_js_recover_deinit(struct rb_js *js)
         rb_free(js->budget, js->start->names, js->start->names_cap);
         rb_free(js->budget, js->start, sizeof(*js->start));
     }
-    rb_js_home_deinit(js);
+    rb_js_states_deinit(js);
 }

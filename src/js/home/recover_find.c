@@ -1,12 +1,14 @@
 /* recover_find.c - finds the record of a stream that the log has lost in the checkpoint of its
  * store. The store is opened once for that, closed, and opened again by the stream. */
 #include "js/group/saved.h"
-#include "js/stream/stream_inside.h"
+#include "js/home/home_inside.h"
+#include "js/state/state.h"
+#include "js/states.h"
 
 enum rb_err rb_js_find_begin(struct rb_js *js, struct rb_js_find *find, uint64_t group)
 {
     char directory[RB_JS_DIRECTORY_MAX];
-    rb_js_stream_directory(rb_js_store_of(js->log, group), directory);
+    rb_js_store_directory(rb_js_store_of(js->log, group), directory);
     find->owner.find = find;
     rb_out_init(&find->record, js->budget);
     struct rb_msgstore_options options = { .owner = &find->owner, .directory = directory };

@@ -7,7 +7,7 @@
  *
  * Before STORE the stream's OUTLINE is read, for a store that has lost its checkpoints (salvage.c).
  * A replica has no stage ENTRIES: its group says which entries are committed, and applies them
- * (stream/replicated.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
+ * (lifecycle/replicated.c). On a server that is in no cluster its VOTE and MEMBERS are read before STORE: the
  * only member of its group goes on as a stream that is alone.
  */
 #include <stdio.h>
@@ -15,9 +15,10 @@
 #include "js/group/saved.h"
 #include "js/group/stage.h"
 #include "js/home/home_inside.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/lifecycle/outline.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state.h"
 #include "ringbus/check.h"
 
 #define READ_BYTES (512u << 10)
@@ -59,7 +60,7 @@ void rb_js_job_free(struct rb_js_recovery *job)
 static void end_job(struct rb_js_recovery *job)
 {
     if (job->stream != NULL) {
-        job->stream->inside->recovery = NULL;
+        job->stream->recovery = NULL;
         job->stream = NULL;
     }
     job->ended = true;
@@ -248,7 +249,7 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
     } else {
         job->stream->replicated = js->options.is_replicated != NULL &&
                                   js->options.is_replicated(js->options.ctx, job->info.id);
-        job->stream->inside->recovery = job;
+        job->stream->recovery = job;
         if (replica.len > 0 && !rb_js_stream_set_origin(job->stream, replica)) {
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         } else if (replica.len == 0 && rb_js_replica_known(js->log, job->info.id)) {
@@ -278,11 +279,11 @@ static void replayed(struct rb_js_recovery *job)
                    "that the damaged log lost",
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name),
                    (unsigned long long)job->lost_count);
-        stream->inside->damaged = true;
+        stream->life->damaged = true;
         rb_js_epochs_forget(stream);
     }
     if (job->offline) {
-        rb_js_recover_remove_offline(job->js, job->info.id);
+        rb_js_states_remove_offline(job->js, job->info.id);
     }
     job->stage = RB_JS_JOB_DONE;
     end_job(job);
@@ -301,7 +302,7 @@ static uint64_t unsure_until(struct rb_js_recovery *job, uint64_t index)
     }
     if (until == UINT64_MAX) {
         until = job->info.last;
-        rb_js_recover_put_passed(job->js, job->info.id, until);
+        rb_js_states_put_passed(job->js, job->info.id, until);
     }
     return until;
 }
@@ -376,9 +377,9 @@ static void go_on(struct rb_js_recovery *job)
 static enum rb_err skip_log(struct rb_js_recovery *job, uint64_t restored)
 {
     struct rb_js_stream *stream = job->stream;
-    stream->inside->prefix_write =
+    stream->life->prefix_write =
         (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
-    return rb_wal_drop_prefix(job->js->log, &stream->inside->prefix_write, job->info.id, restored,
+    return rb_wal_drop_prefix(job->js->log, &stream->life->prefix_write, job->info.id, restored,
                               stream->group.term);
 }
 
@@ -406,19 +407,19 @@ static bool made_anew(struct rb_js_recovery *job)
 
 void rb_js_recover_store_closed(struct rb_js_stream *stream)
 {
-    struct rb_js_recovery *job = stream->inside->recovery;
+    struct rb_js_recovery *job = stream->recovery;
     if (!job->js->closing) {
         open_store(job);
     } else if (job->stage == RB_JS_JOB_CLEAR) {
         job->stage = RB_JS_JOB_STORE; /* the next start opens the store */
     } else {
-        stream->inside->progress.store_gone = true;
+        rb_js_stream_store_closed(stream);
     }
 }
 
 void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
 {
-    struct rb_js_recovery *job = stream->inside->recovery;
+    struct rb_js_recovery *job = stream->recovery;
     struct rb_slice blob;
     if (err != RB_OK) {
         cannot_open(job, err);
@@ -437,7 +438,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
     } else if ((restored = rb_js_salvage_outline(job)) == 0 && stream->config->first_seq > 1) {
         rb_msgstore_skip(stream->store, stream->config->first_seq - 1);
     }
-    if (stream->inside->replica.len > 0 && stream->replicated) {
+    if (stream->group_origin.len > 0 && stream->replicated) {
         rb_js_group_pass(&stream->group, restored);
         if (rb_msgstage_flagged(stream->store)) {
             stream->group.named = stream->group.orphaned = job->info.last;
@@ -446,7 +447,7 @@ void rb_js_recover_store_opened(struct rb_js_stream *stream, enum rb_err err)
         replayed(job);
         return;
     }
-    if (restored < job->info.base && (!job->info.damaged || stream->inside->damaged)) {
+    if (restored < job->info.base && (!job->info.damaged || stream->life->damaged)) {
         if (!job->js->homes->options.inspects) {
             end_offline(job, "damaged: its checkpoints are older than the log; --export-store "
                              "saves its messages");
@@ -486,7 +487,7 @@ void rb_js_recover_found(struct rb_js_recovery *job)
     struct rb_out own = *record;
     rb_out_init(record, job->js->budget);
     for (uint64_t key = 0; key < 2; key++) {
-        rb_js_recover_put_record(job->js, job->info.id, key, rb_out_slice(&own), true);
+        rb_js_states_put_record(job->js, job->info.id, key, rb_out_slice(&own), true);
     }
     make_stream(job, rb_out_slice(&own));
     rb_out_deinit(&own);
@@ -500,7 +501,7 @@ static void mend_record(struct rb_js_recovery *job, struct rb_slice body)
         if (key != job->record_key &&
             (key < job->record_key ||
              !rb_js_has_state(job->js->log, job->info.id, RB_JS_STATE_STREAM, key))) {
-            rb_js_recover_put_record(job->js, job->info.id, key, body, job->js->start->damages > 0);
+            rb_js_states_put_record(job->js, job->info.id, key, body, job->js->start->damages > 0);
         }
     }
 }

@@ -8,7 +8,9 @@
  * 2. Nor is the configuration known that the log has dropped. So limits and retention remove nothing.
  */
 #include "js/home/home_inside.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/lifecycle/outline.h"
+#include "js/state/state.h"
 
 uint64_t rb_js_salvage_outline(struct rb_js_recovery *job)
 {
@@ -31,7 +33,7 @@ uint64_t rb_js_salvage_outline(struct rb_js_recovery *job)
                           "had %llu messages, its files have %llu%s",
         RB_JS_STREAM_ARGS(stream), (unsigned long long)outline.messages,
         (unsigned long long)state.messages, outline.lacks_ids ? "; message ids are forgotten" : "");
-    stream->inside->damaged = true;
+    stream->life->damaged = true;
     /* A duplicate that was refused is stored now, and shifts the sequences behind it. */
     job->unsure_until = outline.lacks_ids ? job->info.last : 0;
     return outline.index;

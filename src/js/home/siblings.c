@@ -52,7 +52,7 @@ enum rb_err rb_js_siblings_check(struct rb_js *js)
                    "JetStream: the log of a shard is missing in the storage directory, in whole or "
                    "in part: its replicas return from the other servers");
     }
-    return rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, own);
+    return rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_HOME, own);
 }
 
 enum rb_err rb_js_siblings_record(struct rb_js *js)
@@ -64,14 +64,13 @@ enum rb_err rb_js_siblings_record(struct rb_js *js)
     enum rb_err err = RB_OK;
     for (uint64_t gone;
          err == RB_OK && count > 0 && (gone = find_missing(js, homes->incarnations, count)) != 0;) {
-        err = rb_js_home_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_SIBLING, gone);
+        err = rb_js_states_remove(js, RB_JS_HOME_GROUP, RB_JS_STATE_SIBLING, gone);
     }
     for (uint32_t i = 0; err == RB_OK && i < count; i++) {
         uint64_t other = homes->incarnations[i];
         if (i != js->options.home &&
             !rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_SIBLING, other)) {
-            err =
-                rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_SIBLING, other, RB_S("s"));
+            err = rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_SIBLING, other, RB_S("s"));
         }
     }
     return err;

@@ -2,33 +2,26 @@
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/snapshot/snapshots.h"
 
 static void store_opened(struct rb_js_stream *stream, enum rb_err err)
 {
-    struct rb_js_progress *progress = &stream->inside->progress;
-    progress->opening_store = false;
-    if (stream->inside->recovery != NULL) {
+    const bool recovers = stream->recovery != NULL;
+    rb_js_stream_store_opened(stream, err);
+    if (recovers) {
         rb_js_recover_store_opened(stream, err);
-        return;
     }
-    progress->store_ready = err == RB_OK;
-    progress->err = err != RB_OK && progress->err == RB_OK ? err : progress->err;
-    rb_js_stream_step(stream);
 }
 
 static void store_closed(struct rb_js_stream *stream)
 {
-    if (stream->inside->recovery != NULL) {
+    if (stream->recovery != NULL) {
         rb_js_recover_store_closed(stream);
-        return;
+    } else {
+        rb_js_stream_store_closed(stream);
     }
-    stream->inside->progress.store_gone = true;
-    if (stream->phase == RB_JS_STREAM_OPENING &&
-        (stream->inside->leaves || stream->account->js->close_stage == RB_JS_CLOSE_STORES)) {
-        return; /* a step would open the store again */
-    }
-    rb_js_stream_step(stream);
 }
 
 static void loaded(struct rb_js *js, struct rb_msgstore_wait *wait)
@@ -53,8 +46,12 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
         rb_js_snapshots_opened(js, owner->receiving, event);
         return;
     }
+    if (owner->find != NULL && event->kind != RB_MSGSTORE_LOADED) {
+        rb_js_find_event(js, owner->find, event);
+        return;
+    }
     if (stream == NULL && event->kind != RB_MSGSTORE_LOADED) {
-        rb_js_recover_orphan(js, owner, event);
+        rb_js_files_event(js, owner, event);
         return;
     }
     switch (event->kind) {
@@ -68,7 +65,7 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
         rb_js_checkpointed(stream, event);
         break;
     case RB_MSGSTORE_DAMAGED:
-        stream->inside->damaged = true;
+        stream->life->damaged = true;
         rb_log_err(js->text_log, "JetStream stream \"%.*s\" of account \"%.*s\" is damaged: %s",
                    RB_S_ARG(stream->name), RB_S_ARG(stream->account->ledger->name), event->text);
         rb_js_snapshots_damaged(stream);
@@ -78,7 +75,7 @@ static void take_store_event(struct rb_js *js, const struct rb_msgstore_event *e
         store_closed(stream);
         break;
     case RB_MSGSTORE_VIEWED:
-        rb_js_viewed(stream, event->err);
+        rb_js_checkpoint_view_ready(stream, event->err);
         break;
     case RB_MSGSTORE_VIEW_READ:
         rb_js_snapshots_read(js, stream, event->err);

@@ -1,6 +1,6 @@
 /* acks.c - hands acks and replies to flow control to the consumer that their subject names. */
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/leader/leader_inside.h"
 #include "proto/subject.h"
 
 #define TOKENS_MAX 13u

@@ -3,6 +3,8 @@
  * as if the publisher had been too slow. */
 #include <string.h>
 
+#include "js/doc/msg_headers.h"
+#include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
 #include "proto/header.h"
 
@@ -15,7 +17,7 @@
 #define BYTES_MAX ((32u << 20) - 4096)
 
 struct rb_js_batch {
-    struct rb_list link; /* in stream->inside->batches, longest silent first */
+    struct rb_list link; /* in stream->leader->batches, longest silent first */
     struct rb_js_stream *stream;
     struct rb_out commands; /* each with its length before it, 4 bytes */
     /* Of a long batch, what came before `commands`. Made early, so that the commit copies little. */
@@ -38,7 +40,7 @@ struct commit {
 
 static struct rb_js_batch *find(struct rb_js_stream *stream, struct rb_slice id)
 {
-    RB_LIST_EACH (struct rb_js_batch, batch, &stream->inside->batches, link) {
+    RB_LIST_EACH (struct rb_js_batch, batch, &stream->leader->batches, link) {
         if (rb_slice_equal(rb_slice_of(batch->id, batch->id_len), id)) {
             return batch;
         }
@@ -51,7 +53,7 @@ static void drop(struct rb_js_batch *batch)
     struct rb_js_stream *stream = batch->stream;
     struct rb_js *js = stream->account->js;
     rb_list_remove(&batch->link);
-    stream->inside->batch_count--;
+    stream->leader->batch_count--;
     atomic_fetch_sub_explicit(&js->shared->batches, 1, memory_order_relaxed);
     rb_out_deinit(&batch->commands);
     rb_js_group_discard(&stream->group, &batch->parts);
@@ -60,9 +62,8 @@ static void drop(struct rb_js_batch *batch)
 
 void rb_js_batches_drop(struct rb_js_stream *stream)
 {
-    rb_js_fast_drop(stream);
-    while (!rb_list_empty(&stream->inside->batches)) {
-        drop(RB_CONTAINER(stream->inside->batches.next, struct rb_js_batch, link));
+    while (!rb_list_empty(&stream->leader->batches)) {
+        drop(RB_CONTAINER(stream->leader->batches.next, struct rb_js_batch, link));
     }
 }
 
@@ -102,9 +103,9 @@ uint64_t rb_js_batches_due(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
     uint64_t timeout_ns = or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
-    while (!rb_list_empty(&stream->inside->batches)) {
+    while (!rb_list_empty(&stream->leader->batches)) {
         struct rb_js_batch *batch =
-            RB_CONTAINER(stream->inside->batches.next, struct rb_js_batch, link);
+            RB_CONTAINER(stream->leader->batches.next, struct rb_js_batch, link);
         if (batch->touched_ns + timeout_ns > js->now_ns) {
             return batch->touched_ns + timeout_ns;
         }
@@ -125,8 +126,8 @@ static struct rb_js_batch *make(struct rb_js_stream *stream, struct rb_slice id)
     memcpy(batch->id, id.ptr, id.len);
     rb_out_init(&batch->commands, js->budget);
     rb_list_init(&batch->parts);
-    rb_list_append(&stream->inside->batches, &batch->link);
-    stream->inside->batch_count++;
+    rb_list_append(&stream->leader->batches, &batch->link);
+    stream->leader->batch_count++;
     atomic_fetch_add_explicit(&js->shared->batches, 1, memory_order_relaxed);
     return batch;
 }
@@ -348,7 +349,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         return NULL;
     }
     uint64_t total = atomic_load_explicit(&js->shared->batches, memory_order_relaxed);
-    if (stream->inside->batch_count >=
+    if (stream->leader->batch_count >=
             or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
         total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
@@ -446,7 +447,7 @@ void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, st
     /* js->now_ns is the time of the last turn, maybe long ago */
     batch->touched_ns = rb_env_now(js->env);
     rb_list_remove(&batch->link);
-    rb_list_append(&stream->inside->batches, &batch->link);
+    rb_list_append(&stream->leader->batches, &batch->link);
     rb_js_stream_arm(stream);
     if (reply.len > 0 && !stream->config->no_ack) {
         rb_js_send_body(stream->account, reply, rb_slice_of(NULL, 0));

@@ -3,7 +3,7 @@
 
 #include "core/conn/conn.h"
 #include "core/gates.h"
-#include "js/stream/stream_inside.h"
+#include "js/leader/leader_inside.h"
 
 /** Most clients wait this long for an acknowledgement. */
 #define STILL_NS (5 * UINT64_C(1000000000))
@@ -16,7 +16,7 @@ static uint64_t written(const struct rb_js_stream *stream)
 
 bool rb_js_brake_refuses(const struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    return stream->inside->brake.still && msg->origin.kind != RB_ORIGIN_SERVER &&
+    return stream->leader->brake.still && msg->origin.kind != RB_ORIGIN_SERVER &&
            !rb_msg_is_remote(msg) && rb_js_group_waits(&stream->group, 1);
 }
 
@@ -34,7 +34,7 @@ static void open_gate(struct rb_js *js, struct rb_js_brake *brake)
 
 static void close_gate(struct rb_js *js, struct rb_js_stream *stream)
 {
-    struct rb_js_brake *brake = &stream->inside->brake;
+    struct rb_js_brake *brake = &stream->leader->brake;
     brake->ticket = rb_gates_close(js->core->gates, js->core->options.shard_index);
     if (brake->ticket != 0) { /* otherwise the next message tries again */
         brake->moved_ns = js->now_ns;
@@ -46,7 +46,7 @@ static void close_gate(struct rb_js *js, struct rb_js_stream *stream)
 void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_brake *brake = &stream->inside->brake;
+    struct rb_js_brake *brake = &stream->leader->brake;
     if (!rb_js_group_waits(&stream->group, 1) || js->core->gates == NULL ||
         msg->origin.kind == RB_ORIGIN_SERVER) {
         return;
@@ -65,7 +65,7 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 
 void rb_js_brake_release(struct rb_js_stream *stream)
 {
-    struct rb_js_brake *brake = &stream->inside->brake;
+    struct rb_js_brake *brake = &stream->leader->brake;
     open_gate(stream->account->js, brake);
     brake->still = false;
     rb_list_remove(&brake->link);
@@ -74,8 +74,8 @@ void rb_js_brake_release(struct rb_js_stream *stream)
 static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 {
     uint64_t skipped;
-    stream->inside->brake.still = true;
-    open_gate(js, &stream->inside->brake);
+    stream->leader->brake.still = true;
+    open_gate(js, &stream->leader->brake);
     if (rb_log_limit_pass(&js->still_limit, js->now_ns, &skipped)) {
         rb_log_wrn(js->text_log,
                    "JetStream's disk has written nothing for %u s: publishes to stream \"%.*s\" of "
@@ -88,8 +88,7 @@ static void stand_still(struct rb_js *js, struct rb_js_stream *stream)
 void rb_js_brakes_turn(struct rb_js *js)
 {
     RB_LIST_EACH_SAFE (struct rb_js_brake, brake, &js->braking, link) {
-        struct rb_js_stream *stream =
-            RB_CONTAINER(brake, struct rb_js_stream_inside, brake)->stream;
+        struct rb_js_stream *stream = RB_CONTAINER(brake, struct rb_js_leader, brake)->stream;
         bool moved = brake->written != written(stream);
         if (!rb_js_group_waits(&stream->group, 2) || (brake->still && moved)) {
             rb_js_brake_release(stream);

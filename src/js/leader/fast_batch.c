@@ -21,6 +21,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "js/doc/msg_headers.h"
+#include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
 #include "ringbus/check.h"
 
@@ -41,6 +43,12 @@ struct ask {
     uint16_t flow;
     enum operation operation;
     bool gap_ok;
+};
+
+struct rb_js_fast_batches {
+    struct rb_list open;  /* struct rb_js_fast, longest silent first */
+    struct rb_list ended; /* those with commands that are not applied yet */
+    struct rb_map map;    /* the open ones, by id */
 };
 
 struct rb_js_fast {
@@ -165,29 +173,33 @@ static uint64_t hash_of(const void *item)
     return ((const struct rb_js_fast *)item)->id_hash;
 }
 
-void rb_js_fast_init(struct rb_js_stream *stream)
+/* False: memory refused. */
+static bool need_batches(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    rb_list_init(&inside->fast);
-    rb_list_init(&inside->fast_ended);
-    rb_map_init(&inside->fast_map, stream->account->js->budget, 0, has_id, hash_of);
+    struct rb_budget *const budget = stream->account->js->budget;
+    if (stream->fast == NULL && (stream->fast = rb_alloc(budget, sizeof(*stream->fast))) != NULL) {
+        rb_list_init(&stream->fast->open);
+        rb_list_init(&stream->fast->ended);
+        rb_map_init(&stream->fast->map, budget, 0, has_id, hash_of);
+    }
+    return stream->fast != NULL;
 }
 
 static void touch(struct rb_js_fast *fast)
 {
     fast->touched_ns = rb_env_now(fast->stream->account->js->env); /* the turn's time is older */
     rb_list_remove(&fast->link);
-    rb_list_append(&fast->stream->inside->fast, &fast->link);
+    rb_list_append(&fast->stream->fast->open, &fast->link);
 }
 
 /* Removes an ended batch from the map; release() frees it. */
 static void end(struct rb_js_fast *fast)
 {
     struct rb_js_stream *stream = fast->stream;
-    bool found = rb_map_remove(&stream->inside->fast_map, fast->id_hash, fast);
+    bool found = rb_map_remove(&stream->fast->map, fast->id_hash, fast);
     rb_assert(found && !fast->ended);
     rb_list_remove(&fast->link);
-    rb_list_append(&stream->inside->fast_ended, &fast->link);
+    rb_list_append(&stream->fast->ended, &fast->link);
     fast->ended = true;
     atomic_fetch_sub_explicit(&stream->account->js->shared->fast_batches, 1, memory_order_relaxed);
 }
@@ -209,21 +221,26 @@ static void release(struct rb_js_fast *fast)
 
 void rb_js_fast_deinit(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    while (!rb_list_empty(&inside->fast)) {
-        end(RB_CONTAINER(inside->fast.next, struct rb_js_fast, link));
+    if (stream->fast == NULL) {
+        return;
     }
-    for (struct rb_list *link; (link = rb_list_pop(&inside->fast_ended)) != NULL;) {
+    while (!rb_list_empty(&stream->fast->open)) {
+        end(RB_CONTAINER(stream->fast->open.next, struct rb_js_fast, link));
+    }
+    for (struct rb_list *link; (link = rb_list_pop(&stream->fast->ended)) != NULL;) {
         free_batch(RB_CONTAINER(link, struct rb_js_fast, link)); /* the log forgot its commands */
     }
-    rb_map_deinit(&inside->fast_map);
-    rb_free(stream->account->js->budget, inside->fast_refused.indexes,
-            inside->fast_refused.cap * sizeof(uint64_t));
+    rb_map_deinit(&stream->fast->map);
+    rb_free(stream->account->js->budget, stream->fast, sizeof(*stream->fast));
+    stream->fast = NULL;
 }
 
 void rb_js_fast_drop(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_fast, fast, &stream->inside->fast, link) {
+    if (stream->fast == NULL) {
+        return;
+    }
+    RB_LIST_EACH_SAFE (struct rb_js_fast, fast, &stream->fast->open, link) {
         fast->leaving = true;
         if (fast->pending == 0) {
             end(fast);
@@ -234,8 +251,11 @@ void rb_js_fast_drop(struct rb_js_stream *stream)
 
 uint64_t rb_js_fast_due(struct rb_js_stream *stream)
 {
+    if (stream->fast == NULL) {
+        return UINT64_MAX;
+    }
     struct rb_js *js = stream->account->js;
-    struct rb_list *batches = &stream->inside->fast;
+    struct rb_list *batches = &stream->fast->open;
     uint64_t timeout_ns = or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
     while (!rb_list_empty(batches)) {
         struct rb_js_fast *fast = RB_CONTAINER(batches->next, struct rb_js_fast, link);
@@ -255,7 +275,6 @@ uint64_t rb_js_fast_due(struct rb_js_stream *stream)
 static struct rb_js_fast *make(struct rb_js_stream *stream, const struct ask *ask)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_stream_inside *inside = stream->inside;
     struct rb_js_fast *fast = rb_alloc(js->budget, sizeof(*fast));
     if (fast == NULL) {
         return NULL;
@@ -268,14 +287,14 @@ static struct rb_js_fast *make(struct rb_js_stream *stream, const struct ask *as
                                  .gap_ok = ask->gap_ok };
     memcpy(fast->id, ask->id.ptr, ask->id.len);
     rb_list_init(&fast->link);
-    if (rb_map_insert(&inside->fast_map, fast->id_hash, fast) != RB_OK) {
+    if (rb_map_insert(&stream->fast->map, fast->id_hash, fast) != RB_OK) {
         rb_free(js->budget, fast, sizeof(*fast));
         return NULL;
     }
-    rb_list_append(&inside->fast, &fast->link);
+    rb_list_append(&stream->fast->open, &fast->link);
     atomic_fetch_add_explicit(&js->shared->fast_batches, 1, memory_order_relaxed);
     fast->flow = ask->flow < FLOW_ALONE ? ask->flow : FLOW_ALONE;
-    if (inside->fast_map.count > 1) {
+    if (stream->fast->map.count > 1) {
         fast->flow = 1;
     }
     rb_js_stream_arm(stream);
@@ -287,7 +306,11 @@ static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct as
                                     struct rb_slice reply)
 {
     struct rb_js *js = stream->account->js;
-    const struct rb_map *map = &stream->inside->fast_map;
+    if (!need_batches(stream)) {
+        rb_js_stream_refuse(stream, reply, RB_ERR_MEMORY);
+        return NULL;
+    }
+    const struct rb_map *map = &stream->fast->map;
     struct rb_js_fast *fast = rb_map_find(map, rb_slice_hash(ask->id), ask->id);
     if (fast != NULL) {
         return fast;
@@ -319,7 +342,7 @@ static bool check_flow(struct rb_js_fast *fast, struct rb_slice reply)
         return false;
     }
     fast->told += (fast->stored - fast->told) / fast->flow * fast->flow;
-    uint32_t most = FLOW_ALONE / fast->stream->inside->fast_map.count;
+    uint32_t most = FLOW_ALONE / fast->stream->fast->map.count;
     most = most < 1 ? 1 : most;
     most = most > fast->flow_max ? fast->flow_max : most;
     uint32_t flow = fast->flow;

@@ -21,8 +21,8 @@
  */
 #include <stdio.h>
 
+#include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
 
 #define LATE_NS UINT64_C(5000000000)
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
@@ -30,7 +30,7 @@
 
 enum stage { LEADS, WITHDRAWN, HANDED_OVER, LATE };
 
-struct rb_js_late {
+struct rb_js_handover {
     struct rb_js_alarm alarm;
     enum stage stage;
     uint32_t count, cap;
@@ -39,7 +39,7 @@ struct rb_js_late {
 
 static size_t bytes_of(uint32_t cap)
 {
-    return sizeof(struct rb_js_late) + cap * sizeof(struct rb_internal_sub);
+    return sizeof(struct rb_js_handover) + cap * sizeof(struct rb_internal_sub);
 }
 
 /* True if this server has subscribers, or the publisher's server knew of some. */
@@ -67,8 +67,9 @@ static bool take_late(struct rb_account *account, void *ctx, const struct rb_msg
     struct rb_js_stream *stream = ctx;
     struct rb_js_group_status status = rb_js_group_status(&stream->group);
     bool succeeded = (status.leader.node != 0 && status.leader.node != status.self.node) ||
-                     status.term > stream->inside->led_term + 1;
-    bool listens = stream->inside->capture_count > 0; /* again, after an update */
+                     status.term > stream->led_term + 1;
+    bool listens =
+        stream->leader != NULL && stream->leader->capture_count > 0; /* again, after an update */
     if (!listens && msg->reply.len > 0 &&
         (!succeeded || !has_others(rb_account_match(account, msg->subject, NULL), msg))) {
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("503"), RB_S(""));
@@ -83,20 +84,20 @@ static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_
 }
 
 /* Joins a queue group for the stream's subjects. Without memory the messages get no answer. */
-static void join(struct rb_js_stream *stream, struct rb_js_late *late, struct rb_slice queue,
-                 rb_internal_take take)
+static void join(struct rb_js_stream *stream, struct rb_js_handover *handover,
+                 struct rb_slice queue, rb_internal_take take)
 {
     const struct rb_doc_strings *subjects = &stream->config->subjects;
     uint32_t first = stream->config->no_ack ? subjects->count : 0;
-    uint32_t end = subjects->count + (late->stage == WITHDRAWN ? 0 : ACK_FORMS);
+    uint32_t end = subjects->count + (handover->stage == WITHDRAWN ? 0 : ACK_FORMS);
     for (uint32_t i = first; i < end; i++) {
         char acks[32 + RB_JS_NAME_MAX];
         (void)snprintf(acks, sizeof(acks), "$JS.ACK.%s%.*s.>", i == subjects->count ? "" : "*.*.",
                        RB_S_ARG(stream->name));
         struct rb_slice subject = i < subjects->count ? subjects->items[i] : rb_slice_text(acks);
-        struct rb_internal_sub *internal = &late->internals[late->count];
+        struct rb_internal_sub *internal = &handover->internals[handover->count];
         *internal = (struct rb_internal_sub){ .take = take, .ctx = stream, .queue = queue };
-        late->count += rb_account_listen(stream->account->account, subject, internal) == RB_OK;
+        handover->count += rb_account_listen(stream->account->account, subject, internal) == RB_OK;
     }
 }
 
@@ -106,86 +107,87 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
     struct rb_js *js = stream->account->js;
     bool planned = stage == WITHDRAWN || stage == HANDED_OVER;
     uint32_t cap = (stream->config->subjects.count + ACK_FORMS) * (planned ? 2 : 1);
-    struct rb_js_late *late = rb_alloc(js->budget, bytes_of(cap));
-    if (late == NULL) {
-        rb_js_late_end(stream);
+    struct rb_js_handover *handover = rb_alloc(js->budget, bytes_of(cap));
+    if (handover == NULL) {
+        rb_js_handover_end(stream);
         return false;
     }
-    late->cap = cap;
-    late->stage = stage;
+    handover->cap = cap;
+    handover->stage = stage;
     if (stage == LEADS) {
-        join(stream, late, RB_LEADING_QUEUE, take_nothing);
+        join(stream, handover, RB_LEADING_QUEUE, take_nothing);
     } else if (!stream->spans_clusters) {
-        join(stream, late, RB_LATE_QUEUE, take_late);
+        join(stream, handover, RB_LATE_QUEUE, take_late);
     }
     if (planned && !stream->spans_clusters &&
         !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */
-        join(stream, late, RB_REFUSING_QUEUE, take_nothing);
+        join(stream, handover, RB_REFUSING_QUEUE, take_nothing);
     }
-    rb_timer_init(&late->alarm.timer, RB_JS_TIMER_STREAM);
-    late->alarm.owner = stream;
-    rb_wheel_arm(&js->wheel, &late->alarm.timer, js->now_ns + (planned ? TRANSFER_NS : LATE_NS));
-    rb_js_late_end(stream); /* only now, so that other shards never see a gap */
-    stream->inside->late = late;
+    rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_STREAM);
+    handover->alarm.owner = stream;
+    rb_wheel_arm(&js->wheel, &handover->alarm.timer,
+                 js->now_ns + (planned ? TRANSFER_NS : LATE_NS));
+    rb_js_handover_end(stream); /* only now, so that other shards never see a gap */
+    stream->handover = handover;
     return true;
 }
 
-void rb_js_late_lead(struct rb_js_stream *stream)
+void rb_js_handover_lead(struct rb_js_stream *stream)
 {
-    stream->inside->led_term = rb_js_group_status(&stream->group).term;
-    if (stream->replicated && stream->inside->led_term > 1) {
+    stream->led_term = rb_js_group_status(&stream->group).term;
+    if (stream->replicated && stream->led_term > 1) {
         (void)begin(stream, LEADS);
     } else {
-        rb_js_late_end(stream);
+        rb_js_handover_end(stream);
     }
 }
 
-void rb_js_late_begin(struct rb_js_stream *stream)
+void rb_js_handover_begin(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
-    if (stream->inside->listening && js->peers != NULL && !js->closing) {
-        const struct rb_js_late *late = stream->inside->late;
-        (void)begin(stream, late != NULL && late->stage == WITHDRAWN ? HANDED_OVER : LATE);
+    if (stream->leader != NULL && stream->leader->listening && js->peers != NULL && !js->closing) {
+        const struct rb_js_handover *handover = stream->handover;
+        (void)begin(stream, handover != NULL && handover->stage == WITHDRAWN ? HANDED_OVER : LATE);
     }
 }
 
-bool rb_js_late_withdraw(struct rb_js_stream *stream)
+bool rb_js_handover_withdraw(struct rb_js_stream *stream)
 {
-    if (stream->inside->capture_count == 0 || !begin(stream, WITHDRAWN)) {
+    if (stream->leader == NULL || stream->leader->capture_count == 0 || !begin(stream, WITHDRAWN)) {
         return false;
     }
     rb_js_stream_unlisten_subjects(stream);
     return true;
 }
 
-void rb_js_late_timer(struct rb_js_stream *stream)
+void rb_js_handover_timer(struct rb_js_stream *stream)
 {
-    enum stage stage = stream->inside->late->stage;
-    if (stage == WITHDRAWN && rb_js_stream_leads(stream) && stream->inside->listening) {
+    enum stage stage = stream->handover->stage;
+    if (stage == WITHDRAWN && rb_js_stream_leads(stream) && stream->leader->listening) {
         if (rb_js_stream_listen(stream) == RB_OK) {
             (void)begin(stream, LEADS);
         } else {
-            rb_js_late_end(stream);
+            rb_js_handover_end(stream);
             rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
         }
     } else if (stage == HANDED_OVER) {
         (void)begin(stream, LATE);
     } else {
-        rb_js_late_end(stream);
+        rb_js_handover_end(stream);
     }
 }
 
-void rb_js_late_end(struct rb_js_stream *stream)
+void rb_js_handover_end(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_late *late = stream->inside->late;
-    if (late == NULL) {
+    struct rb_js_handover *handover = stream->handover;
+    if (handover == NULL) {
         return;
     }
-    for (uint32_t i = 0; i < late->count; i++) {
-        rb_account_unlisten(stream->account->account, &late->internals[i]);
+    for (uint32_t i = 0; i < handover->count; i++) {
+        rb_account_unlisten(stream->account->account, &handover->internals[i]);
     }
-    rb_wheel_disarm(&js->wheel, &late->alarm.timer);
-    rb_free(js->budget, late, bytes_of(late->cap));
-    stream->inside->late = NULL;
+    rb_wheel_disarm(&js->wheel, &handover->alarm.timer);
+    rb_free(js->budget, handover, bytes_of(handover->cap));
+    stream->handover = NULL;
 }

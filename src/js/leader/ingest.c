@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "core/deliver/trace.h"
+#include "js/doc/msg_headers.h"
+#include "js/leader/leader_inside.h"
 #include "js/leader/mqtt_fence.h"
 #include "js/state/publish.h"
 #include "js/stream/tiers.h"
@@ -22,83 +24,13 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
 }
 
-/* An MQTT client has to store its session before it can take the messages that wait for it. So those
- * leave room for that. */
-static bool over(const struct rb_js_stream *stream, int64_t limit, int64_t used, uint64_t more)
-{
-    limit -= rb_js_holds_mqtt_messages(stream) ? limit / 16 : 0;
-    return limit >= 0 && used + (int64_t)more > limit;
-}
-
-uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
-                                 uint64_t account_bytes)
-{
-    const struct rb_js_account *account = stream->account;
-    struct rb_js *js = account->js;
-    bool memory = stream->config->storage == RB_JS_MEMORY;
-    rb_js_tally_flush(js);
-    uint64_t more = stream->group.pending_bytes + account_bytes;
-    uint8_t flags = 0;
-    int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
-                                          memory_order_relaxed);
-    bool full =
-        !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
-    if (full || over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
-                     stream->group.pending_bytes + server_bytes)) {
-        flags |= RB_COMMAND_NO_ROOM;
-    }
-    int64_t replicas = stream->config->num_replicas,
-            limit = rb_js_bytes_limit(account, replicas, memory);
-    if (limit >= 0 && over(stream, limit, rb_js_bytes_used(account, replicas, memory),
-                           more * (uint64_t)replicas)) {
-        flags |= RB_COMMAND_OVER_ACCOUNT;
-    }
-    return flags;
-}
-
-void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
-{
-    struct rb_js *js = stream->account->js;
-    uint64_t bytes = command->subject.len + command->text.len;
-    command->time_ns = js->wall_ns;
-    rb_js_counter_stamp(stream, command);
-    if (command->header_len > 0) {
-        command->flags |=
-            rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
-    }
-    command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
-    if (!stream->in_memory) {
-        rb_js_room_take(js, bytes);
-    }
-    rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
-}
-
-enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
-{
-    struct rb_js *js = stream->account->js;
-    if (stream->phase != RB_JS_STREAM_SERVING || js->closing) {
-        return RB_ERR_CANCELED;
-    }
-    if (stream->group.no_space) {
-        return RB_ERR_SPACE;
-    }
-    if (!rb_js_room_has_memory(js, stream->in_memory)) {
-        return RB_ERR_MEMORY;
-    }
-    if (stream->in_memory) {
-        return RB_OK;
-    }
-    if (rb_msgstore_home_full(js->store_home) || !rb_js_room_has(js)) {
-        js->disk_full = true; /* so that the client notices the end */
-        return RB_ERR_SPACE;
-    }
-    return RB_OK;
-}
-
 static enum rb_err propose(struct rb_js_stream *stream, struct rb_command *command,
                            struct rb_slice reply)
 {
-    rb_js_staging_see(stream, command->text.len, stream->group.pending_bytes);
+    if (rb_js_staging_pays(stream, command->text.len, stream->group.pending_bytes)) {
+        stream->wants_staging = true;
+        rb_js_stream_step_later(stream);
+    }
     rb_js_stream_stamp(stream, command);
     return reply.len > 0 && !stream->config->no_ack
                ? rb_js_group_propose_reply(&stream->group, command, published, stream, reply)
@@ -139,7 +71,7 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
         rb_js_fast_add(stream, &command, reply, headers);
     } else if (err == RB_OK && atomic) {
         rb_js_batch_add(stream, &command, reply, headers);
-    } else if (err == RB_OK && (headers == NULL || !rb_js_is_mqtt_stream(stream) ||
+    } else if (err == RB_OK && (headers == NULL || !stream->traits.mqtt ||
                                 !rb_js_mqtt_propose(stream, &command, reply, &err))) {
         err = propose(stream, &command, reply);
     }
@@ -263,12 +195,12 @@ static void admit_traced(struct rb_js_stream *stream, struct rb_slice subject,
 struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
                                  uint8_t out[RB_MSGSTORE_SUBJECT_MAX])
 {
-    if (stream->inside->transform == NULL) {
+    if (stream->transform == NULL) {
         return subject;
     }
     size_t len =
-        rb_transform_apply(stream->inside->transform, subject,
-                           rb_env_random(stream->account->js->env), out, RB_MSGSTORE_SUBJECT_MAX);
+        rb_transform_apply(stream->transform, subject, rb_env_random(stream->account->js->env), out,
+                           RB_MSGSTORE_SUBJECT_MAX);
     return len > 0 ? rb_slice_of(out, len) : subject;
 }
 
@@ -277,7 +209,8 @@ bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *ms
     struct rb_js_stream *stream = ((struct rb_js_capture *)ctx)->stream;
     struct rb_slice subject = msg->subject;
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
-    if (subject.len > RB_MSGSTORE_SUBJECT_MAX || !stream->account->enabled) {
+    if (subject.len > RB_MSGSTORE_SUBJECT_MAX || !stream->account->enabled ||
+        stream->phase == RB_JS_STREAM_OFFLINE) {
         return false;
     }
     if (rb_js_brake_refuses(stream, msg)) {

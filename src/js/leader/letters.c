@@ -1,8 +1,10 @@
-/* letters.c - stores dead letters (letters.h). */
+/* letters.c - checks and proposes dead letters (letters.h). */
 #include "js/leader/letters.h"
 
 #include <string.h>
 
+#include "js/doc/msg_headers.h"
+#include "js/leader/leader_inside.h"
 #include "js/stream/metadata.h"
 #include "js/state/publish.h"
 #include "js/stream/tiers.h"
@@ -70,7 +72,7 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
     enum rb_err err = rb_js_stream_may_store(stream);
     if (rb_command_decode(RB_COMMAND_LETTER, body, &letter) != RB_OK || !is_valid(&letter)) {
         rb_js_error_set(&outcome.error, RB_JS_E_BAD_REQUEST, NULL);
-    } else if (!rb_js_metadata_usable(stream->account->js) || stream->inside->restoring) {
+    } else if (!rb_js_metadata_usable(stream->account->js) || rb_js_stream_is_restoring(stream)) {
         rb_js_error_set(&outcome.error, RB_JS_E_UNAVAILABLE, NULL);
     } else if (stream->config->allow_msg_counter) { /* no update changes that */
         rb_js_error_set(&outcome.error, RB_JS_E_STORE, "it is a stream of counters");
@@ -85,45 +87,4 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
         rb_js_error_set(&outcome.error, RB_JS_E_MSG_SIZE, NULL);
     }
     change->done(change, stream, &outcome);
-}
-
-/* Why the stream does not take a new letter, beside the reasons that hold for any message; NULL: it does. */
-static const char *refusal(struct rb_js_stream *stream, const struct rb_command *letter,
-                           uint64_t last)
-{
-    if (stream->config->mirror != NULL) {
-        return "it is a mirror";
-    }
-    if (stream->config->retention == RB_JS_INTEREST &&
-        !rb_js_stream_wanted(stream, letter->subject)) {
-        return "it has interest retention, and no consumer for the subject";
-    }
-    return letter->value > last ? "an earlier dead letter is missing" : NULL; /* rule 2 */
-}
-
-void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
-                        struct rb_js_outcome *outcome)
-{
-    struct rb_js_senders *senders = &stream->inside->senders;
-    struct rb_reader name = rb_reader_over(command->name);
-    const uint64_t sender = rb_read_u64(&name), last = rb_js_senders_recent(senders, sender);
-    const uint64_t stamp = rb_read_u64(&name);
-    struct rb_budget *budget = stream->account->js->budget;
-    if (command->seq == 0 && !rb_js_senders_end(senders, budget, sender, stamp)) { /* rule 3 */
-        rb_js_publish_give_up(stream, outcome);
-    }
-    if (command->seq <= last) {
-        return; /* rule 1 */
-    }
-    const char *why = refusal(stream, command, last);
-    if (why != NULL) {
-        rb_js_error_set(&outcome->error, RB_JS_E_STORE, why);
-        outcome->resend = true;
-        return;
-    }
-    rb_js_publish_apply(stream, command, outcome);
-    if (outcome->error.code == 0 &&
-        !rb_js_senders_note(senders, budget, sender, command->seq, stamp)) {
-        rb_js_publish_give_up(stream, outcome);
-    }
 }

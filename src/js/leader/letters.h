@@ -12,10 +12,6 @@
 
 #include "js/state/senders.h"
 
-/** The request's subject, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
-#define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."
-#define RB_JS_SENDER_BYTES 8
-
 /** Checks the body of a request, and proposes it. change->done() follows, maybe before return. */
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change);
@@ -24,5 +20,3 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
  * letters may exceed the limits of account and server by a sixteenth.
  */
 uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream);
-void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
-                        struct rb_js_outcome *outcome);

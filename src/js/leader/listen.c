@@ -1,7 +1,7 @@
 /* listen.c - the subscriptions of a stream that leads: its subjects, and those of its consumers' acks. */
 #include <stdio.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/leader/leader_inside.h"
 
 static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_internal_sub *internal,
                               const char *prefix, rb_internal_take function)
@@ -22,31 +22,31 @@ static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *in
 
 void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    for (uint32_t i = 0; i < inside->capture_count; i++) {
-        unlisten_one(stream, &inside->captures[i].importer.internal);
+    struct rb_js_leader *const leader = stream->leader;
+    for (uint32_t i = 0; i < leader->capture_count; i++) {
+        unlisten_one(stream, &leader->captures[i].importer.internal);
     }
-    rb_free(stream->account->js->budget, inside->captures,
-            inside->capture_count * sizeof(struct rb_js_capture));
-    inside->captures = NULL;
-    inside->capture_count = 0;
+    rb_free(stream->account->js->budget, leader->captures,
+            leader->capture_count * sizeof(struct rb_js_capture));
+    leader->captures = NULL;
+    leader->capture_count = 0;
 }
 
 static enum rb_err listen_subjects(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_leader *const leader = stream->leader;
     const struct rb_doc_strings *subjects = &stream->config->subjects;
     if (subjects->count == 0) {
         return RB_OK;
     }
-    inside->captures =
+    leader->captures =
         rb_alloc(stream->account->js->budget, subjects->count * sizeof(struct rb_js_capture));
-    if (inside->captures == NULL) {
+    if (leader->captures == NULL) {
         return RB_ERR_MEMORY;
     }
-    inside->capture_count = subjects->count;
+    leader->capture_count = subjects->count;
     for (uint32_t i = 0; i < subjects->count; i++) {
-        struct rb_js_capture *capture = &inside->captures[i];
+        struct rb_js_capture *capture = &leader->captures[i];
         *capture = (struct rb_js_capture){ .stream = stream };
         struct rb_internal_sub internal = {
             .take = rb_js_ingest, .ctx = capture, .traces = true, .imports = true
@@ -64,11 +64,11 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
 
 enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_leader *const leader = stream->leader;
     rb_js_stream_unlisten_subjects(stream);
     enum rb_err err = listen_subjects(stream);
-    if (err == RB_OK && !inside->listening) {
-        inside->listening = true;
+    if (err == RB_OK && !leader->listening) {
+        leader->listening = true;
         static const struct {
             const char *prefix;
             rb_internal_take take;
@@ -76,8 +76,8 @@ enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
                        { "$JS.ACK.*.*.", rb_js_route_ack },
                        { "$JS.FC.", rb_js_route_flow },
                        { "$JS.FC.*.*.", rb_js_route_flow } };
-        struct rb_internal_sub *internals[4] = { &inside->acks[0], &inside->acks[1],
-                                                 &inside->flows[0], &inside->flows[1] };
+        struct rb_internal_sub *internals[4] = { &leader->acks[0], &leader->acks[1],
+                                                 &leader->flows[0], &leader->flows[1] };
         for (int i = 0; i < 4 && err == RB_OK; i++) {
             err = listen_one(stream, internals[i], kinds[i].prefix, kinds[i].take);
             if (err != RB_OK) {
@@ -90,29 +90,14 @@ enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 
 void rb_js_stream_unlisten(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_leader *const leader = stream->leader;
     rb_js_stream_unlisten_subjects(stream);
     rb_js_brake_release(stream);
-    if (inside->listening) {
-        inside->listening = false;
+    if (leader->listening) {
+        leader->listening = false;
         for (int i = 0; i < 2; i++) {
-            unlisten_one(stream, &inside->acks[i]);
-            unlisten_one(stream, &inside->flows[i]);
+            unlisten_one(stream, &leader->acks[i]);
+            unlisten_one(stream, &leader->flows[i]);
         }
     }
-    if (stream->reads) {
-        stream->reads = false;
-        stream->account->js->api.direct_close(stream);
-    }
-}
-
-bool rb_js_stream_subscribe(struct rb_js_stream *stream)
-{
-    if (rb_js_stream_listen(stream) != RB_OK ||
-        stream->account->js->api.direct_open(stream) != RB_OK ||
-        rb_js_sources_configure(stream) != RB_OK) {
-        rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
-        return false;
-    }
-    return true;
 }

@@ -14,20 +14,21 @@
 #include "js/leader/mqtt_fence.h"
 
 #include "js/consumer/consumer.h"
+#include "js/leader/leader_inside.h"
 #include "js/stream/metadata.h"
 #include "js/state/publish.h"
 
 /* Invariants 1 and 3. The sequence is at least that of the sender's last message. */
 static void answer_not_above(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq)
 {
-    const struct rb_js_senders *senders = &stream->inside->senders;
+    const struct rb_js_senders *senders = &stream->state->senders;
     const struct rb_mqtt_order order = rb_mqtt_read_order(reply);
     const uint64_t last = rb_js_senders_last(senders, order.sender);
     const bool known = last >= order.number;
     uint8_t digits[RB_MQTT_DIGITS];
     struct rb_out out = { .budget = stream->account->js->budget };
     rb_mqtt_put_digits(digits, known ? last : senders->forgotten);
-    rb_out_put(&out, stream->inside->ack_head);
+    rb_out_put(&out, stream->ack_head);
     rb_out_printf(&out, "%llu,\"%s\":\"%.*s\"}", (unsigned long long)seq,
                   known ? "last" : "forgotten", RB_MQTT_DIGITS, (const char *)digits);
     if (!out.failed) {
@@ -61,26 +62,26 @@ static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *gi
 static bool passes(struct rb_js_stream *stream, struct rb_slice subject,
                    struct rb_mqtt_order *order)
 {
-    struct rb_js_senders *senders = &stream->inside->senders;
+    const struct rb_js_senders *const senders = &stream->state->senders;
+    struct rb_js_leader *const leader = stream->leader;
     const size_t at = order->sender % RB_JS_PASSED_COUNT;
-    if (senders->passed != NULL && senders->passed[at].sender == order->sender &&
-        senders->passed[at].number == order->previous) {
-        order->previous = senders->passed[at].previous;
+    if (leader->passed != NULL && leader->passed[at].sender == order->sender &&
+        leader->passed[at].number == order->previous) {
+        order->previous = leader->passed[at].previous;
     }
-    if (senders->passed != NULL && senders->passed[at].sender == order->sender) {
-        senders->passed[at] = (struct rb_js_passed){ 0 };
+    if (leader->passed != NULL && leader->passed[at].sender == order->sender) {
+        leader->passed[at] = (struct rb_js_passed){ 0 };
     }
     if (stream->config->retention != RB_JS_INTEREST || rb_js_stream_wanted(stream, subject) ||
         order->number <= rb_js_senders_last(senders, order->sender)) {
         return false;
     }
-    if (senders->passed == NULL) {
-        senders->passed =
-            rb_alloc(stream->account->js->budget, RB_JS_PASSED_COUNT * sizeof(*senders->passed));
+    if (leader->passed == NULL) {
+        leader->passed =
+            rb_alloc(stream->account->js->budget, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
     }
-    if (senders->passed != NULL) {
-        senders->passed[at] =
-            (struct rb_js_passed){ order->sender, order->number, order->previous };
+    if (leader->passed != NULL) {
+        leader->passed[at] = (struct rb_js_passed){ order->sender, order->number, order->previous };
     }
     return true;
 }
@@ -97,7 +98,7 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
         *ret_err = RB_ERR_FULL;
         return true;
     }
-    const struct rb_js_senders *senders = &stream->inside->senders;
+    const struct rb_js_senders *senders = &stream->state->senders;
     const uint64_t last = rb_js_senders_last(senders, order.sender);
     const bool stores = order.number > last && (last != 0 || order.number > senders->forgotten ||
                                                 order.stamp > senders->forgotten);
@@ -122,7 +123,7 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
 
 bool rb_js_mqtt_fences(const struct rb_js_stream *stream, struct rb_slice reply)
 {
-    return rb_js_is_mqtt_stream(stream) && rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
+    return stream->traits.mqtt && rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
            rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
 }
 
@@ -130,7 +131,7 @@ bool rb_js_mqtt_keeps(const struct rb_js_consumer *consumer, struct rb_slice rep
 {
     const struct rb_js_consumer_config *config = consumer->config;
     const uint64_t looked_ns = rb_mqtt_read_order(reply).number;
-    return rb_js_is_mqtt_stream(consumer->stream) && config->deliver_group.len > 0 &&
+    return consumer->stream->traits.mqtt && config->deliver_group.len > 0 &&
            rb_slice_starts(reply, RB_S(RB_MQTT_INBOX)) &&
            (rb_account_has(consumer->stream->account->account, config->deliver_subject,
                            config->deliver_group) ||

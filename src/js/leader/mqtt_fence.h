@@ -7,24 +7,9 @@
 #include "js/stream/stream.h"
 #include "proto/mqtt_order.h"
 
-static inline bool rb_js_is_mqtt_stream(const struct rb_js_stream *stream)
-{
-    return rb_slice_starts(stream->name, RB_S(RB_MQTT_STREAM_PREFIX));
-}
-
 /** Proposes a PUBLISH command that has no stamp yet. False: it is to be proposed as any other. */
 bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *command,
                         struct rb_slice reply, enum rb_err *ret_err);
-/**
- * Whether a consumer may get another deliver subject. `heard`: somebody listens to the present one, which does not
- * count against a session's later owner: the earlier one may stand still.
- */
-static inline bool rb_js_mqtt_may_move(const struct rb_js_stream *stream, struct rb_slice from,
-                                       struct rb_slice to, bool heard)
-{
-    const uint64_t number = rb_js_is_mqtt_stream(stream) ? rb_mqtt_deliver_number(to) : 0;
-    return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
-}
 
 /** True if a session asks, and each replica would apply rb_js_mqtt_keeps() as the leader. */
 bool rb_js_mqtt_fences(const struct rb_js_stream *stream, struct rb_slice reply);

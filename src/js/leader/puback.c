@@ -1,5 +1,8 @@
 /* puback.c - what a publisher is told: the PubAck, or why its message is not stored. */
-#include "js/stream/stream_inside.h"
+#include <stdio.h>
+#include <string.h>
+
+#include "js/leader/leader_inside.h"
 
 #define ACK_BYTES_MAX 4096u
 
@@ -27,7 +30,7 @@ static void answer_total(struct rb_js_stream *stream, struct rb_slice reply,
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
-    rb_out_put(&out, stream->inside->ack_head);
+    rb_out_put(&out, stream->ack_head);
     rb_out_printf(&out, "%llu,\"val\":\"", (unsigned long long)outcome->seq);
     rb_out_put(&out, outcome->total);
     rb_out_put(&out, RB_S("\"}"));
@@ -42,7 +45,7 @@ void rb_js_puback_send(struct rb_js_stream *stream, struct rb_slice reply, uint6
 {
     uint8_t bytes[ACK_BYTES_MAX];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
-    rb_write_slice(&writer, stream->inside->ack_head);
+    rb_write_slice(&writer, stream->ack_head);
     rb_write_decimal(&writer, seq);
     if (duplicate) {
         rb_write_slice(&writer, RB_S(",\"duplicate\": true"));
@@ -78,28 +81,6 @@ void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
                       batch.len > 0 ? batch : rb_slice_of(NULL, 0), count);
 }
 
-void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)
-{
-    switch (err) {
-    case RB_ERR_LIMIT:
-        rb_js_error_set(error, RB_JS_E_STORE, "message too large");
-        break;
-    case RB_ERR_FULL:
-        rb_js_error_set(error, RB_JS_E_TOO_MANY_REQUESTS, NULL);
-        break;
-    case RB_ERR_LEADER:
-        rb_js_error_set(error, RB_JS_E_CLUSTER_CANNOT, NULL);
-        break;
-    case RB_ERR_SPACE:
-    case RB_ERR_MEMORY:
-        rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
-        break;
-    default:
-        rb_js_error_set(error, RB_JS_E_STORE, rb_err_text(err));
-        break;
-    }
-}
-
 /* Logs that the disk is full, once until the log has room again. */
 static void note_full(struct rb_js_stream *stream)
 {
@@ -113,7 +94,6 @@ static void note_full(struct rb_js_stream *stream)
 
 void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err)
 {
-    stream->inside->refused++;
     rb_counter_add(&stream->account->js->stats.refused, 1);
     /* not for the disks of other replicas: nothing here would end that state */
     if (err == RB_ERR_SPACE && (stream->group.replica == NULL || stream->group.no_space ||
@@ -146,4 +126,28 @@ void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uin
     struct rb_js_outcome outcome = { .seq = 0 };
     rb_js_error_set(&outcome.error, code, detail);
     rb_js_stream_answer(stream, reply, &outcome, RB_S(""), 0);
+}
+
+/* {"stream":"S","domain":"D","seq": */
+bool rb_js_puback_prepare(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    uint8_t head[4 * RB_JS_NAME_MAX + 600];
+    size_t cap = sizeof(head), at = 0;
+    at += (size_t)snprintf((char *)head, cap, "{\"stream\":\"");
+    at += rb_format_quoted(head + at, 4 * RB_JS_NAME_MAX, stream->name);
+    at += (size_t)snprintf((char *)head + at, cap - at, "\"");
+    if (js->settings->domain.len > 0) {
+        at += (size_t)snprintf((char *)head + at, cap - at, ",\"domain\":\"");
+        at += rb_format_quoted(head + at, 500, js->settings->domain);
+        at += (size_t)snprintf((char *)head + at, cap - at, "\"");
+    }
+    at += (size_t)snprintf((char *)head + at, cap - at, ",\"seq\":");
+    uint8_t *copy = rb_alloc(js->budget, at);
+    if (copy == NULL) {
+        return false;
+    }
+    memcpy(copy, head, at);
+    stream->ack_head = rb_slice_of(copy, at);
+    return true;
 }

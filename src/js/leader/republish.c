@@ -1,4 +1,5 @@
 /* republish.c - republishes a stored message, with its place in the stream in the headers. */
+#include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
@@ -47,8 +48,8 @@ void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *messa
     struct rb_js *js = stream->account->js;
     const struct rb_js_republish *config = stream->config->republish;
     uint8_t subject[RB_MSGSTORE_SUBJECT_MAX];
-    size_t len = rb_transform_apply(stream->inside->republish, message->subject,
-                                    rb_env_random(js->env), subject, sizeof(subject));
+    size_t len = rb_transform_apply(stream->republish, message->subject, rb_env_random(js->env),
+                                    subject, sizeof(subject));
     struct rb_slice to = rb_slice_of(subject, len);
     if (len == 0) {
         return;

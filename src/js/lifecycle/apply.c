@@ -1,47 +1,43 @@
-/* apply.c - commands that take longer than a slice (stream_inside.h, struct rb_js_work).
+/* apply.c - a stream's group hands it a committed command: the state applies it, and the leader carries out its effects.
  *
- *   apply: rb_js_stream_go_on() -> first slice -> done at once, like any command
+ *   first slice -> done at once, like most commands
  *       `-> group suspended, chore queued -> slices -> settled, group resumed, reply
  *
  * During recovery no clients wait for the shard, so a command is applied at once, without slices.
  */
-#include "js/consumer/consumer.h"
-#include "js/js.h"
-#include "js/stream/stream_inside.h"
-#include "ringbus/check.h"
+#include "js/lifecycle/lifecycle_inside.h"
 
-void rb_js_stream_go_on(struct rb_js_stream *stream, const struct rb_command *command,
-                        const char *name, rb_js_work_step step)
+static void carry_out(struct rb_js_stream *stream)
 {
-    struct rb_js_work *work = &stream->inside->work;
-    rb_js_work_step *place = work->step == NULL ? &work->step : &work->next_step;
-    rb_assert(*place == NULL);
-    *place = step;
-    work->chore.name = name;
-    work->command = *command;
-    work->at = 0;
-    work->trim = (struct rb_js_trim){ 0 };
+    const uint8_t effects = stream->state->effects.flags;
+    if (effects == 0) {
+        return;
+    }
+    stream->state->effects.flags = 0;
+    if ((effects & RB_JS_EFFECT_CONFIGURED) != 0 && rb_js_stream_leads(stream)) {
+        if ((effects & RB_JS_EFFECT_RETENTION) !=
+            0) { /* until now, not every delivery was logged */
+            rb_js_consumers_log_more(stream);
+        }
+        if (!rb_js_stream_subscribe(stream)) {
+            return;
+        }
+    }
+    rb_js_leader_carry_out(stream, effects);
 }
 
 /* True: the command is done. */
 static bool do_slice(struct rb_js_stream *stream, struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_work *work = &stream->inside->work;
-    while (work->step != NULL) {
-        if (work->step(stream, work, outcome, steps)) {
-            return false;
-        }
-        work->step = work->next_step;
-        work->next_step = NULL;
-    }
-    return rb_js_stream_look_over(stream, steps);
+    const bool done = rb_js_state_go_on(stream, outcome, steps);
+    carry_out(stream);
+    return done;
 }
 
 static bool run(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_js_stream *stream =
-        RB_CONTAINER(chore, struct rb_js_stream_inside, work.chore)->stream;
-    struct rb_js_work *work = &stream->inside->work;
+    struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_stream, work.chore);
+    struct rb_js_work *work = &stream->work;
     if (!rb_js_group_suspended(&stream->group)) { /* the stream went offline, or is being deleted */
         work->step = NULL;
         rb_js_work_deinit(stream);
@@ -56,17 +52,16 @@ static bool run(struct rb_chore *chore, uint32_t steps)
         rb_js_checkpoint(stream, false);
     }
     rb_js_work_deinit(stream);
+    rb_js_check_stream(stream);
     return false;
 }
 
 void rb_js_work_deinit(struct rb_js_stream *stream)
 {
-    struct rb_js_work *work = &stream->inside->work;
-    rb_js_coming_end(stream);
+    struct rb_js_work *const work = &stream->work;
+    rb_js_state_end_work(stream);
     rb_free(stream->account->js->budget, work->outcome, sizeof(*work->outcome));
-    rb_free(NULL, work->trim.walk, sizeof(*work->trim.walk));
     work->outcome = NULL;
-    work->trim.walk = NULL;
 }
 
 /* Other streams apply commands meanwhile, so the outcome moves to the stream. False: memory
@@ -74,7 +69,7 @@ void rb_js_work_deinit(struct rb_js_stream *stream)
 static bool keep_outcome(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_work *work = &stream->inside->work;
+    struct rb_js_work *work = &stream->work;
     work->outcome = rb_alloc(js->budget, sizeof(*work->outcome));
     if (work->outcome != NULL) {
         *work->outcome = *js->outcome;
@@ -87,20 +82,44 @@ void rb_js_work_init(struct rb_js_work *work)
     rb_chore_init(&work->chore, "a stream's command", run);
 }
 
-bool rb_js_work_begin(struct rb_js_stream *stream)
+/* False: the command is not finished, and its group is suspended. */
+static bool begin_work(struct rb_js_stream *stream)
 {
     struct rb_chores *chores = &stream->account->js->core->chores;
     while (!do_slice(stream, stream->account->js->outcome, chores->slice_steps)) {
         if (stream->phase == RB_JS_STREAM_OFFLINE) { /* the next start applies the whole command */
-            stream->inside->work.step = NULL;
+            stream->work.step = NULL;
             break;
         }
         /* otherwise all of it at once */
         if (!rb_js_stream_recovers(stream) && keep_outcome(stream)) {
             rb_js_group_suspend(&stream->group);
-            rb_chores_add(chores, &stream->inside->work.chore);
+            rb_chores_add(chores, &stream->work.chore);
             return false;
         }
     }
     return true;
+}
+
+void rb_js_stream_apply(void *owner, const struct rb_command *command, uint64_t index,
+                        const void **ret_outcome)
+{
+    struct rb_js_stream *const stream = owner;
+    struct rb_js_outcome *const outcome = stream->account->js->outcome;
+    rb_js_outcome_begin(outcome);
+    *ret_outcome = outcome;
+    if (stream->phase == RB_JS_STREAM_OFFLINE) {
+        rb_js_error_format(&outcome->error, RB_JS_E_STREAM_OFFLINE_WHY, "%s", stream->why);
+        return;
+    }
+    rb_js_check_stream(stream);
+    rb_js_state_apply(stream, command, index, outcome);
+    carry_out(stream);
+    if (begin_work(stream)) {
+        rb_js_stream_settle(stream);
+        if (!rb_js_stream_recovers(stream)) {
+            rb_js_checkpoint(stream, false);
+        }
+    }
+    rb_js_check_stream(stream);
 }

@@ -20,9 +20,9 @@
  * (msgstore.h, rule 3), so a stream that pins the log is checkpointed twice.
  */
 #include "base/steps.h"
+#include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 #include "js/lifecycle/outline.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/msgstage.h"
 #include "ringbus/msgview.h"
 
@@ -39,21 +39,20 @@
 #define PAUSE_NS UINT64_C(5000000000)
 #define PINNED_MAX 64u
 #define RETRY_NS UINT64_C(5000000000) /* wait after a failed checkpoint */
-#define PERIOD_NS UINT64_C(1000000000)
 
 /* The store has taken the blob. */
 static void lend(struct rb_js_saving *saving)
 {
-    if (saving->out.len > RB_MSGSTORE_BLOB_COPIED) {
-        saving->lent = saving->out.bytes;
-        saving->lent_bytes = saving->out.cap;
-        rb_out_init(&saving->out, saving->out.budget);
+    if (saving->blob.out.len > RB_MSGSTORE_BLOB_COPIED) {
+        saving->lent = saving->blob.out.bytes;
+        saving->lent_bytes = saving->blob.out.cap;
+        rb_out_init(&saving->blob.out, saving->blob.out.budget);
     }
 }
 
 void rb_js_saving_written(struct rb_js_stream *stream)
 {
-    struct rb_js_saving *saving = &stream->inside->saving;
+    struct rb_js_saving *saving = &stream->life->saving;
     rb_out_deinit(&saving->outline);
     if (saving->lent != NULL) {
         rb_msgstore_home_discard(stream->account->js->store_home, saving->lent, saving->lent_bytes);
@@ -64,9 +63,9 @@ void rb_js_saving_written(struct rb_js_stream *stream)
 /* A view keeps other checkpoints away while it is written. */
 static void write_view(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_out *out = &inside->saving.out;
-    struct rb_js_replica_point *point = inside->view_point;
+    struct rb_js_life *const life = stream->life;
+    struct rb_out *out = &life->saving.blob.out;
+    struct rb_js_replica_point *point = life->view_point;
     enum rb_err err = out->failed                    ? RB_ERR_MEMORY
                       : rb_js_parts_open(stream) > 0 ? RB_ERR_BUSY
                                                      : rb_js_replica_point(&stream->group, point);
@@ -74,10 +73,10 @@ static void write_view(struct rb_js_stream *stream)
         err = rb_msgview_begin(stream->store, point->index, rb_out_slice(out));
     }
     if (err == RB_OK) {
-        lend(&inside->saving);
+        lend(&life->saving);
     }
     rb_js_saving_stop(stream);
-    inside->checkpointing = err == RB_OK;
+    life->checkpointing = err == RB_OK;
     if (err != RB_OK) {
         stream->account->js->api.viewed(stream, err);
     }
@@ -85,10 +84,10 @@ static void write_view(struct rb_js_stream *stream)
 
 static void write_out(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
-    struct rb_out *out = &inside->saving.out;
-    if (inside->saving.viewing) {
+    struct rb_out *out = &life->saving.blob.out;
+    if (life->saving.viewing) {
         write_view(stream);
         return;
     }
@@ -101,13 +100,13 @@ static void write_out(struct rb_js_stream *stream)
                                   : rb_msgstore_checkpoint(stream->store, index, rb_out_slice(out));
     if (err == RB_OK) {
         rb_js_outline_make(stream, index);
-        lend(&inside->saving);
-        inside->checkpointing = true;
-        inside->look_bytes = 0;
-        inside->log_bytes_before = stream->group.log_bytes;
+        lend(&life->saving);
+        life->checkpointing = true;
+        life->look_bytes = 0;
+        life->log_bytes_before = stream->group.log_bytes;
         stream->group.log_bytes = 0;
     } else if (err != RB_ERR_BUSY) {
-        inside->checkpoint_failed_ns = js->now_ns;
+        life->checkpoint_failed_ns = js->now_ns;
         rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
                    RB_S_ARG(stream->name),
                    err == RB_ERR_LIMIT
@@ -120,35 +119,32 @@ static void write_out(struct rb_js_stream *stream)
 
 void rb_js_saving_stop(struct rb_js_stream *stream)
 {
-    struct rb_js_saving *saving = &stream->inside->saving;
-    if (saving->paused) {
+    struct rb_js_saving *saving = &stream->life->saving;
+    if (stream->state->frozen) {
         rb_js_group_pause(&stream->group, false);
     }
-    saving->wanted = saving->paused = saving->viewing = false;
-    rb_out_deinit(&saving->out);
+    saving->wanted = stream->state->frozen = saving->viewing = false;
+    rb_out_deinit(&saving->blob.out);
 }
 
 static void start(struct rb_js_stream *stream)
 {
-    struct rb_js_saving *saving = &stream->inside->saving;
-    saving->part = RB_JS_SAVE_HEAD;
-    saving->list = 0;
-    saving->place = (struct rb_js_saved_place){ 0 };
-    rb_out_init(&saving->out, stream->account->js->budget);
+    struct rb_js_saving *saving = &stream->life->saving;
+    saving->blob = (struct rb_js_blob){ 0 };
+    rb_out_init(&saving->blob.out, stream->account->js->budget);
 }
 
 static bool has_state_to_save(const struct rb_js_stream *stream)
 {
     return stream->store != NULL &&
-           (stream->phase == RB_JS_STREAM_SERVING || stream->inside->leaves ||
-            (stream->phase == RB_JS_STREAM_OPENING && stream->inside->imported));
+           (stream->phase == RB_JS_STREAM_SERVING || stream->life->moving_out ||
+            (stream->phase == RB_JS_STREAM_OPENING && stream->life->imported));
 }
 
 static bool run(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_js_stream *stream =
-        RB_CONTAINER(chore, struct rb_js_stream_inside, saving.chore)->stream;
-    struct rb_js_saving *saving = &stream->inside->saving;
+    struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_life, saving.chore)->stream;
+    struct rb_js_saving *saving = &stream->life->saving;
     if (!saving->wanted || !has_state_to_save(stream)) {
         bool viewing = saving->viewing;
         rb_js_saving_stop(stream);
@@ -157,16 +153,16 @@ static bool run(struct rb_chore *chore, uint32_t steps)
         }
         return false;
     }
-    if (rb_js_group_suspended(&stream->group) || stream->inside->changing != NULL) {
+    if (rb_js_group_suspended(&stream->group) || stream->life->changing != NULL) {
         return true; /* once its command is done, or its consumers know its role */
     }
-    if (!saving->paused) {
+    if (!stream->state->frozen) {
         rb_js_group_pause(&stream->group, true);
-        saving->paused = true;
+        stream->state->frozen = true;
         start(stream);
     }
     rb_steps_take(steps);
-    if (!rb_js_stream_save(stream, saving, &steps)) {
+    if (!rb_js_stream_save(stream, &saving->blob, &steps)) {
         return true;
     }
     write_out(stream);
@@ -181,34 +177,32 @@ void rb_js_saving_init(struct rb_js_saving *saving)
 /* Saves all at once if there is little, or if no client waits. */
 static void begin(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
     uint32_t steps = js->closing ? UINT32_MAX : js->core->chores.slice_steps;
     start(stream);
-    if (rb_js_stream_save(stream, &inside->saving, &steps)) {
+    if (rb_js_stream_save(stream, &life->saving.blob, &steps)) {
         write_out(stream);
         return;
     }
-    bool viewing = inside->saving.viewing;
+    bool viewing = life->saving.viewing;
     rb_js_saving_stop(stream); /* from the beginning, once no command is being applied */
-    inside->saving.wanted = true;
-    inside->saving.viewing = viewing;
-    rb_chores_add(&js->core->chores, &inside->saving.chore);
+    life->saving.wanted = true;
+    life->saving.viewing = viewing;
+    rb_chores_add(&js->core->chores, &life->saving.chore);
 }
 
 /* A checkpoint would hide from the next start that messages are missing. */
 static bool waits_for_snapshot(const struct rb_js_stream *stream)
 {
-    return stream->replicated && stream->inside->replica.len > 0 &&
-           rb_msgstore_lacks(stream->store) &&
+    return stream->replicated && stream->group_origin.len > 0 && rb_msgstore_lacks(stream->store) &&
            (stream->group.replica == NULL || rb_js_group_status(&stream->group).damaged);
 }
 
 static bool may_begin(const struct rb_js_stream *stream)
 {
-    const struct rb_js_stream_inside *inside = stream->inside;
-    return !inside->checkpointing && !inside->saving.wanted && stream->group.options.log != NULL &&
-           has_state_to_save(stream) &&
+    return !stream->life->checkpointing && !stream->life->saving.wanted &&
+           stream->group.options.log != NULL && has_state_to_save(stream) &&
            !rb_js_group_suspended(&stream->group) /* its command is not finished */ &&
            !waits_for_snapshot(stream);
 }
@@ -218,33 +212,32 @@ enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_repl
     if (!may_begin(stream) || rb_js_parts_open(stream) > 0) {
         return RB_ERR_BUSY;
     }
-    stream->inside->view_point = point;
-    stream->inside->saving.viewing = true;
+    stream->life->view_point = point;
+    stream->life->saving.viewing = true;
     begin(stream);
     return RB_OK;
 }
 
 static bool failed_lately(const struct rb_js_stream *stream)
 {
-    uint64_t failed_ns = stream->inside->checkpoint_failed_ns;
+    uint64_t failed_ns = stream->life->checkpoint_failed_ns;
     return failed_ns != 0 && stream->account->js->now_ns < failed_ns + RETRY_NS;
 }
 
 /* Called with every command, so it has to be cheap. */
 static bool is_worth_it(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
     uint64_t log_bytes = stream->group.log_bytes;
-    if (log_bytes < LOG_BYTES || log_bytes < inside->look_bytes || failed_lately(stream)) {
+    if (log_bytes < LOG_BYTES || log_bytes < stream->life->look_bytes || failed_lately(stream)) {
         return false;
     }
-    inside->look_bytes = log_bytes + LOOK_BYTES;
+    stream->life->look_bytes = log_bytes + LOOK_BYTES;
     return log_bytes >= rb_msgstore_checkpoint_bytes(stream->store) / COST_PARTS;
 }
 
 void rb_js_checkpoint(struct rb_js_stream *stream, bool force)
 {
-    if (stream->inside->saving.wanted && stream->account->js->closing) {
+    if (stream->life->saving.wanted && stream->account->js->closing) {
         rb_js_saving_stop(stream);
     }
     if (may_begin(stream) && (force || is_worth_it(stream))) {
@@ -262,12 +255,12 @@ void rb_js_checkpoint_unless_failed(struct rb_js_stream *stream)
 /* Tells the log which entries it may drop. */
 static void drop_prefix(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
     struct rb_wal_group_info info;
     uint64_t through = rb_js_group_trim(&stream->group, rb_msgstore_durable_index(stream->store));
     uint64_t term;
-    if (inside->prefix_write.in_flight || !rb_wal_group(js->log, stream->group.options.id, &info) ||
+    if (life->prefix_write.in_flight || !rb_wal_group(js->log, stream->group.options.id, &info) ||
         through <= info.base) {
         return;
     }
@@ -278,9 +271,9 @@ static void drop_prefix(struct rb_js_stream *stream)
         /* a lazy group: the entry is not in the log yet, or it was lost */
         term = stream->group.term;
     }
-    inside->prefix_write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
+    life->prefix_write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
     enum rb_err err =
-        rb_wal_drop_prefix(js->log, &inside->prefix_write, stream->group.options.id, through, term);
+        rb_wal_drop_prefix(js->log, &life->prefix_write, stream->group.options.id, through, term);
     /* a full log drops them after the next checkpoint */
     if (err != RB_OK && err != RB_ERR_FULL && err != RB_ERR_SPACE) {
         rb_log_err(js->text_log,
@@ -291,9 +284,9 @@ static void drop_prefix(struct rb_js_stream *stream)
 
 void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_event *event)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
-    inside->checkpointing = false;
+    life->checkpointing = false;
     if (event->err == RB_OK && stream->phase != RB_JS_STREAM_DELETING) {
         rb_js_outline_write(stream);
     }
@@ -303,40 +296,40 @@ void rb_js_checkpointed(struct rb_js_stream *stream, const struct rb_msgstore_ev
         return;
     }
     if (event->err != RB_OK) {
-        stream->group.log_bytes += inside->log_bytes_before;
-        inside->checkpoint_failed_ns = js->now_ns;
-        if (event->err != RB_ERR_SPACE || !inside->lacked_space) {
+        stream->group.log_bytes += life->log_bytes_before;
+        life->checkpoint_failed_ns = js->now_ns;
+        if (event->err != RB_ERR_SPACE || !life->lacked_space) {
             rb_log_err(js->text_log, "JetStream stream \"%.*s\": checkpoint failed: %s",
                        RB_S_ARG(stream->name), rb_err_text(event->err));
         }
-        inside->lacked_space = event->err == RB_ERR_SPACE;
+        life->lacked_space = event->err == RB_ERR_SPACE;
         return;
     }
-    inside->lacked_space = false;
-    if (inside->leaves) {
+    life->lacked_space = false;
+    if (life->moving_out) {
         return;
     }
     drop_prefix(stream);
-    if (inside->checkpoint_again && !js->closing) {
-        inside->checkpoint_again = false;
+    if (life->checkpoint_again && !js->closing) {
+        life->checkpoint_again = false;
         rb_js_checkpoint(stream, true);
     }
     rb_js_staging_step(stream);
 }
 
-void rb_js_viewed(struct rb_js_stream *stream, enum rb_err err)
+void rb_js_checkpoint_view_ready(struct rb_js_stream *stream, enum rb_err err)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
-    inside->checkpointing = false;
+    life->checkpointing = false;
     rb_js_saving_written(stream);
     if (stream->phase == RB_JS_STREAM_DELETING) {
         rb_js_stream_step(stream);
         return;
     }
     js->api.viewed(stream, err);
-    if (inside->checkpoint_again || js->closing) {
-        inside->checkpoint_again = false;
+    if (life->checkpoint_again || js->closing) {
+        life->checkpoint_again = false;
         rb_js_checkpoint(stream, true);
     }
 }
@@ -355,10 +348,9 @@ static struct rb_js_stream *stream_of_group(struct rb_js *js, uint64_t group)
 
 static void checkpoint_twice(struct rb_js_stream *stream)
 {
-    if (!stream->inside->checkpointing) {
+    if (!stream->life->checkpointing) {
         rb_js_checkpoint(stream, true);
-        stream->inside->checkpoint_again =
-            stream->inside->checkpointing || stream->inside->saving.wanted;
+        stream->life->checkpoint_again = rb_js_stream_saves(stream);
     }
 }
 
@@ -392,7 +384,7 @@ static void unpin(struct rb_js *js, bool cheap)
     uint32_t count = rb_wal_pinned_by(js->log, groups, PINNED_MAX);
     for (uint32_t i = 0; i < count; i++) {
         struct rb_js_stream *stream = stream_of_group(js, groups[i]);
-        if (stream != NULL && stream->store != NULL && !stream->inside->checkpointing &&
+        if (stream != NULL && stream->store != NULL && !stream->life->checkpointing &&
             (!cheap || rb_msgstore_checkpoint_bytes(stream->store) <= CHEAP_BYTES)) {
             checkpoint_twice(stream);
         }
@@ -467,7 +459,7 @@ static void release_pages(struct rb_js *js)
     RB_LIST_EACH (struct rb_js_account, account, &js->accounts, link) {
         RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
             if (stream->group.log_bytes > 0 && may_begin(stream) && !failed_lately(stream) &&
-                stream->inside->clock_ns + PAUSE_NS < js->wall_ns &&
+                stream->clock_ns + PAUSE_NS < js->wall_ns &&
                 rb_msgstore_checkpoint_bytes(stream->store) >= much_bytes) {
                 checkpoint_twice(stream);
             }
@@ -475,44 +467,21 @@ static void release_pages(struct rb_js *js)
     }
 }
 
-/* Other homes count this one's claims and debts until it has asked the disk again (room.c). */
-static bool needs_timer(const struct rb_js *js)
-{
-    const struct rb_space_share *const share = &js->room.share;
-    return js->tidy.stream_count > 0 || js->disk_full || js->room.memory_spent ||
-           (share->claimed_bytes | share->owed_bytes | share->log_file_bytes) != 0 ||
-           js->erasure.noted || js->erasure.log_due || (js->homes->erased && !js->erasure.joined);
-}
-
-void rb_js_checkpoint_wake(struct rb_js *js)
-{
-    if (!rb_timer_armed(&js->checkpoint_alarm.timer) && js->ready_to_serve && needs_timer(js)) {
-        rb_js_room_ask(js);
-        rb_wheel_arm(&js->wheel, &js->checkpoint_alarm.timer, js->now_ns + PERIOD_NS);
-    }
-}
-
-void rb_js_checkpoint_timer(struct rb_js *js)
+void rb_js_checkpoints_review(struct rb_js *js)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(js->log, &stats);
     const uint64_t file_count = stats.file_bytes / stats.file_bytes_max;
-    if (!js->closing && (file_count >= PINNED_FILES_CHEAP || stats.full)) {
+    if (file_count >= PINNED_FILES_CHEAP || stats.full) {
         unpin(js, file_count < PINNED_FILES && !stats.full);
     }
-    if (!js->closing && stats.entry_count > ENTRIES_MAX) {
+    if (stats.entry_count > ENTRIES_MAX) {
         shorten_log(js);
     }
-    if (!js->closing && js->now_ns >= js->release_ns) {
+    if (js->now_ns >= js->release_ns) {
         release_pages(js);
     }
-    if (!js->closing && js->disk_full) {
+    if (js->disk_full) {
         give_back(js);
     }
-    if (!js->closing) {
-        rb_js_stagings_timer(js);
-        rb_js_erasure_step(js);
-        rb_js_tidy_step(js);
-    }
-    rb_js_checkpoint_wake(js);
 }

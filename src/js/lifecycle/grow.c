@@ -22,8 +22,8 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
+#include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
 
 #define CHECKPOINTS_MAX 4u /* two are needed */
 
@@ -51,10 +51,10 @@ static void forget_read(struct rb_js_growth *growth)
 /* `code` 0: it has grown. */
 static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 {
-    struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_js_growth *growth = stream->life->growth;
     struct rb_js_change *change = growth->change;
     struct rb_js_outcome outcome = { .seq = 0 };
-    stream->inside->growth = NULL;
+    stream->life->growth = NULL;
     rb_js_spill_end(stream);
     if (growth->stage == SAVE) { /* the log has nothing of it, so it goes on without */
         stream->group.options.log = NULL;
@@ -73,7 +73,7 @@ static void end(struct rb_js_stream *stream, uint16_t code, const char *detail)
 
 void rb_js_grow_free(struct rb_js_stream *stream)
 {
-    if (stream->inside->growth != NULL) {
+    if (stream->life->growth != NULL) {
         end(stream, RB_JS_E_RESOURCES, NULL);
     }
 }
@@ -94,7 +94,7 @@ static uint64_t record_bytes(struct rb_js_stream *stream, uint64_t key)
 static enum rb_err read_record(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_js_growth *growth = stream->life->growth;
     struct rb_wal_read *read = &growth->read;
     for (; growth->key < 2; growth->key++) {
         uint64_t bytes = record_bytes(stream, growth->key);
@@ -141,8 +141,8 @@ static bool make_record(struct rb_js_growth *growth, struct rb_slice body)
 void rb_js_grow_was_read(struct rb_wal_read *read)
 {
     struct rb_js_stream *stream = read->owner;
-    struct rb_js_growth *growth = stream->inside->growth;
-    stream->inside->progress.logging = false;
+    struct rb_js_growth *growth = stream->life->growth;
+    stream->life->awaits = RB_JS_AWAITS_NOTHING;
     if (stream->phase != RB_JS_STREAM_SERVING) {
         rb_js_grow_free(stream);
     } else if (read->err == RB_OK && make_record(growth, read->records[0].body)) {
@@ -156,19 +156,19 @@ void rb_js_grow_was_read(struct rb_wal_read *read)
 
 static enum rb_err write_record(struct rb_js_stream *stream, uint64_t key)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    inside->write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
-    return rb_wal_put_state(stream->account->js->log, &inside->write, stream->group.options.id,
-                            RB_JS_STATE_STREAM, key, rb_out_slice(&inside->growth->body));
+    struct rb_js_life *const life = stream->life;
+    life->write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
+    return rb_wal_put_state(stream->account->js->log, &life->write, stream->group.options.id,
+                            RB_JS_STATE_STREAM, key, rb_out_slice(&life->growth->body));
 }
 
 void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
 {
-    stream->inside->progress.logging = false;
+    stream->life->awaits = RB_JS_AWAITS_NOTHING;
     if (err != RB_OK || stream->phase != RB_JS_STREAM_SERVING) {
         rb_js_grow_free(stream);
     } else {
-        stream->inside->growth->stage++;
+        stream->life->growth->stage++;
     }
     rb_js_stream_step(stream);
 }
@@ -177,7 +177,7 @@ void rb_js_grow_written(struct rb_js_stream *stream, enum rb_err err)
 
 static enum rb_err make_first_record(struct rb_js_stream *stream)
 {
-    struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_js_growth *growth = stream->life->growth;
     rb_out_deinit(&growth->body);
     rb_out_init(&growth->body, stream->account->js->budget);
     rb_js_stream_own_record(stream, rb_slice_of(growth->replica, growth->replica_bytes),
@@ -189,27 +189,27 @@ static enum rb_err make_first_record(struct rb_js_stream *stream)
 static enum rb_err save(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_life *const life = stream->life;
     const struct rb_js_group *group = &stream->group;
     if (group->options.log == NULL && !rb_js_group_suspended(group)) {
         rb_js_stream_be_durable(stream);
         rb_js_group_hold(&stream->group, true);
     }
-    if (group->options.log == NULL || inside->checkpointing || inside->saving.wanted) {
+    if (group->options.log == NULL || rb_js_stream_saves(stream)) {
         return RB_ERR_BUSY;
     }
     if (rb_msgstore_durable_index(stream->store) < group->applied) {
         rb_js_checkpoint(stream, true);
-        return ++inside->growth->checkpoints <= CHECKPOINTS_MAX ? RB_ERR_BUSY : RB_ERR_IO;
+        return ++life->growth->checkpoints <= CHECKPOINTS_MAX ? RB_ERR_BUSY : RB_ERR_IO;
     }
     enum rb_err err = make_first_record(stream);
     if (err == RB_OK && group->applied > 0) {
-        inside->prefix_write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
-        err = rb_wal_drop_prefix(js->log, &inside->prefix_write, group->options.id, group->applied,
+        life->prefix_write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
+        err = rb_wal_drop_prefix(js->log, &life->prefix_write, group->options.id, group->applied,
                                  group->term);
     }
     if (err == RB_OK) {
-        rb_js_recover_dropped(js, group->options.id); /* its files stay from now on */
+        rb_js_files_unmark(js, group->options.id); /* its files stay from now on */
     }
     return err;
 }
@@ -217,7 +217,7 @@ static enum rb_err save(struct rb_js_stream *stream)
 /* Goes on from SPILL to SECOND. RB_OK: it is there. */
 static enum rb_err leave_memory(struct rb_js_stream *stream)
 {
-    struct rb_js_growth *growth = stream->inside->growth;
+    struct rb_js_growth *growth = stream->life->growth;
     enum rb_err err = stream->in_memory ? rb_js_spill_step(stream) : RB_OK;
     if (err == RB_OK) {
         growth->stage = SAVE;
@@ -234,54 +234,46 @@ static enum rb_err leave_memory(struct rb_js_stream *stream)
 static enum rb_err refound_group(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    const struct rb_js_growth *growth = stream->inside->growth;
-    struct rb_slice before = stream->inside->replica;
+    const struct rb_js_growth *growth = stream->life->growth;
+    struct rb_slice before = stream->group_origin;
     struct rb_slice replica = rb_slice_of(growth->replica, growth->replica_bytes);
     struct rb_reader reader = rb_reader_over(replica);
     if (!rb_js_stream_set_origin(stream, replica)) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err = rb_js_replica_refound(&stream->group, rb_read_u64(&reader));
-    struct rb_slice unused = err == RB_OK ? before : stream->inside->replica;
+    struct rb_slice unused = err == RB_OK ? before : stream->group_origin;
     rb_slice_free(js->budget, &unused);
     if (err != RB_OK) {
-        stream->inside->replica = before;
+        stream->group_origin = before;
         return err;
     }
     rb_js_checkpoint(stream, true); /* which has the number, too */
     return RB_OK;
 }
 
-void rb_js_grow_log_consumers(struct rb_js_stream *stream)
-{
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        rb_js_consumer_log_more(consumer);
-    }
-}
-
 static enum rb_err open_group(struct rb_js_stream *stream)
 {
-    const struct rb_js_growth *growth = stream->inside->growth;
+    const struct rb_js_growth *growth = stream->life->growth;
     const struct rb_js_group *group = &stream->group;
     rb_js_group_hold(&stream->group, true);
     if (group->pending_count > group->unsent_count || rb_js_group_blocked(group)) {
         return RB_ERR_FULL;
     }
-    if (stream->inside->replica.len == 0 &&
+    if (stream->group_origin.len == 0 &&
         !rb_js_stream_set_origin(stream, rb_slice_of(growth->replica, growth->replica_bytes))) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err = rb_js_stream_open_replica(stream);
-    stream->inside->grown_index = err == RB_OK ? group->applied : 0;
+    stream->life->grown_index = err == RB_OK ? group->applied : 0;
     return err;
 }
 
 /* Invariant 3. A replica that was restarted has the state of its replay, also after the next restart. */
 bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    if (rb_msgstore_durable_index(stream->store) >= inside->grown_index) {
-        inside->grown_index = 0;
+    if (rb_msgstore_durable_index(stream->store) >= stream->life->grown_index) {
+        stream->life->grown_index = 0;
         return true;
     }
     rb_js_checkpoint_unless_failed(stream);
@@ -290,7 +282,7 @@ bool rb_js_stream_may_add_replica(struct rb_js_stream *stream)
 
 static enum rb_err step(struct rb_js_stream *stream)
 {
-    switch (stream->inside->growth->stage) {
+    switch (stream->life->growth->stage) {
     case SPILL:
     case SAVE: {
         enum rb_err err = leave_memory(stream);
@@ -311,9 +303,8 @@ static enum rb_err step(struct rb_js_stream *stream)
 
 void rb_js_grow_step(struct rb_js_stream *stream)
 {
-    struct rb_js_progress *progress = &stream->inside->progress;
-    struct rb_js_growth *growth = stream->inside->growth;
-    if (progress->logging) {
+    struct rb_js_growth *growth = stream->life->growth;
+    if (stream->life->awaits != RB_JS_AWAITS_NOTHING) {
         return;
     }
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
@@ -329,9 +320,9 @@ void rb_js_grow_step(struct rb_js_stream *stream)
             rb_err_text(err));
     } else if (opens) {
         end(stream, 0, NULL);
-        rb_js_grow_log_consumers(stream);
+        rb_js_consumers_log_more(stream);
     } else {
-        progress->logging = true;
+        stream->life->awaits = RB_JS_AWAITS_LOG;
     }
 }
 
@@ -339,9 +330,9 @@ static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number
                   struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_stream_inside *inside = stream->inside;
     struct rb_raft_members first = { .count = 1 };
-    if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING || inside->growth != NULL) {
+    if (js->peers == NULL || stream->phase != RB_JS_STREAM_SERVING ||
+        stream->life->growth != NULL) {
         rb_js_change_refuse(change, stream, RB_JS_E_UNAVAILABLE, NULL);
         return;
     }
@@ -356,7 +347,7 @@ static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number
     first.member[0] = (struct rb_raft_member){ { js->node, js->incarnation }, true };
     growth->replica_bytes = rb_js_group_origin_encode(number, &first, growth->replica);
     rb_out_init(&growth->body, js->budget);
-    inside->growth = growth;
+    stream->life->growth = growth;
     rb_js_grow_step(stream);
 }
 
@@ -364,7 +355,7 @@ void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
                             struct rb_js_change *change)
 {
     enum stage stage = stream->group.options.log == NULL ? SPILL
-                       : stream->inside->replica.len > 0 ? DRAIN /* memory was refused before */
+                       : stream->group_origin.len > 0    ? DRAIN /* memory was refused before */
                                                          : RECORD;
     begin(stream, stage, number, change);
 }

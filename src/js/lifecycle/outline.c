@@ -7,7 +7,7 @@
 #include "js/lifecycle/outline.h"
 
 #include "js/group/saved.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle_inside.h"
 
 #define VERSION 1u
 /* The log copies all states once in each round through its files. */
@@ -17,12 +17,12 @@
 
 void rb_js_outline_make(struct rb_js_stream *stream, uint64_t index)
 {
-    struct rb_js_saving *const saving = &stream->inside->saving;
-    const struct rb_slice blob = rb_out_slice(&saving->out);
-    const size_t ids_bytes = saving->ids_end - saving->ids_at;
+    struct rb_js_saving *const saving = &stream->life->saving;
+    const struct rb_slice blob = rb_out_slice(&saving->blob.out);
+    const size_t ids_bytes = saving->blob.ids_end - saving->blob.ids_at;
     struct rb_msgstore_state state;
     rb_out_init(&saving->outline, stream->account->js->budget);
-    if (stream->inside->replica.len > 0 || index == 0 || blob.len - ids_bytes > BYTES_MAX) {
+    if (stream->group_origin.len > 0 || index == 0 || blob.len - ids_bytes > BYTES_MAX) {
         return;
     }
     rb_msgstore_state(stream->store, &state);
@@ -33,10 +33,10 @@ void rb_js_outline_make(struct rb_js_stream *stream, uint64_t index)
         rb_js_put_number(&saving->outline, numbers[i]);
     }
     if (lacks_ids) {
-        rb_out_put(&saving->outline, rb_slice_of(blob.ptr, saving->ids_at));
+        rb_out_put(&saving->outline, rb_slice_of(blob.ptr, saving->blob.ids_at));
         rb_js_put_number(&saving->outline, 0);
     }
-    const size_t rest_at = lacks_ids ? saving->ids_end : 0;
+    const size_t rest_at = lacks_ids ? saving->blob.ids_end : 0;
     rb_out_put(&saving->outline, rb_slice_of(blob.ptr + rest_at, blob.len - rest_at));
 }
 
@@ -53,13 +53,13 @@ static uint32_t state_bytes(const struct rb_js_stream *stream, uint8_t type)
 
 void rb_js_outline_write(struct rb_js_stream *stream)
 {
-    const struct rb_out *const outline = &stream->inside->saving.outline;
+    const struct rb_out *const outline = &stream->life->saving.outline;
     const bool made = outline->len > 0 && !outline->failed;
     /* The log knows a stream only from its record on. */
     if (made ? state_bytes(stream, RB_JS_STATE_STREAM) > 0
              : state_bytes(stream, RB_JS_STATE_OUTLINE) > 8) {
-        rb_js_recover_queue_note(stream->account->js, stream->group.options.id, RB_JS_STATE_OUTLINE,
-                                 0, made ? rb_out_slice(outline) : NONE);
+        rb_js_states_queue(stream->account->js, stream->group.options.id, RB_JS_STATE_OUTLINE, 0,
+                           made ? rb_out_slice(outline) : NONE);
     }
 }
 

@@ -1,6 +1,6 @@
 /* replace.c - a stream that follows takes another store: with the state that another replica had at some index, or
  * with its own. */
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle_inside.h"
 #include "ringbus/check.h"
 #include "ringbus/msgmend.h"
 
@@ -8,36 +8,25 @@
 static struct rb_msgstore *change_store(struct rb_js_stream *stream, struct rb_msgstore *store,
                                         uint64_t store_id)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_removals *const removals = &stream->removals;
     struct rb_msgstore *old = stream->store;
     rb_assert(stream->role == RB_JS_FOLLOWING && !rb_js_group_suspended(&stream->group) &&
-              !inside->checkpointing);
+              !stream->life->checkpointing);
     stream->reads = false; /* they are opened when it has caught up */
     stream->account->js->api.direct_close(stream);
     rb_js_stream_close_consumers(stream, rb_slice_of(NULL, 0));
     rb_js_stream_uncount(stream);
     rb_js_staging_free(stream);
-    inside->gone_count = 0;
-    inside->gone_all = inside->purged = inside->wants_subjects = false;
-    inside->looked = NULL;
-    inside->damaged = false;
+    removals->gone_count = 0;
+    removals->gone_all = removals->purged = removals->wants_subjects = false;
+    removals->looked = NULL;
+    stream->life->damaged = false;
     stream->store = store;
-    inside->store_id = store_id;
+    stream->life->store_id = store_id;
     stream->group.log_bytes = 0;
-    rb_msgstore_give(store, &inside->store_owner, rb_js_removed);
+    rb_msgstore_give(store, &stream->life->store_owner, rb_js_removed);
     rb_msgmend_offer(store, true);
     return old;
-}
-
-/* What commands made beside the tables and the consumers, but the configuration, which is replaced as a whole. */
-static void forget_state(struct rb_js_stream *stream)
-{
-    struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_js *js = stream->account->js;
-    (void)rb_js_remember_id(stream, RB_S(""));
-    rb_free(js->budget, inside->fast_refused.indexes,
-            inside->fast_refused.cap * sizeof(*inside->fast_refused.indexes));
-    inside->fast_refused = (struct rb_js_fast_refused){ 0 };
 }
 
 static enum rb_err loaded(struct rb_js_stream *stream, enum rb_err err)
@@ -58,7 +47,7 @@ enum rb_err rb_js_stream_replace(struct rb_js_stream *stream, struct rb_msgstore
     struct rb_slice blob;
     (void)rb_msgstore_restored(store, &blob);
     *ret_old = change_store(stream, store, store_id);
-    forget_state(stream);
+    rb_js_state_forget_latest(stream);
     return loaded(stream, rb_js_stream_load_end(stream, blob));
 }
 

@@ -8,9 +8,9 @@
  */
 #include <string.h>
 
+#include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/msgmend.h"
 
 static void lead(void *owner, bool leads)
@@ -43,7 +43,7 @@ static void failed(void *owner, const char *why)
 
 static bool withdraw(void *owner)
 {
-    return rb_js_late_withdraw(owner);
+    return rb_js_handover_withdraw(owner);
 }
 
 /* Consumers without acks log their place only once a second. */
@@ -63,7 +63,9 @@ static void leaderless(void *owner, const char *why)
 
 static void received(void *owner, uint32_t bytes, uint64_t backlog_bytes)
 {
-    rb_js_staging_see(owner, bytes, backlog_bytes);
+    if (rb_js_staging_pays(owner, bytes, backlog_bytes)) {
+        rb_js_staging_use(owner);
+    }
 }
 
 static const struct rb_msgstore *store_of(const void *owner)
@@ -71,15 +73,9 @@ static const struct rb_msgstore *store_of(const void *owner)
     return ((const struct rb_js_stream *)owner)->store;
 }
 
-bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
-{
-    struct rb_raft_progress second;
-    return rb_js_group_member(&stream->group, 1, &second);
-}
-
 uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream)
 {
-    struct rb_reader reader = rb_reader_over(stream->inside->replica);
+    struct rb_reader reader = rb_reader_over(stream->group_origin);
     return rb_read_u64(&reader);
 }
 
@@ -92,7 +88,7 @@ void rb_js_stream_look_at_replica(struct rb_js_stream *stream)
 
 bool rb_js_stream_begins_as(const struct rb_js_stream *stream, uint64_t incarnation)
 {
-    struct rb_slice replica = stream->inside->replica;
+    struct rb_slice replica = stream->group_origin;
     struct rb_raft_members first = { 0 };
     bool found = false;
     bool known =
@@ -118,7 +114,7 @@ static uint64_t first_incarnation(const struct rb_js_stream *stream)
 
 enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
 {
-    struct rb_reader reader = rb_reader_over(stream->inside->replica);
+    struct rb_reader reader = rb_reader_over(stream->group_origin);
     struct rb_raft_members first = { 0 };
     struct rb_js_replica_options options = {
         .peers = stream->account->js->peers,
@@ -171,7 +167,7 @@ bool rb_js_stream_set_origin(struct rb_js_stream *stream, struct rb_slice replic
         return false;
     }
     memcpy(copy, replica.ptr, replica.len);
-    stream->inside->replica = rb_slice_of(copy, replica.len);
+    stream->group_origin = rb_slice_of(copy, replica.len);
     stream->replicated = true;
     rb_js_stream_be_durable(stream);
     return true;
@@ -190,7 +186,7 @@ static struct rb_js_stream *make(struct rb_js_account *account,
         return NULL;
     }
     if (replica->number != 0 && replica->incarnation != account->js->incarnation) {
-        stream->inside->first_incarnation = replica->incarnation;
+        stream->life->first_incarnation = replica->incarnation;
     }
     if (replica->number == 0 || rb_js_stream_set_origin(stream, rb_slice_of(bytes, len))) {
         return stream;
@@ -218,11 +214,6 @@ void rb_js_stream_create_replica(struct rb_js_account *account,
         return;
     }
     change->next = NULL;
-    stream->inside->waiting = change;
+    stream->life->waiting = change;
     rb_js_stream_step(stream);
-}
-
-enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream)
-{
-    return rb_js_replica_release(&stream->group);
 }

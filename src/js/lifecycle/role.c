@@ -12,15 +12,15 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
+#include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 #include "js/stream/metadata.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 static void end_walk(struct rb_js_stream *stream)
 {
-    if (stream->inside->changing != NULL) {
-        stream->inside->changing = NULL;
+    if (stream->life->changing != NULL) {
+        stream->life->changing = NULL;
         rb_js_group_pause(&stream->group, false);
     }
 }
@@ -28,7 +28,7 @@ static void end_walk(struct rb_js_stream *stream)
 /* Opens or shuts consumers from `changing` on. True: that was the last. */
 static bool change_some(struct rb_js_stream *stream, uint32_t steps)
 {
-    struct rb_list **next = &stream->inside->changing;
+    struct rb_list **next = &stream->life->changing;
     for (;;) {
         if (stream->uncounted != NULL && rb_js_stream_leads(stream)) {
             if (!rb_js_consumer_count(stream->uncounted, &steps)) {
@@ -66,9 +66,8 @@ static void shut_all(struct rb_js_stream *stream)
 
 static bool change_consumers(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_js_stream_inside *inside =
-        RB_CONTAINER(chore, struct rb_js_stream_inside, role_chore);
-    struct rb_js_stream *stream = inside->stream;
+    struct rb_js_life *const life = RB_CONTAINER(chore, struct rb_js_life, role_chore);
+    struct rb_js_stream *stream = life->stream;
     if (stream->phase != RB_JS_STREAM_SERVING || stream->account->js->closing) {
         if (stream->phase == RB_JS_STREAM_SERVING && !rb_js_stream_leads(stream)) {
             shut_all(stream); /* a home that closes still applies the next leader's commands */
@@ -76,13 +75,13 @@ static bool change_consumers(struct rb_chore *chore, uint32_t steps)
         end_walk(stream);
         return false;
     }
-    if (inside->changing == NULL) {
+    if (life->changing == NULL) {
         if (rb_js_group_blocked(&stream->group)) {
             return true; /* once the command, or the checkpoint, is done */
         }
         rb_js_group_pause(&stream->group, true);
         rb_js_consumers_sort(stream); /* a request that lists them would sort them between slices */
-        inside->changing = stream->consumers.next;
+        life->changing = stream->consumers.next;
     }
     if (!change_some(stream, steps)) {
         return true;
@@ -95,14 +94,14 @@ static bool change_consumers(struct rb_chore *chore, uint32_t steps)
 /* Changes the consumers as the role demands, the first slice at once. */
 static void change(struct rb_js_stream *stream, uint32_t steps)
 {
-    if (change_consumers(&stream->inside->role_chore, steps)) {
-        rb_chores_add(&stream->account->js->core->chores, &stream->inside->role_chore);
+    if (change_consumers(&stream->life->role_chore, steps)) {
+        rb_chores_add(&stream->account->js->core->chores, &stream->life->role_chore);
     }
 }
 
 void rb_js_role_init(struct rb_js_stream *stream)
 {
-    rb_chore_init(&stream->inside->role_chore, "changing the role of a stream", change_consumers);
+    rb_chore_init(&stream->life->role_chore, "changing the role of a stream", change_consumers);
 }
 
 static void warn_of_metadata(const struct rb_js_stream *stream)
@@ -114,8 +113,38 @@ static void warn_of_metadata(const struct rb_js_stream *stream)
     }
 }
 
+bool rb_js_stream_subscribe(struct rb_js_stream *stream)
+{
+    if (rb_js_stream_listen(stream) != RB_OK ||
+        stream->account->js->api.direct_open(stream) != RB_OK ||
+        rb_js_sources_configure(stream) != RB_OK) {
+        rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
+        return false;
+    }
+    return true;
+}
+
+void rb_js_stream_stop_reads(struct rb_js_stream *stream)
+{
+    if (stream->reads) {
+        stream->reads = false;
+        stream->account->js->api.direct_close(stream);
+    }
+}
+
+void rb_js_stream_stop_serving(struct rb_js_stream *stream)
+{
+    rb_js_leader_stop(stream);
+    rb_js_stream_stop_reads(stream);
+    rb_js_sources_stop(stream);
+}
+
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
+    if (rb_js_leader_acquire(stream) != RB_OK) {
+        rb_js_stream_go_offline(stream, "memory was refused for its leader");
+        return;
+    }
     stream->role = RB_JS_LEADING;
     rb_js_stream_count_led(stream);
     stream->deaf = false;
@@ -124,12 +153,11 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
     if (stream->account->hidden) {
         return; /* its commands come from the meta group alone */
     }
-    rb_js_epoch_lead(stream);
     if (!rb_js_stream_subscribe(stream)) {
         return;
     }
     warn_of_metadata(stream);
-    rb_js_late_lead(stream);
+    rb_js_handover_lead(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);
     change(stream, steps);
@@ -139,13 +167,14 @@ void rb_js_stream_opened(struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     stream->phase = RB_JS_STREAM_SERVING;
-    stream->unconfirmed = (js->start != NULL || stream->inside->imported) && js->meta != NULL &&
+    stream->life->step = RB_JS_LIFE_LIVES;
+    stream->unconfirmed = (js->start != NULL || stream->life->imported) && js->meta != NULL &&
                           !stream->account->hidden;
     js->api.tell_state(stream->account, stream->name);
     rb_js_stream_settle(stream);
     if (stream->replicated) {
         stream->role = RB_JS_FOLLOWING;
-        if (stream->inside->replica.len > 0 && rb_js_stream_open_replica(stream) != RB_OK) {
+        if (stream->group_origin.len > 0 && rb_js_stream_open_replica(stream) != RB_OK) {
             rb_js_stream_go_offline(stream, "memory was refused for its group");
         }
     } else if (stream->unconfirmed) {
@@ -160,12 +189,13 @@ void rb_js_stream_lead(struct rb_js_stream *stream)
     if (stream->phase != RB_JS_STREAM_SERVING || stream->role != RB_JS_FOLLOWING) {
         return;
     }
-    if (stream->inside->changing != NULL) { /* it lost the lead just before */
-        rb_chore_cancel(&stream->inside->role_chore);
+    if (stream->life->changing != NULL) { /* it lost the lead just before */
+        rb_chore_cancel(&stream->life->role_chore);
         shut_all(stream);
         end_walk(stream);
     }
     lead(stream, stream->account->js->core->chores.slice_steps);
+    rb_js_check_stream(stream);
 }
 
 void rb_js_stream_confirm(struct rb_js_stream *stream)
@@ -181,22 +211,17 @@ void rb_js_stream_confirm(struct rb_js_stream *stream)
 
 void rb_js_stream_follow(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
     if (stream->role != RB_JS_LEADING) {
         return;
     }
     stream->role = RB_JS_FOLLOWING;
     rb_js_stream_count_led(stream);
     stream->led_until_ns = stream->account->js->now_ns;
-    inside->led_index = rb_js_group_newest(&stream->group);
-    rb_js_late_begin(stream);
-    rb_js_stream_unlisten(stream);
-    rb_js_sources_stop(stream);
-    rb_js_schedules_stop(stream);
-    rb_js_batches_drop(stream);
-    rb_wheel_disarm(&stream->account->js->wheel, &inside->alarm.timer);
-    inside->restoring = inside->ends_restore = false;
-    rb_chore_cancel(&inside->role_chore);
+    stream->led_index = rb_js_group_newest(&stream->group);
+    rb_js_handover_begin(stream);
+    rb_js_stream_stop_serving(stream);
+    rb_js_leader_release(stream);
+    rb_chore_cancel(&stream->life->role_chore);
     end_walk(stream);
     if (rb_js_group_blocked(&stream->group)) {
         shut_all(stream); /* or a command of the next leader could come first */
@@ -204,20 +229,24 @@ void rb_js_stream_follow(struct rb_js_stream *stream)
         change(stream, stream->account->js->core->chores.slice_steps);
     }
     rb_js_group_yield(&stream->group, RB_ERR_CANCELED);
+    rb_js_check_stream(stream);
 }
 
 void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears)
 {
-    if (stream->deaf == hears && stream->inside->changing == NULL) {
+    if (stream->deaf == hears && stream->life->changing == NULL) {
         stream->deaf = !hears;
-        rb_chore_cancel(&stream->inside->role_chore);
+        rb_chore_cancel(&stream->life->role_chore);
         change(stream, stream->account->js->core->chores.slice_steps);
     }
 }
 
-void rb_js_stream_log_all(struct rb_js_stream *stream)
+void rb_js_stream_restoring(struct rb_js_stream *stream, bool restoring)
 {
-    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
-        rb_js_consumer_log_all(consumer);
+    if (rb_js_stream_leads(stream)) {
+        rb_js_leader_restoring(stream, restoring);
+        if (!restoring) {
+            rb_js_sources_resume(stream);
+        }
     }
 }

@@ -5,7 +5,7 @@
  *
  * The copy's files go with a crash, like the stream itself, until grow.c has written the stream's record. */
 #include "base/steps.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle_inside.h"
 
 /* Per turn, about a millisecond. */
 #define COPIES_MAX 2048u
@@ -21,7 +21,7 @@ struct rb_js_spill {
 static void removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject)
 {
     const struct rb_js_stream *stream = ((struct rb_js_store_owner *)owner)->stream;
-    struct rb_js_spill *spill = stream == NULL ? NULL : stream->inside->spill;
+    struct rb_js_spill *spill = stream == NULL ? NULL : stream->life->spill;
     if (spill != NULL && seq <= spill->copied_seq) {
         rb_js_put_number(&spill->removed, seq);
     }
@@ -30,9 +30,9 @@ static void removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice s
 
 void rb_js_spill_end(struct rb_js_stream *stream)
 {
-    struct rb_js_spill *spill = stream->inside->spill;
+    struct rb_js_spill *spill = stream->life->spill;
     if (spill != NULL) {
-        stream->inside->spill = NULL;
+        stream->life->spill = NULL;
         rb_js_scratch_close(&spill->copy);
         rb_out_deinit(&spill->removed);
         rb_free(stream->account->js->budget, spill, sizeof(*spill));
@@ -42,7 +42,7 @@ void rb_js_spill_end(struct rb_js_stream *stream)
 /* A purge tells of no single message, but moves the first sequence. */
 static void lose_removed(const struct rb_js_stream *stream, uint64_t first_seq)
 {
-    struct rb_js_spill *spill = stream->inside->spill;
+    struct rb_js_spill *spill = stream->life->spill;
     struct rb_reader reader = rb_reader_over(rb_out_slice(&spill->removed));
     (void)rb_msgstore_purge_below(spill->copy.store, first_seq);
     while (reader.at != reader.end) {
@@ -55,7 +55,7 @@ static void lose_removed(const struct rb_js_stream *stream, uint64_t first_seq)
 /* RB_OK: the copy has just what the stream has. Slices are larger than what the stream takes in a turn. */
 static enum rb_err copy_some(const struct rb_js_stream *stream)
 {
-    struct rb_js_spill *spill = stream->inside->spill;
+    struct rb_js_spill *spill = stream->life->spill;
     struct rb_msgstore_state state, copy;
     uint64_t bytes = 0;
     rb_msgstore_state(stream->store, &state);
@@ -96,7 +96,7 @@ static bool drain(struct rb_js_stream *stream)
     }
     stream->replicated = true;
     rb_js_stream_log_all(stream);
-    rb_js_grow_log_consumers(stream);
+    rb_js_consumers_log_more(stream);
     for (uint32_t i = 0;
          i < DRAINS_MAX && group->pending_count > 0 && !rb_js_group_suspended(group); i++) {
         (void)rb_js_group_turn(group);
@@ -108,7 +108,7 @@ static bool drain(struct rb_js_stream *stream)
 static enum rb_err take_copy(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_scratch *copy = &stream->inside->spill->copy;
+    struct rb_js_scratch *copy = &stream->life->spill->copy;
     struct rb_msgstore *store = copy->store, *old;
     struct rb_out consumers;
     uint64_t id = copy->group;
@@ -134,14 +134,14 @@ static enum rb_err take_copy(struct rb_js_stream *stream)
 enum rb_err rb_js_spill_step(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_spill *spill = stream->inside->spill;
+    struct rb_js_spill *spill = stream->life->spill;
     if (spill == NULL) {
-        spill = stream->inside->spill = rb_alloc(js->budget, sizeof(*spill));
+        spill = stream->life->spill = rb_alloc(js->budget, sizeof(*spill));
         if (spill == NULL) {
             return RB_ERR_MEMORY;
         }
         rb_out_init(&spill->removed, js->budget);
-        rb_msgstore_give(stream->store, &stream->inside->store_owner, removed);
+        rb_msgstore_give(stream->store, &stream->life->store_owner, removed);
     }
     if (!rb_js_scratch_open(js, &spill->copy)) {
         return spill->copy.err != RB_OK ? spill->copy.err : RB_ERR_BUSY;

@@ -12,7 +12,7 @@
  *    through the log these take ten times as long.
  */
 #include "js/group/stage.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle_inside.h"
 
 #define MESSAGE_BYTES (32u << 10)
 #define BACKLOG_BYTES (2u << 20)
@@ -45,32 +45,32 @@ void rb_js_staging_init(struct rb_js *js)
 static struct rb_js_staging *staging_of(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_stream_inside *inside = stream->inside;
-    if (inside->staging != NULL) {
-        return inside->staging;
+    struct rb_js_life *const life = stream->life;
+    if (life->staging != NULL) {
+        return life->staging;
     }
     struct rb_js_staging *staging = rb_alloc(js->budget, sizeof(*staging));
     if (staging != NULL) {
         const struct rb_js_stage_bounds *from = &js->stage_from[stream->replicated];
         staging->stream = stream;
         staging->stage = (struct rb_js_stage){ .store = stream->store,
-                                               .clock_ns = &inside->clock_ns,
+                                               .clock_ns = &stream->clock_ns,
                                                .sent = &js->stats.staged,
                                                .message_bytes = from->message_bytes,
                                                .backlog_bytes = from->backlog_bytes };
         rb_list_append(&js->stagings, &staging->link);
     }
-    inside->staging = staging;
+    life->staging = staging;
     return staging;
 }
 
 void rb_js_staging_free(struct rb_js_stream *stream)
 {
-    struct rb_js_staging *staging = stream->inside->staging;
+    struct rb_js_staging *staging = stream->life->staging;
     if (staging != NULL) {
         rb_list_remove(&staging->link);
         rb_free(stream->account->js->budget, staging, sizeof(*staging));
-        stream->inside->staging = NULL;
+        stream->life->staging = NULL;
         stream->group.stage = NULL;
     }
 }
@@ -85,7 +85,7 @@ static void want(struct rb_js_staging *staging, bool wanted)
 
 void rb_js_staging_step(struct rb_js_stream *stream)
 {
-    const struct rb_js_staging *staging = stream->inside->staging;
+    struct rb_js_staging *const staging = stream->life->staging;
     if (staging == NULL || stream->phase != RB_JS_STREAM_SERVING || stream->store == NULL) {
         return;
     }
@@ -95,6 +95,11 @@ void rb_js_staging_step(struct rb_js_stream *stream)
         bool keeps_all = rb_msgstore_durable_index(store) == 0 && stream->group.applied > 0;
         if (!rb_msgstage_ready(store) || keeps_all) {
             rb_js_checkpoint_unless_failed(stream);
+        }
+        struct rb_wal_group_info info;
+        if (rb_wal_group(stream->account->js->log, stream->group.options.id, &info) &&
+            info.base > 0) {
+            stream->group.stage = &staging->stage;
         }
     } else if (rb_msgstage_busy(store) || rb_js_staging_keeps(stream)) {
         return;
@@ -112,10 +117,10 @@ static bool may_stage(const struct rb_js_stream *stream)
     const struct rb_js_stream_config *config = stream->config;
     bool may_name_places = stream->replicated
                                ? group->replica != NULL && stream->account->js->homes->raised
-                               : stream->inside->replica.len == 0;
+                               : stream->group_origin.len == 0;
     return group->options.log != NULL && !group->options.lazy && !rb_js_group_stopped(group) &&
            may_name_places && !stream->in_memory && !stream->account->hidden &&
-           stream->inside->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
+           stream->life->growth == NULL && config->compression != RB_JS_COMPRESSION_S2 &&
            !config->allow_msg_counter && !config->allow_msg_schedules;
 }
 
@@ -125,7 +130,6 @@ void rb_js_staging_use(struct rb_js_stream *stream)
     struct rb_js_group *group = &stream->group;
     bool applies = group->current != NULL; /* no time for a checkpoint */
     struct rb_js_staging *staging = !applies && may_stage(stream) ? staging_of(stream) : NULL;
-    struct rb_wal_group_info info;
     if (staging == NULL) {
         return;
     }
@@ -135,16 +139,13 @@ void rb_js_staging_use(struct rb_js_stream *stream)
     }
     want(staging, true);
     rb_js_staging_step(stream);
-    if (rb_wal_group(js->log, group->options.id, &info) && info.base > 0) { /* invariant 2 */
-        group->stage = &staging->stage;
-    }
 }
 
 /* Invariant 3. */
 bool rb_js_staging_holds(const struct rb_js_stream *stream)
 {
-    const struct rb_js_staging *staging = stream->inside->staging;
-    return staging != NULL && staging->wanted && stream->inside->checkpointing &&
+    const struct rb_js_staging *staging = stream->life->staging;
+    return staging != NULL && staging->wanted && stream->life->checkpointing &&
            (stream->group.stage == NULL || !rb_msgstage_ready(stream->store)) &&
            stream->account->js->now_ns - staging->wanted_ns < HOLD_NS;
 }
@@ -152,7 +153,7 @@ bool rb_js_staging_holds(const struct rb_js_stream *stream)
 bool rb_js_staging_end(struct rb_js_stream *stream)
 {
     if (stream->store == NULL ||
-        !(stream->inside->staging != NULL || rb_msgstage_flagged(stream->store))) {
+        !(stream->life->staging != NULL || rb_msgstage_flagged(stream->store))) {
         return true;
     }
     struct rb_js_staging *staging = staging_of(stream);
@@ -161,7 +162,7 @@ bool rb_js_staging_end(struct rb_js_stream *stream)
     }
     want(staging, false);
     rb_js_staging_step(stream);
-    return stream->inside->staging == NULL;
+    return stream->life->staging == NULL;
 }
 
 void rb_js_stagings_timer(struct rb_js *js)

@@ -12,7 +12,7 @@
  */
 #include "js/tidy.h"
 
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle_inside.h"
 #include "ringbus/msgtidy.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -90,7 +90,7 @@ static void begin_round(struct rb_js *js, uint64_t stored_bytes)
 
 static struct rb_js_stream *stream_of(struct rb_js_tidied *tidied)
 {
-    return RB_CONTAINER(tidied, struct rb_js_stream_inside, tidied)->stream;
+    return RB_CONTAINER(tidied, struct rb_js_life, tidied)->stream;
 }
 
 static bool has_files(const struct rb_js_stream *stream)
@@ -101,13 +101,13 @@ static bool has_files(const struct rb_js_stream *stream)
 
 static uint64_t count_lists(const struct rb_js_stream *stream)
 {
-    return (uint64_t)stream->inside->dedup.map.count + stream->inside->expiry.heap.len;
+    return (uint64_t)stream->state->dedup.map.count + stream->state->expiry.heap.len;
 }
 
 /* Checkpoints keep message ids and lifetimes that have ended since. */
 static uint64_t list_waste(const struct rb_js_stream *stream)
 {
-    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    struct rb_js_tidied *const tidied = &stream->life->tidied;
     const uint64_t count = count_lists(stream);
     tidied->list_count = count > tidied->list_count ? count : tidied->list_count;
     return tidied->list_count > 2 * count ? 2 * LIST_ITEM_BYTES * (tidied->list_count - count) : 0;
@@ -117,7 +117,7 @@ static uint64_t list_waste(const struct rb_js_stream *stream)
 static uint64_t waste_of(const struct rb_js_stream *stream, uint64_t *ret_moved_bytes)
 {
     const struct rb_js *const js = stream->account->js;
-    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    struct rb_js_tidied *const tidied = &stream->life->tidied;
     const uint64_t bytes = rb_msgtidy_waste(stream->store, ret_moved_bytes) + list_waste(stream);
     tidied->attempts = bytes == tidied->waste_bytes ? tidied->attempts : 0;
     tidied->waste_bytes = bytes;
@@ -152,12 +152,12 @@ static bool look_at(struct rb_js_stream *stream)
     const bool holds_log = js->tidy.log_due && rb_js_checkpoint_trim(stream);
     const uint64_t log_bytes = holds_log ? js->tidy.log_gain_bytes : 0;
     if (waste_bytes > 0 && pay(stream, waste_bytes + log_bytes, moved_bytes)) {
-        stream->inside->tidied.attempts++;
+        stream->life->tidied.attempts++;
         rb_msgtidy_begin(stream->store);
     } else if (!holds_log || !pay(stream, log_bytes, 0)) {
         return false;
     }
-    stream->inside->tidied.until_ns = js->now_ns + WAIT_NS;
+    stream->life->tidied.until_ns = js->now_ns + WAIT_NS;
     return true;
 }
 
@@ -165,11 +165,11 @@ static bool look_at(struct rb_js_stream *stream)
 static bool work_on(struct rb_js_stream *stream)
 {
     const struct rb_js *const js = stream->account->js;
-    struct rb_js_tidied *const tidied = &stream->inside->tidied;
+    struct rb_js_tidied *const tidied = &stream->life->tidied;
     if (!has_files(stream)) {
         return false;
     }
-    if (tidied->until_ns != 0 && !stream->inside->checkpointing &&
+    if (tidied->until_ns != 0 && !stream->life->checkpointing &&
         (!rb_msgtidy_works(stream->store) || js->now_ns >= tidied->until_ns)) {
         tidied->until_ns = 0;
         if (rb_js_checkpoint_twice(stream)) {
@@ -178,7 +178,7 @@ static bool work_on(struct rb_js_stream *stream)
             tidied->attempts = 0;
         }
     }
-    return tidied->until_ns != 0 || stream->inside->checkpointing;
+    return tidied->until_ns != 0 || stream->life->checkpointing;
 }
 
 static void move_to(struct rb_list *list, struct rb_js_tidied *tidied)

@@ -11,12 +11,12 @@
  * 4. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"
 #include "js/replica/peers.h"
-#include "js/stream/stream_inside.h"
 
 #define LOOKED_MAX 1000u
 #define ARENA_BYTES 4096

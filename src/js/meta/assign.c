@@ -18,6 +18,7 @@
 
 #include <stdio.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/meta/place.h"

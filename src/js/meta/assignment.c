@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/steps.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/claims.h"
 #include "js/stream/stream.h"
@@ -153,6 +154,9 @@ static struct rb_js_assignment *make(struct rb_js_account *account,
     rb_list_init(&assignment->untold);
     rb_list_init(&assignment->drop);
     rb_list_init(&assignment->round);
+    if (account->assignment_map.equal == NULL) {
+        rb_map_init(&account->assignment_map, account->js->budget, 0, same_name, hash_name);
+    }
     if (rb_map_insert(&account->assignment_map, hash_name(assignment), assignment) != RB_OK) {
         rb_free(js->budget, assignment, sizeof(*assignment));
         return NULL;
@@ -218,12 +222,6 @@ void rb_js_assignment_free(struct rb_js_assignment *assignment)
     rb_account_release(account->account);
     rb_arena_destroy(assignment->arena);
     rb_free(account->js->budget, assignment, sizeof(*assignment));
-}
-
-void rb_js_assignments_init(struct rb_js_account *account)
-{
-    rb_list_init(&account->assignments);
-    rb_map_init(&account->assignment_map, account->js->budget, 0, same_name, hash_name);
 }
 
 void rb_js_assignments_free(struct rb_js_account *account)

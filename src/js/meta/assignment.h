@@ -68,7 +68,7 @@ struct rb_js_meta_record {
         *origin; /* until the members have everything; NULL: nothing to cancel */
     struct rb_js_assignment_rescue *rescue; /* the last one; NULL: there was none */
     struct rb_slice preferred;              /* server that leads a new stream first; empty: any */
-    /** Of a stream with one replica in memory: what comes back with it (stream/kept.c). */
+    /** Of a stream with one replica in memory: what comes back with it (consumer/consumer_meta_copy.c). */
     struct rb_slice consumers;
     /** Several replicas have caught up. From then on a copy that is in no raft group is outdated. */
     bool shared;
@@ -152,8 +152,6 @@ RB_MUST_CHECK enum rb_err rb_js_assignment_set(struct rb_js_account *account,
                                                uint64_t version,
                                                struct rb_js_assignment **ret_assignment);
 void rb_js_assignment_free(struct rb_js_assignment *assignment);
-/* Of an account: there are none yet; frees all. */
-void rb_js_assignments_init(struct rb_js_account *account);
 void rb_js_assignments_free(struct rb_js_account *account);
 /** Finds a stream of the cluster by name, deleted ones included; NULL: there is none. */
 struct rb_js_assignment *rb_js_assignment_any(const struct rb_js_account *account,

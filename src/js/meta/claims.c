@@ -9,6 +9,7 @@
 
 #include "base/steps.h"
 #include "base/subject_set.h"
+#include "js/stream/rules.h"
 #include "js/stream/stream.h"
 #include "js/stream/tiers.h"
 

@@ -8,9 +8,9 @@
  *    its own holds nothing (found.c). Other clusters that meet stay apart. */
 #include <stdio.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 #define PERIOD_NS UINT64_C(1000000000)
@@ -215,7 +215,7 @@ static bool find_in_stream(struct rb_js_meta *meta)
     if (stream == NULL) {
         return hidden != NULL && rb_js_stream_any(hidden, RB_S(RB_JS_META_STREAM)) != NULL;
     }
-    struct rb_reader reader = rb_reader_over(stream->inside->replica);
+    struct rb_reader reader = rb_reader_over(stream->group_origin);
     struct rb_raft_members founders = { .count = 0 };
     uint64_t cluster = rb_read_u64(&reader);
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));

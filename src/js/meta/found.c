@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 

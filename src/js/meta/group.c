@@ -22,11 +22,12 @@
  *    ones. The note's key is the sum of both numbers. */
 #include <stdlib.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 #include "js/state/publish.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 #include "ringbus/check.h"
 
 #define POSTED_MAX 64u /* records per turn */
@@ -279,8 +280,8 @@ static void note_renewal(struct rb_js_meta *meta, const struct rb_js_stream *str
     }
     js->homes->forgot_through = meta->group.posted;
     if ((status.leads || has_all(meta, status.term, meta->group.posted)) &&
-        rb_js_recover_put_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_RENEWED,
-                               incarnation + meta->group.posted, RB_S("r")) == RB_OK) {
+        rb_js_states_put(js, RB_JS_HOME_GROUP, RB_JS_STATE_RENEWED,
+                         incarnation + meta->group.posted, RB_S("r")) == RB_OK) {
         meta->group.noted_as = incarnation;
     }
 }

@@ -4,7 +4,7 @@
 #include "js/group/group.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 #include "ringbus/check.h"
 
 #define VERSION 1u

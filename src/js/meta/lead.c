@@ -9,6 +9,8 @@
  *
  * A member is removed when all that are to stay have everything that was committed when the last of
  * them had joined. So what was acknowledged by then is on each of them. */
+#include "js/consumer/consumer.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/replica.h"
@@ -112,11 +114,11 @@ static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *str
     if (doc->config.storage != RB_JS_MEMORY || doc->members.count != 1 || duty->js->meta == NULL) {
         return RB_JS_DUTY_DONE;
     }
-    if (!rb_js_kept_restore(stream, doc->consumers)) {
+    if (!rb_js_meta_copy_restore(stream, doc->consumers)) {
         return MS_NS;
     }
     rb_out_init(&now, duty->js->budget);
-    rb_js_kept_write(stream, &now);
+    rb_js_meta_copy_write(stream, &now);
     bool kept = !now.failed && rb_slice_equal(rb_out_slice(&now), doc->consumers);
     if (!kept && !now.failed) {
         rb_js_report_consumers(duty->assignment, rb_out_slice(&now));
@@ -163,7 +165,7 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
     if (rb_js_has_one_replica(doc)) {
         return keep_consumers(duty, stream);
     }
-    if (!rb_js_kept_restore(stream, doc->consumers)) {
+    if (!rb_js_meta_copy_restore(stream, doc->consumers)) {
         return MS_NS;
     }
     rb_js_stream_replicate(stream, rb_js_duty_number(duty->assignment),

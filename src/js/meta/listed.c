@@ -9,9 +9,10 @@
  *    tells the same, if the meta group has given it out.
  * 3. A rescue may lose records, and gives the cluster another number: earlier notes prove nothing.
  * 4. Neither does a record that is missing while some cannot be read here. */
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 
 enum note { NOTE_NONE, NOTE_OF_FORMER, NOTE_OF_THIS };
 
@@ -43,11 +44,11 @@ void rb_js_listed_note(const struct rb_js_assignment *assignment)
     /* A stream in memory is in the log only after it has grown. */
     if (has_cluster(js->meta) && assignment->version != 0 && stream != NULL &&
         stream->created_ns == assignment->doc->created && stream->phase == RB_JS_STREAM_SERVING &&
-        stream->group.options.log != NULL && stream->inside->growth == NULL &&
+        stream->group.options.log != NULL && stream->life->growth == NULL &&
         rb_wal_group(js->log, stream->group.options.id, &info) &&
         note_of(js->meta, stream) != NOTE_OF_THIS) {
-        rb_js_recover_queue_note(js, stream->group.options.id, RB_JS_STATE_LISTED,
-                                 js->meta->identity.cluster, RB_S("l"));
+        rb_js_states_queue(js, stream->group.options.id, RB_JS_STATE_LISTED,
+                           js->meta->identity.cluster, RB_S("l"));
     }
 }
 

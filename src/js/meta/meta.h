@@ -292,3 +292,6 @@ RB_MUST_CHECK enum rb_err rb_js_meta_rescue_stream(struct rb_js_account *account
                                                    const struct rb_js_meta_record *doc,
                                                    const uint64_t *lost, uint32_t lost_count,
                                                    struct rb_js_proposal *proposal);
+
+/** Subject of the records about servers; of a stream's none begins so. */
+#define RB_JS_SERVER_SUBJECT "%."

@@ -383,8 +383,6 @@ struct rb_js_meta_members {
     uint64_t move_to, move_ns; /* the lead goes there; tried until then */
     bool told_full;
 };
-/** Subject of the records about servers; of a stream's none begins so. */
-#define RB_JS_SERVER_SUBJECT "%."
 
 /** Proposes such a record, from any home of the server that leads in `term`. False: no memory. */
 RB_MUST_CHECK bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,

@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "js/meta/meta_inside.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 
 #define NAME_BYTES_MAX 256u
 
@@ -109,8 +109,8 @@ void rb_js_name_record(struct rb_js_meta *meta)
 {
     struct rb_js *js = meta->js;
     if (meta->identity.cluster != 0 && recorded_number(js) == 0) {
-        rb_js_recover_queue_note(js, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, js->node,
-                                 rb_js_feed_options(meta->feed)->server_name);
+        rb_js_states_queue(js, RB_JS_HOME_GROUP, RB_JS_STATE_NAME, js->node,
+                           rb_js_feed_options(meta->feed)->server_name);
     }
 }
 

@@ -6,7 +6,6 @@
  * 3. A report has the sums, and then the parts of all tiers but the first, which older releases neither send nor read.
  * 4. A report that is not repeated expires: the streams of a server that is away may have been deleted meanwhile. */
 #include "js/meta/meta_inside.h"
-#include "js/stream/stream_inside.h"
 
 #define LOOK_NS UINT64_C(250000000)
 #define REPEAT_NS UINT64_C(1000000000)
@@ -95,7 +94,7 @@ static void sum_streams(const struct rb_js_account *account, const uint64_t *nod
     struct rb_raft_progress member;
     for (const struct rb_list *at = account->streams.next; at != &account->streams; at = at->next) {
         const struct rb_js_stream *stream = RB_CONTAINER(at, const struct rb_js_stream, link);
-        int64_t bytes = stream->inside == NULL ? 0 : (int64_t)stream->inside->counted_bytes;
+        int64_t bytes = (int64_t)stream->usage.bytes;
         for (uint32_t i = 0; bytes > 0 && i < count; i++) {
             if (!rb_js_group_find(&stream->group, nodes[i], &member)) {
                 sums[i].of[stream->tier][stream->config->storage == RB_JS_MEMORY] += bytes;

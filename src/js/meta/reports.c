@@ -10,9 +10,9 @@
  * 1. The first two say which record they are about, and are repeated until another one came. So they may be lost.
  * 2. A server is in `dropping` from the record that takes its replica away until it has reported. A deleted
  *    stream is forgotten when nobody is left there. */
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
-#include "js/stream/stream_inside.h"
 
 #define ARENA_BYTES 1024
 #define REPORTS_MAX 256u /* per second */
@@ -113,7 +113,7 @@ static bool has_to_drop(const struct rb_js_assignment *assignment, struct rb_sli
     }
     const struct rb_list *dropped = &account->js->dropped;
     for (const struct rb_list *at = dropped->next; at != dropped; at = at->next) {
-        stream = RB_CONTAINER(at, struct rb_js_stream_inside, drop_link)->stream;
+        stream = RB_CONTAINER(at, struct rb_js_life, drop_link)->stream;
         if (stream->account == account &&
             rb_slice_equal(stream->name, assignment->doc->config.name)) {
             return true;

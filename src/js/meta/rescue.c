@@ -17,6 +17,7 @@
  * A stream's group is rescued by a record (control/validate_rescue.c); its lost servers are set aside in the same way. */
 #include <stdio.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 
 #define SECOND_NS UINT64_C(1000000000)

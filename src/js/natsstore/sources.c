@@ -15,6 +15,8 @@
 
 #include "js/natsstore/natsstore_inside.h"
 #include "js/source/source.h"
+#include "js/state/places.h"
+#include "js/stream/rules.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 

@@ -1,4 +1,5 @@
 /* remove.c - deletes one message of a stream, for MSG.DELETE and for a restore. */
+#include "js/leader/leader.h"
 #include "js/request/request.h"
 #include "js/state/counter.h"
 

@@ -5,9 +5,10 @@
 
 #include "base/list.h"
 #include "js/js.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/replica/replica.h"
 #include "js/snapshot/snapshots.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 #include "ringbus/msgview.h"
 
 /* A piece is a range of a file, and a frame. */
@@ -227,8 +228,7 @@ struct told {
 struct rb_js_snapshots {
     struct rb_js *js;
     struct rb_list sendings, receivings;
-    struct rb_list
-        damaged; /* struct rb_js_stream_inside.damaged_link; the first one is being repaired */
+    struct rb_list damaged; /* struct rb_js_life.damaged_link; the first one is being repaired */
     struct repair repair;
     struct told told;
     uint64_t send_ns; /* the next piece is read then */

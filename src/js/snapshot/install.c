@@ -22,9 +22,9 @@
 
 static bool is_quiet(const struct rb_js_stream *stream)
 {
-    const struct rb_js_stream_inside *inside = stream->inside;
+    const struct rb_js_life *const life = stream->life;
     return !rb_js_group_blocked(&stream->group) && stream->role == RB_JS_FOLLOWING &&
-           inside->changing == NULL && !inside->checkpointing && !inside->saving.wanted;
+           life->changing == NULL && !rb_js_stream_saves(stream);
 }
 
 static void switch_store(struct rb_js_receiving *receiving)
@@ -39,14 +39,14 @@ static void switch_store(struct rb_js_receiving *receiving)
     receiving->store = NULL;
     receiving->marked = receiving->loads = false;
     enum rb_err err = rb_js_stream_replace(stream, store, receiving->id, &old);
-    rb_js_recover_dropped(js, receiving->id);
+    rb_js_files_unmark(js, receiving->id);
     rb_js_store_leave(js, stream->group.options.id, from, old);
     rb_js_snapshots_damaged(stream); /* texts that only other replicas have */
     if (stream->account->hidden) {
         js->api.rebuild_meta(js);
     }
-    stream->inside->snapshot_ns = js->now_ns;
-    stream->inside->snapshot_repaired = receiving->repaired;
+    stream->life->snapshot_ns = js->now_ns;
+    stream->life->snapshot_repaired = receiving->repaired;
     if (err == RB_OK) {
         rb_log_inf(js->text_log,
                    RB_JS_STREAM_TEXT
@@ -182,7 +182,7 @@ static struct rb_js_seq_range range_to_read(const struct rb_js_receiving *receiv
     const struct rb_js_stream *stream = receiving->stream;
     if (receiving->bytes > READ_FIRST_BYTES &&
         (stream->group.last == 0 || rb_js_receiving_hurries(receiving))) {
-        return stream->inside->snapshot_repaired;
+        return stream->life->snapshot_repaired;
     }
     return (struct rb_js_seq_range){ 1, UINT64_MAX };
 }
@@ -228,7 +228,7 @@ void rb_js_snapshots_opened(struct rb_js *js, struct rb_js_receiving *receiving,
     case RB_MSGSTORE_CLOSED:
         receiving->store = NULL;
         if (receiving->marked) {
-            rb_js_recover_dropped(js, receiving->id);
+            rb_js_files_unmark(js, receiving->id);
             receiving->marked = false;
         }
         break;

@@ -118,8 +118,7 @@ static bool end_step(struct rb_js_receiving *receiving)
         return false;
     }
     if (receiving->marked) {
-        if (receiving->state == RECEIVING_ENDS &&
-            rb_js_recover_remove_files(js, receiving->id) != RB_OK) {
+        if (receiving->state == RECEIVING_ENDS && rb_js_files_remove(js, receiving->id) != RB_OK) {
             return false; /* tried again */
         }
         receiving->marked = false;
@@ -152,7 +151,7 @@ static void send(struct rb_js_receiving *receiving, const struct frame *frame)
 
 bool rb_js_receiving_hurries(const struct rb_js_receiving *receiving)
 {
-    const uint64_t last_ns = receiving->stream->inside->snapshot_ns;
+    const uint64_t last_ns = receiving->stream->life->snapshot_ns;
     return last_ns != 0 && receiving->begun_ns < last_ns + HURRY_NS;
 }
 
@@ -330,16 +329,16 @@ static bool place_step(struct rb_js_receiving *receiving)
     struct rb_js *js = receiving->js;
     enum rb_err err = RB_OK;
     if (receiving->id == 0) {
-        err = rb_js_recover_next_group(js, &receiving->id);
+        err = rb_js_states_next_group(js, &receiving->id);
     }
     if (err == RB_OK && !receiving->marked) {
-        err = rb_js_recover_dropping(js, receiving->id);
+        err = rb_js_files_mark(js, receiving->id);
         receiving->marked = err == RB_OK;
     }
-    if (err != RB_OK || !rb_js_home_settled(js)) {
+    if (err != RB_OK || !rb_js_states_settled(js)) {
         return false;
     }
-    rb_js_stream_directory(receiving->id, receiving->directory);
+    rb_js_store_directory(receiving->id, receiving->directory);
     receiving->state = RECEIVING_MAKES;
     return true;
 }

@@ -26,7 +26,7 @@ static struct rb_js_stream *stream_of(const struct rb_js_snapshots *snapshots)
     const struct rb_list *first = snapshots->damaged.next;
     return first == &snapshots->damaged
                ? NULL
-               : RB_CONTAINER(first, struct rb_js_stream_inside, damaged_link)->stream;
+               : RB_CONTAINER(first, struct rb_js_life, damaged_link)->stream;
 }
 
 static void free_text(struct rb_js *js)
@@ -40,9 +40,9 @@ static void free_text(struct rb_js *js)
 void rb_js_snapshots_damaged(struct rb_js_stream *stream)
 {
     struct rb_js_snapshots *snapshots = stream->account->js->snapshots;
-    if (snapshots != NULL && stream->inside->replica.len > 0 && stream->store != NULL &&
-        rb_list_empty(&stream->inside->damaged_link)) {
-        rb_list_append(&snapshots->damaged, &stream->inside->damaged_link);
+    if (snapshots != NULL && stream->group_origin.len > 0 && stream->store != NULL &&
+        rb_list_empty(&stream->life->damaged_link)) {
+        rb_list_append(&snapshots->damaged, &stream->life->damaged_link);
     }
 }
 
@@ -53,7 +53,7 @@ void rb_js_repair_forget(struct rb_js_stream *stream)
         free_text(js);
         js->snapshots->repair = (struct repair){ 0 };
     }
-    rb_list_remove(&stream->inside->damaged_link);
+    rb_list_remove(&stream->life->damaged_link);
 }
 
 /* ---- the replica that has it ---- */

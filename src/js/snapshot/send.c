@@ -34,7 +34,7 @@ static void free_before(struct sending *sending)
 
 static void forget_point(struct sending *sending)
 {
-    if (sending->stream->inside->saving.viewing) {
+    if (sending->stream->life->saving.viewing) {
         rb_js_saving_stop(sending->stream);
     }
 }

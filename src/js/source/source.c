@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "js/leader/leader.h"
 #include "js/source/source_inside.h"
 #include "ringbus/check.h"
 
@@ -164,7 +165,7 @@ static void ask_when_due(struct rb_js_source *source)
 {
     struct rb_js *js = rb_js_source_js(source);
     source->state = RB_JS_SOURCE_WAITING;
-    if (source->stream->inside->restoring) {
+    if (rb_js_stream_is_restoring(source->stream)) {
         return; /* rb_js_sources_resume() continues */
     }
     if (!rb_js_held_compared(source)) {

@@ -106,7 +106,7 @@ static enum rb_js_comparison read_slice(struct rb_js_source *source)
             return history->differs ? RB_JS_COMPARED_OTHERS : RB_JS_COMPARED_MISSING;
         }
         const enum rb_err err =
-            rb_msgstore_get(store, seq, &source->stream->inside->compared, &message);
+            rb_msgstore_get(store, seq, &source->stream->sources->compared, &message);
         if (err == RB_ERR_BUSY) {
             break;
         }

@@ -19,6 +19,7 @@
  *    proof is needed.
  */
 #include "js/source/source_inside.h"
+#include "js/state/state.h"
 
 #define INDEX_ROUNDING_NS 1000u      /* rb_msgstore_entry.time_ns */
 #define SKEW_NS UINT64_C(2000000000) /* between the clocks of two servers */
@@ -27,7 +28,7 @@ struct rb_js_source_header rb_js_history_place(const struct rb_js_source *source
 {
     struct rb_js_source_header place =
         source->role == RB_JS_MIRROR ? RB_JS_MIRROR_KEY : source->key;
-    rb_js_place_get(&source->stream->inside->places, &place);
+    rb_js_place_get(&source->stream->state->places, &place);
     return place;
 }
 
@@ -145,7 +146,7 @@ bool rb_js_history_accepts(struct rb_js_source *source, uint64_t passed_seq, int
     history->fresh |= history->replaced && history->time_ns == 0;
     history->behind = origin_now_ns != RB_DOC_NO_TIME && !history->approximate &&
                       (uint64_t)origin_now_ns < history->time_ns;
-    const struct rb_js_epochs epochs = rb_js_place_epochs(&source->stream->inside->places, &place);
+    const struct rb_js_epochs epochs = rb_js_place_epochs(&source->stream->state->places, &place);
     const uint64_t asked_seq = history->fork.foreign_seq;
     history->fork = history->replaced ? (struct rb_js_fork){ 0 }
                                       : rb_js_epochs_compare(&epochs, &source->epochs);

@@ -5,7 +5,8 @@
 #pragma once
 
 #include "js/source/source.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/places.h"
+#include "js/stream/rules.h"
 
 #define RB_JS_SOURCE_SUBJECT_MAX 512
 #define RB_JS_SOURCE_TOKEN_BYTES 9
@@ -76,6 +77,16 @@ enum rb_js_source_state {
     RB_JS_SOURCE_PULLING,  /* receives messages */
     RB_JS_SOURCE_STOPPING, /* ignores messages until all proposed commands are applied */
     RB_JS_SOURCE_ENDED,    /* removed from the configuration: the same, then it is freed */
+};
+
+/** The mirror or the sources of a stream that has led with some. */
+struct rb_js_sources {
+    struct rb_js_stream *stream;
+    struct rb_list list;    /* struct rb_js_source, as configured; ended ones after them */
+    struct rb_map map;      /* by configuration, without the ended ones */
+    struct rb_chore making; /* creates the sources of a long list */
+    uint32_t made;          /* sources created so far, in the configuration's order */
+    struct rb_msgstore_wait compared; /* of sources that read the stream; they poll */
 };
 
 struct rb_js_source {

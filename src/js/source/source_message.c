@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "js/leader/leader.h"
 #include "js/source/source_inside.h"
 #include "js/state/publish.h"
 #include "proto/header.h"
@@ -121,8 +122,8 @@ static size_t map_subject(const struct rb_js_source *source, struct rb_slice sub
         }
     }
     size_t len = 0;
-    if (stream->inside->transform != NULL) {
-        len = rb_transform_apply(stream->inside->transform, mapped, rb_env_random(env), out,
+    if (stream->transform != NULL) {
+        len = rb_transform_apply(stream->transform, mapped, rb_env_random(env), out,
                                  RB_MSGSTORE_SUBJECT_MAX);
     }
     if (len == 0 && mapped.len <= RB_MSGSTORE_SUBJECT_MAX) {

@@ -4,6 +4,7 @@
 
 #include "js/doc/short_hash.h"
 #include "js/source/source_inside.h"
+#include "js/state/state.h"
 #include "proto/header.h"
 
 #define ARENA_BYTES 2048
@@ -59,15 +60,6 @@ static void name_consumer(struct rb_js_source *source)
                    source->role == RB_JS_MIRROR ? "JS_MIRROR" : "JS_SRC", hash);
 }
 
-struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, uint32_t n)
-{
-    if (config->subject_transforms.count == 0) {
-        return config->filter_subject;
-    }
-    struct rb_slice src = ((const struct rb_js_transform *)config->subject_transforms.items)[n].src;
-    return src.len == 0 ? RB_S(">") : src;
-}
-
 struct rb_js_source_header rb_js_place_since(const struct rb_js_source_config *config)
 {
     const struct rb_slice filter = rb_js_source_filter(config, 0);
@@ -82,7 +74,7 @@ static void put_start(struct rb_out *out, struct rb_js_source *source)
     const uint64_t from = rb_js_history_start(source);
     const enum rb_js_source_start start = source->history.start;
     const struct rb_js_source_header since = rb_js_place_since(config);
-    const int64_t since_ns = (int64_t)rb_js_place_of(&source->stream->inside->places, &since, NULL);
+    const int64_t since_ns = (int64_t)rb_js_place_of(&source->stream->state->places, &since, NULL);
     const bool resumes = source->expected == 0 && since_ns > 0 && since_ns > config->opt_start_time;
     const uint64_t seq = start == RB_JS_START_FIRST && !resumes ? config->opt_start_seq
                          : start == RB_JS_START_BY_SEQ || start == RB_JS_START_AT_FORK ? from

@@ -4,6 +4,7 @@
 #include "base/steps.h"
 #include "js/doc/short_hash.h"
 #include "js/source/source_inside.h"
+#include "js/state/state.h"
 #include "proto/transform.h"
 #include "ringbus/check.h"
 
@@ -42,24 +43,32 @@ static struct rb_js_source *find(const struct rb_js_stream *stream,
                                  enum rb_js_source_role role)
 {
     struct rb_js_source *source =
-        rb_map_find(&stream->inside->source_map, rb_js_source_config_hash(config), key_of(config));
+        stream->sources == NULL
+            ? NULL
+            : rb_map_find(&stream->sources->map, rb_js_source_config_hash(config), key_of(config));
     return source != NULL && source->role == role ? source : NULL;
 }
 
 static bool go_on_making(struct rb_chore *chore, uint32_t steps);
 
-void rb_js_sources_init(struct rb_js_stream *stream)
+/* False: memory refused. */
+static bool need_set(struct rb_js_stream *stream)
 {
-    rb_chore_init(&stream->inside->making, "making sources", go_on_making);
-    rb_list_init(&stream->inside->sources);
-    rb_map_init(&stream->inside->source_map, stream->account->js->budget, 0, equal_source,
-                hash_source);
+    struct rb_budget *const budget = stream->account->js->budget;
+    if (stream->sources == NULL &&
+        (stream->sources = rb_alloc(budget, sizeof(*stream->sources))) != NULL) {
+        stream->sources->stream = stream;
+        rb_chore_init(&stream->sources->making, "making sources", go_on_making);
+        rb_list_init(&stream->sources->list);
+        rb_map_init(&stream->sources->map, budget, 0, equal_source, hash_source);
+    }
+    return stream->sources != NULL;
 }
 
 void rb_js_source_free(struct rb_js_source *source)
 {
     struct rb_js *js = rb_js_source_js(source);
-    (void)rb_map_remove(&source->stream->inside->source_map, hash_source(source), source);
+    (void)rb_map_remove(&source->stream->sources->map, hash_source(source), source);
     rb_js_source_unlisten(source);
     rb_wheel_disarm(&js->wheel, &source->alarm.timer);
     rb_list_remove(&source->of_account);
@@ -82,7 +91,7 @@ static void end(struct rb_js_source *source, bool drop)
         rb_js_source_give_up(source);
     }
     source->state = RB_JS_SOURCE_ENDED;
-    (void)rb_map_remove(&source->stream->inside->source_map, hash_source(source), source);
+    (void)rb_map_remove(&source->stream->sources->map, hash_source(source), source);
     if (source->applied == source->proposed) {
         rb_js_source_free(source);
     }
@@ -189,9 +198,9 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
     source->config = copy;
     stream->account->ledger->source_homes |= UINT64_C(1) << js->options.home;
     rb_list_append(&stream->account->sources, &source->of_account);
-    rb_list_append(&stream->inside->sources, &source->of_stream);
+    rb_list_append(&stream->sources->list, &source->of_stream);
     if (!compile(source) || !rb_js_source_key(source->config, source->arena, &source->key) ||
-        rb_map_insert(&stream->inside->source_map, hash_source(source), source) != RB_OK) {
+        rb_map_insert(&stream->sources->map, hash_source(source), source) != RB_OK) {
         if (source->transforms == NULL) {
             copy->subject_transforms.count = 0; /* prevents that they are freed */
         }
@@ -218,7 +227,7 @@ static const struct rb_js_source_config *nth(const struct rb_js_stream_config *c
 /* Ends sources that are no longer configured. */
 static enum rb_err end_others(struct rb_js_stream *stream)
 {
-    struct rb_list *all = &stream->inside->sources;
+    struct rb_list *all = &stream->sources->list;
     const struct rb_js_source_config *config;
     enum rb_js_source_role role;
     enum rb_err err = RB_OK;
@@ -248,7 +257,7 @@ static bool make_some(struct rb_js_stream *stream, uint32_t most)
 {
     const struct rb_js_source_config *config;
     enum rb_js_source_role role;
-    uint32_t *at = &stream->inside->sources_made;
+    uint32_t *at = &stream->sources->made;
     for (uint32_t i = 0; i < most && (config = nth(stream->config, *at, &role)) != NULL; i++) {
         rb_steps_take(1);
         if (find(stream, config, role) == NULL && make(stream, config, role) != RB_OK) {
@@ -261,7 +270,7 @@ static bool make_some(struct rb_js_stream *stream, uint32_t most)
 
 static bool go_on_making(struct rb_chore *chore, uint32_t steps)
 {
-    struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_stream_inside, making)->stream;
+    struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_sources, making)->stream;
     enum rb_js_source_role role;
     if (stream->phase == RB_JS_STREAM_DELETING) {
         return false;
@@ -270,35 +279,46 @@ static bool go_on_making(struct rb_chore *chore, uint32_t steps)
         rb_js_stream_go_offline(stream, "memory budget spent: its sources are not pulled");
         return false;
     }
-    return nth(stream->config, stream->inside->sources_made, &role) != NULL;
+    return nth(stream->config, stream->sources->made, &role) != NULL;
 }
 
 enum rb_err rb_js_sources_configure(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
     enum rb_js_source_role role;
-    inside->sources_made = 0;
+    if (stream->sources == NULL && nth(stream->config, 0, &role) == NULL) {
+        return RB_OK;
+    }
+    if (!need_set(stream)) {
+        return RB_ERR_MEMORY;
+    }
+    stream->sources->made = 0;
     enum rb_err err = end_others(stream);
     if (err == RB_OK && !make_some(stream, MADE_AT_ONCE)) {
         err = RB_ERR_MEMORY;
     }
-    if (err == RB_OK && nth(stream->config, inside->sources_made, &role) != NULL) {
-        rb_chores_add(&stream->account->js->core->chores, &inside->making);
+    if (err == RB_OK && nth(stream->config, stream->sources->made, &role) != NULL) {
+        rb_chores_add(&stream->account->js->core->chores, &stream->sources->making);
     }
     return err;
 }
 
 void rb_js_sources_stop(struct rb_js_stream *stream)
 {
-    rb_chore_cancel(&stream->inside->making);
-    RB_LIST_EACH_SAFE (struct rb_js_source, source, &stream->inside->sources, of_stream) {
+    if (stream->sources == NULL) {
+        return;
+    }
+    rb_chore_cancel(&stream->sources->making);
+    RB_LIST_EACH_SAFE (struct rb_js_source, source, &stream->sources->list, of_stream) {
         end(source, false);
     }
 }
 
 bool rb_js_sources_drop(struct rb_js_stream *stream, uint32_t steps)
 {
-    struct rb_list *all = &stream->inside->sources;
+    if (stream->sources == NULL) {
+        return false;
+    }
+    struct rb_list *all = &stream->sources->list;
     for (uint32_t i = 0; i <= steps / DROP_STEPS && !rb_list_empty(all); i++) {
         struct rb_js_source *source = of_stream(all->next);
         rb_steps_take(DROP_STEPS);
@@ -311,17 +331,25 @@ bool rb_js_sources_drop(struct rb_js_stream *stream, uint32_t steps)
 
 void rb_js_sources_free(struct rb_js_stream *stream)
 {
-    struct rb_list *all = &stream->inside->sources;
-    rb_chore_cancel(&stream->inside->making);
+    if (stream->sources == NULL) {
+        return;
+    }
+    struct rb_list *all = &stream->sources->list;
+    rb_chore_cancel(&stream->sources->making);
     while (!rb_list_empty(all)) {
         rb_js_source_free(of_stream(all->next));
     }
-    rb_map_deinit(&stream->inside->source_map);
+    rb_map_deinit(&stream->sources->map);
+    rb_free(stream->account->js->budget, stream->sources, sizeof(*stream->sources));
+    stream->sources = NULL;
 }
 
 void rb_js_sources_resume(struct rb_js_stream *stream)
 {
-    RB_LIST_EACH (struct rb_js_source, source, &stream->inside->sources, of_stream) {
+    if (stream->sources == NULL) {
+        return;
+    }
+    RB_LIST_EACH (struct rb_js_source, source, &stream->sources->list, of_stream) {
         rb_js_source_again(source, 0);
     }
 }
@@ -394,7 +422,7 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
     rb_out_number(out, (int64_t)lag);
     uint64_t seq = role == RB_JS_MIRROR || source == NULL
                        ? 0
-                       : rb_js_place_of(&stream->inside->places, &source->key, NULL);
+                       : rb_js_place_of(&stream->state->places, &source->key, NULL);
     if (seq > 0) {
         rb_out_printf(out, ",\"seq\":%llu", (unsigned long long)seq);
     }

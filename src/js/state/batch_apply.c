@@ -1,7 +1,9 @@
 /* batch_apply.c - applies a batch: checks every message against the stream and the messages before
  * it in the batch, then stores all or none. The order of checks differs from that for single
  * messages. A long batch comes in parts, and is stored in slices. */
+#include "js/doc/msg_headers.h"
 #include "js/state/publish.h"
+#include "js/state/state_inside.h"
 
 #include <string.h>
 
@@ -52,7 +54,7 @@ static bool check_ids(struct rb_js_stream *stream, struct view *view,
     }
     struct rb_slice id = headers->value[RB_JS_H_MSG_ID];
     uint64_t hash = rb_slice_hash(id);
-    uint64_t first = rb_js_dedup_find(&stream->inside->dedup, id);
+    uint64_t first = rb_js_dedup_find(&stream->state->dedup, id);
     if (first != 0 && view->alone) {
         outcome->seq = first;
         outcome->duplicate = true;
@@ -114,9 +116,9 @@ static bool check_plain(struct rb_js_stream *stream, const struct view *view,
         return rb_js_refuse(outcome, RB_JS_E_ATOMIC_HEADER, "Nats-Expected-Last-Msg-Id");
     }
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
-        !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], stream->inside->last_msg_id)) {
+        !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], stream->state->last_msg_id)) {
         return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
-                                  RB_S_ARG(stream->inside->last_msg_id));
+                                  RB_S_ARG(stream->state->last_msg_id));
     }
     if (!rb_js_counter_check(stream, command, headers, outcome)) {
         return false;
@@ -300,7 +302,7 @@ static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
     struct rb_command one;
     struct rb_js_headers headers;
     uint64_t end = *at + SLICE_BYTES;
-    stream->inside->batching = true;
+    stream->state->batching = true;
     while (*at < end && reader.at < reader.end && next_command(&reader, &one) &&
            stream->phase != RB_JS_STREAM_OFFLINE) {
         rb_js_headers_scan(rb_slice_of(one.text.ptr, one.header_len), &headers);
@@ -308,7 +310,7 @@ static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
         rb_counter_add(&stream->account->js->stats.publishes, 1);
         *at = (uint64_t)(reader.at - commands.ptr);
     }
-    stream->inside->batching = false;
+    stream->state->batching = false;
     if (*at >= end && *at < commands.len) {
         return true;
     }
@@ -320,7 +322,7 @@ static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
 static bool begin(struct rb_js_stream *stream, uint64_t now, struct rb_js_outcome *outcome)
 {
     uint64_t window = (uint64_t)stream->config->duplicate_window;
-    (void)rb_js_dedup_forget(&stream->inside->dedup, now > window ? now - window : 0,
+    (void)rb_js_dedup_forget(&stream->state->dedup, now > window ? now - window : 0,
                              RB_JS_DEDUP_FREED);
     return !stream->config->sealed || rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
 }
@@ -344,7 +346,7 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *c
 
 void rb_js_parts_drop(struct rb_js_stream *stream)
 {
-    struct rb_js_parts *parts = &stream->inside->parts;
+    struct rb_js_parts *parts = &stream->state->parts;
     rb_out_deinit(&parts->text);
     rb_out_init(&parts->text, stream->account->js->budget);
     parts->count = 0;
@@ -352,14 +354,14 @@ void rb_js_parts_drop(struct rb_js_stream *stream)
 
 uint64_t rb_js_parts_open(const struct rb_js_stream *stream)
 {
-    const struct rb_js_parts *parts = &stream->inside->parts;
+    const struct rb_js_parts *parts = &stream->state->parts;
     return parts->index == stream->group.applied ? parts->count : 0;
 }
 
 void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
                         uint64_t index, struct rb_js_outcome *outcome)
 {
-    struct rb_js_parts *parts = &stream->inside->parts;
+    struct rb_js_parts *parts = &stream->state->parts;
     if (command->seq != parts->count || index != parts->index + 1) {
         rb_js_parts_drop(stream);
     }
@@ -377,7 +379,7 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
         struct rb_command whole = *command;
         whole.text = rb_out_slice(&parts->text);
         rb_js_publish_batch(stream, &whole, outcome);
-        if (stream->inside->work.step == NULL) { /* refused */
+        if (stream->work.step == NULL) { /* refused */
             rb_js_parts_drop(stream);
         }
     }
@@ -391,7 +393,7 @@ void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *c
     struct view view = {
         .staged = { .strict = true }, .subjects = &subject, .ids = &id, .alone = true
     };
-    if (!begin(stream, stream->inside->clock_ns, outcome)) {
+    if (!begin(stream, stream->clock_ns, outcome)) {
         return;
     }
     rb_msgstore_state(stream->store, &state);

@@ -1,5 +1,7 @@
 /* copied.c - applies the messages of mirrors, sources and restores, and moves their positions (source/source.h). */
+#include "js/doc/msg_headers.h"
 #include "js/state/publish.h"
+#include "js/state/state_inside.h"
 
 void rb_js_ask_again(struct rb_js_outcome *outcome)
 {
@@ -24,7 +26,7 @@ static void note_epochs(struct rb_js_stream *stream, const struct rb_command *co
     if (name.len > at || name.len == 0) {
         const struct rb_js_epochs epochs = rb_js_epochs_of(
             name.len > at ? rb_slice_of(name.ptr + at + 1, name.len - at - 1) : name);
-        rb_js_place_set_epochs(&stream->inside->places, key, &epochs);
+        rb_js_place_set_epochs(&stream->state->places, key, &epochs);
     }
 }
 
@@ -50,8 +52,8 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *co
     source.approximate = true;
     if (outcome->error.code != 0) {
         rb_js_ask_again(outcome);
-    } else if ((sourced && !rb_js_place_set(&stream->inside->places, &source)) ||
-               (mirror.identity.len > 0 && !rb_js_place_set(&stream->inside->places, &mirror))) {
+    } else if ((sourced && !rb_js_place_set(&stream->state->places, &source)) ||
+               (mirror.identity.len > 0 && !rb_js_place_set(&stream->state->places, &mirror))) {
         rb_js_publish_give_up(stream, outcome);
     } else {
         note_epochs(stream, command, &mirror, mirror.identity.len);
@@ -61,7 +63,7 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *co
 void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
-    struct rb_js_places *places = &stream->inside->places;
+    struct rb_js_places *places = &stream->state->places;
     struct rb_js_source_header source;
     if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
         !rb_js_source_header_parse(headers->value[RB_JS_H_STREAM_SOURCE], &source)) {
@@ -73,7 +75,7 @@ void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *c
     const bool timed = command->name.len > 0;
     const uint64_t before_ns = rb_read_u64(&times);
     source.time_ns = rb_read_u64(&times);
-    source.bound_ns = timed ? 0 : stream->inside->clock_ns;
+    source.bound_ns = timed ? 0 : stream->clock_ns;
     rb_js_place_get(places, &place);
     if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
         rb_js_ask_again(outcome);

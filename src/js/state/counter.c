@@ -7,8 +7,10 @@
 #include <jansson.h>
 
 #include "js/doc/decimal.h"
+#include "js/doc/msg_headers.h"
 #include "js/group/saved.h"
 #include "js/state/publish.h"
+#include "js/state/state_inside.h"
 #include "proto/header.h"
 
 #define SOURCES RB_S("Nats-Counter-Sources")
@@ -147,7 +149,7 @@ bool rb_js_counter_find(struct rb_js_stream *stream, struct rb_slice subject,
         return true;
     }
     const struct rb_js_counter *counter =
-        rb_map_find(&stream->inside->counters.map, rb_slice_hash(subject), subject);
+        rb_map_find(&stream->state->counters.map, rb_slice_hash(subject), subject);
     if (counter == NULL || counter->seq != info.last_seq || counter->total_len == 0) {
         return false;
     }
@@ -158,8 +160,8 @@ bool rb_js_counter_find(struct rb_js_stream *stream, struct rb_slice subject,
 bool rb_js_counter_note(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq,
                         const struct rb_js_counter_value *value)
 {
-    tidy(stream, &stream->inside->counters);
-    return put(&stream->inside->counters, subject, seq, value);
+    tidy(stream, &stream->state->counters);
+    return put(&stream->state->counters, subject, seq, value);
 }
 
 struct body {

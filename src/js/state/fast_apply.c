@@ -2,8 +2,10 @@
  * (fast_batch.c, 2). */
 #include <string.h>
 
+#include "js/doc/msg_headers.h"
 #include "js/group/saved.h"
 #include "js/state/publish.h"
+#include "js/state/state_inside.h"
 
 static bool was_index_refused(const struct rb_js_fast_refused *refused, uint64_t index)
 {
@@ -51,7 +53,7 @@ static bool note_refused(struct rb_js_fast_refused *refused, struct rb_budget *b
 void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command *command,
                       struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
-    struct rb_js_fast_refused *refused = &stream->inside->fast_refused;
+    struct rb_js_fast_refused *refused = &stream->state->fast_refused;
     bool chained = (uint32_t)command->seq != 0;
     if (chained && command->value != 0 && was_index_refused(refused, command->value)) {
         rb_js_error_set(&outcome->error, RB_JS_E_BATCH_UNKNOWN, NULL);
@@ -67,7 +69,7 @@ void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command *comm
 
 void rb_js_fast_save(const struct rb_js_stream *stream, struct rb_out *out)
 {
-    const struct rb_js_fast_refused *refused = &stream->inside->fast_refused;
+    const struct rb_js_fast_refused *refused = &stream->state->fast_refused;
     rb_js_put_number(out, refused->count);
     for (uint32_t i = 0; i < refused->count; i++) {
         rb_js_put_number(out, refused->indexes[i]);
@@ -76,7 +78,7 @@ void rb_js_fast_save(const struct rb_js_stream *stream, struct rb_out *out)
 
 enum rb_err rb_js_fast_load(struct rb_js_stream *stream, struct rb_reader *reader)
 {
-    struct rb_js_fast_refused *refused = &stream->inside->fast_refused;
+    struct rb_js_fast_refused *refused = &stream->state->fast_refused;
     uint64_t count = rb_read_u64(reader), before = 0;
     for (uint64_t i = 0; i < count; i++) {
         uint64_t index = rb_read_u64(reader);

@@ -12,7 +12,8 @@
 #include <string.h>
 
 #include "js/group/saved.h"
-#include "js/source/source.h"
+#include "js/state/state.h"
+#include "js/state/state_inside.h"
 
 #define IDENTITY_MAX 64u
 
@@ -294,4 +295,32 @@ void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns)
             place->loose = true;
         }
     }
+}
+
+#define OWN_KEY                                                                                    \
+    ((struct rb_js_source_header){                                                                 \
+        .origin = RB_S("."), .filter = RB_S("."), .destination = RB_S(".") })
+
+struct rb_js_epochs rb_js_epochs_with(const struct rb_js_stream *stream, uint32_t id)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    struct rb_js_epochs epochs = rb_js_place_epochs(&stream->state->places, &OWN_KEY);
+    rb_js_epochs_add(&epochs, id, state.last_seq);
+    return epochs;
+}
+
+void rb_js_epoch_apply(struct rb_js_stream *stream, uint32_t id)
+{
+    const struct rb_js_epochs epochs = rb_js_epochs_with(stream, id);
+    if (rb_js_place_set(&stream->state->places, &OWN_KEY)) {
+        rb_js_place_set_epochs(&stream->state->places, &OWN_KEY, &epochs);
+    } else {
+        rb_js_stream_go_offline(stream, "memory was refused for its epochs");
+    }
+}
+
+void rb_js_epochs_forget(struct rb_js_stream *stream)
+{
+    rb_js_place_set_epochs(&stream->state->places, &OWN_KEY, &(struct rb_js_epochs){ 0 });
 }

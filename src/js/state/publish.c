@@ -1,4 +1,4 @@
-/* publish.c - applies PUBLISH commands: checks, storing, limits, republishing.
+/* publish.c - applies PUBLISH commands: checks, storing, limits.
  *
  * A client that breaks several rules gets the error of the first, so the checks run in
  * nats-server's order. They depend only on the command and on the effects of earlier commands.
@@ -25,6 +25,8 @@
 
 #include "js/consumer/consumer.h"
 #include "js/doc/duration.h"
+#include "js/doc/msg_headers.h"
+#include "js/state/state_inside.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
@@ -205,9 +207,9 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
 static bool is_duplicate(struct rb_js_stream *stream, const struct rb_js_headers *headers,
                          struct rb_js_outcome *outcome)
 {
-    struct rb_js_dedup *dedup = &stream->inside->dedup;
+    struct rb_js_dedup *dedup = &stream->state->dedup;
     uint64_t window = (uint64_t)stream->config->duplicate_window;
-    uint64_t now = stream->inside->clock_ns;
+    uint64_t now = stream->clock_ns;
     if (window == 0 || !rb_js_headers_has(headers, RB_JS_H_MSG_ID)) {
         return false;
     }
@@ -239,12 +241,11 @@ void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *ou
 
 bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
+    struct rb_js_state *const state = stream->state;
     struct rb_js_pools *pools = &stream->account->js->pools;
-    if (inside->last_msg_id.len > 0) {
-        rb_js_pools_give(pools, (void *)(uintptr_t)inside->last_msg_id.ptr,
-                         inside->last_msg_id.len);
-        inside->last_msg_id = rb_slice_of(NULL, 0);
+    if (state->last_msg_id.len > 0) {
+        rb_js_pools_give(pools, (void *)(uintptr_t)state->last_msg_id.ptr, state->last_msg_id.len);
+        state->last_msg_id = rb_slice_of(NULL, 0);
     }
     if (id.len > 0) {
         uint8_t *copy = rb_js_pools_take(pools, id.len);
@@ -252,7 +253,7 @@ bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id)
             return false;
         }
         memcpy(copy, id.ptr, id.len);
-        inside->last_msg_id = rb_slice_of(copy, id.len);
+        state->last_msg_id = rb_slice_of(copy, id.len);
     }
     return true;
 }
@@ -262,17 +263,17 @@ static bool note_id(struct rb_js_stream *stream, const struct rb_js_headers *hea
     bool has = rb_js_headers_has(headers, RB_JS_H_MSG_ID);
     struct rb_slice id = has ? headers->value[RB_JS_H_MSG_ID] : rb_slice_of(NULL, 0);
     if (has && stream->config->duplicate_window > 0 &&
-        rb_js_dedup_find(&stream->inside->dedup, id) == 0 &&
-        !rb_js_dedup_add(&stream->inside->dedup, id, seq, stream->inside->clock_ns)) {
+        rb_js_dedup_find(&stream->state->dedup, id) == 0 &&
+        !rb_js_dedup_add(&stream->state->dedup, id, seq, stream->clock_ns)) {
         return false;
     }
-    return (!has && stream->inside->last_msg_id.len == 0) || rb_js_remember_id(stream, id);
+    return (!has && stream->state->last_msg_id.len == 0) || rb_js_remember_id(stream, id);
 }
 
 static bool note_lifetime(struct rb_js_stream *stream, const struct rb_js_headers *headers,
                           uint64_t seq, uint64_t time_ns)
 {
-    struct rb_js_expiry *expiry = &stream->inside->expiry;
+    struct rb_js_expiry *expiry = &stream->state->expiry;
     int64_t ttl;
     if (!stream->config->allow_msg_ttl) {
         return true;
@@ -348,16 +349,40 @@ static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command *
     return copy;
 }
 
-/* Arms the timer; needed only for the first message, or one that is due earlier than all others. */
-static void arm_after(struct rb_js_stream *stream, const struct rb_js_headers *headers)
+/* Notes what the leader has to do about a stored message. */
+static void note_effects(struct rb_js_stream *stream, const struct rb_js_headers *headers)
 {
-    bool lifetime = rb_js_headers_has(headers, RB_JS_H_TTL);
-    bool armed = rb_timer_armed(&stream->inside->alarm.timer);
-    if (rb_js_stream_leads(stream) &&
-        (lifetime ||
-         (!armed && (stream->config->max_age > 0 || rb_js_headers_has(headers, RB_JS_H_MSG_ID))))) {
-        rb_js_stream_arm(stream);
+    uint8_t *const flags = &stream->state->effects.flags;
+    if (rb_js_headers_has(headers, RB_JS_H_TTL)) {
+        *flags |= RB_JS_EFFECT_OWN_LIFETIME;
+    } else if (stream->config->max_age > 0 || rb_js_headers_has(headers, RB_JS_H_MSG_ID)) {
+        *flags |= RB_JS_EFFECT_AGES;
     }
+}
+
+/* The message is copied, since a later one of the same command may remove it. */
+static void note_stored(struct rb_js_effects *effects, const struct rb_message *message,
+                        uint64_t previous_seq)
+{
+    rb_js_put_number(&effects->stored, message->seq);
+    rb_js_put_number(&effects->stored, message->time_ns);
+    rb_js_put_number(&effects->stored, previous_seq);
+    rb_js_put_number(&effects->stored, message->header_len);
+    rb_js_put_text(&effects->stored, message->subject);
+    rb_js_put_text(&effects->stored, message->payload);
+    effects->flags |= RB_JS_EFFECT_STORED;
+}
+
+bool rb_js_stored_next(struct rb_reader *reader, struct rb_message *ret_message,
+                       uint64_t *ret_previous_seq)
+{
+    ret_message->seq = rb_read_u64(reader);
+    ret_message->time_ns = rb_read_u64(reader);
+    *ret_previous_seq = rb_read_u64(reader);
+    ret_message->header_len = (uint32_t)rb_read_u64(reader);
+    ret_message->subject = rb_js_get_text(reader);
+    ret_message->payload = rb_js_get_text(reader);
+    return rb_reader_ok(reader);
 }
 
 void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
@@ -382,14 +407,12 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
     struct rb_msgstore_subject before = { .last_seq = 0 };
     struct rb_message message = {
         .seq = seq,
-        .time_ns = keep ? command->time_ns : stream->inside->clock_ns,
+        .time_ns = keep ? command->time_ns : stream->clock_ns,
         .subject = command->subject,
         .payload = command->text,
         .header_len = command->header_len,
     };
-    /* Messages of an archive were republished when they were new. */
-    bool republish = stream->inside->republish != NULL && rb_js_stream_leads(stream) &&
-                     !stream->inside->restoring;
+    const bool republish = stream->republish != NULL && stream->state->effects.wants_stored;
     if (republish) {
         (void)rb_msgstore_subject(stream->store, command->subject, &before);
     }
@@ -406,9 +429,9 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
              message.seq, keeps_excess);
         rb_js_stream_announce(stream, command->subject, message.seq);
         if (republish) {
-            rb_js_republish(stream, &message, before.last_seq);
+            note_stored(&stream->state->effects, &message, before.last_seq);
         }
-        arm_after(stream, headers);
+        note_effects(stream, headers);
     }
     if (copy != NULL) {
         rb_js_pools_give(&stream->account->js->pools, copy, cap);
@@ -430,7 +453,7 @@ static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command *
     }
     rb_msgstore_state(stream->store, &state);
     outcome->seq = state.last_seq + 1;
-    rb_msgstore_skip_at(stream->store, outcome->seq, stream->inside->clock_ns);
+    rb_msgstore_skip_at(stream->store, outcome->seq, stream->clock_ns);
     if (!note_id(stream, headers, outcome->seq)) {
         rb_js_publish_give_up(stream, outcome);
     }
@@ -449,7 +472,6 @@ void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command *c
 static bool check_as_published(struct rb_js_stream *stream, const struct rb_command *command,
                                const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
     struct rb_msgstore_state state;
     bool sourced = (command->flags & (RB_COMMAND_SOURCED | RB_COMMAND_MARKER)) != 0;
     bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
@@ -472,9 +494,9 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
             return false;
         }
         if (!sourced && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID) &&
-            !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], inside->last_msg_id)) {
+            !rb_slice_equal(headers->value[RB_JS_H_EXPECTED_MSG_ID], stream->state->last_msg_id)) {
             return rb_js_error_format(&outcome->error, RB_JS_E_WRONG_LAST_ID, "%.*s",
-                                      RB_S_ARG(inside->last_msg_id));
+                                      RB_S_ARG(stream->state->last_msg_id));
         }
         /* Release 0.3.0 refuses a source's rollup, too. */
         if (!kept && !(sourced && command->name.len > 0) &&

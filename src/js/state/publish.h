@@ -5,16 +5,13 @@
 
 #include <stdio.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/doc/msg_headers.h"
+#include "js/state/counter.h"
+#include "js/stream/stream.h"
 
 static inline bool rb_js_refuse(struct rb_js_outcome *outcome, uint16_t code, const char *detail)
 {
     return rb_js_error_set(&outcome->error, code, detail);
-}
-
-static inline uint64_t or_default(uint64_t value, uint64_t fallback)
-{
-    return value == 0 ? fallback : value;
 }
 
 enum rb_js_rollup {
@@ -63,7 +60,7 @@ void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command 
                            struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 /** Takes the stream offline, because memory was refused. */
 void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome);
-/** Stores a message, enforces limits, tells consumers and republishes. */
+/** Stores a message, enforces limits, and tells consumers. */
 void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
                  struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
@@ -94,7 +91,3 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *co
  */
 void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);
-
-/* republish.c */
-void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *message,
-                     uint64_t last_seq);

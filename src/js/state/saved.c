@@ -13,8 +13,9 @@
  */
 #include "js/consumer/consumer.h"
 #include "js/group/saved.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state_inside.h"
 #include "js/state/tables.h"
+#include "js/states.h"
 
 #define VERSION 3u
 #define VERSION_WITH_SETTINGS 4u /* only where it is needed: release 0.2.0 refuses it */
@@ -29,16 +30,16 @@ static uint64_t version_of(const struct rb_js_stream *stream)
             return VERSION_WITH_SETTINGS;
         }
     }
-    return stream->inside->senders.lists[RB_JS_RECENT].oldest != NULL ? VERSION_WITH_SETTINGS
-                                                                      : VERSION;
+    return stream->state->senders.lists[RB_JS_RECENT].oldest != NULL ? VERSION_WITH_SETTINGS
+                                                                     : VERSION;
 }
 
 static void save_head(const struct rb_js_stream *stream, struct rb_out *out)
 {
     struct rb_out config;
     rb_js_put_number(out, version_of(stream));
-    rb_js_put_number(out, stream->inside->clock_ns);
-    rb_js_put_text(out, stream->inside->last_msg_id);
+    rb_js_put_number(out, stream->clock_ns);
+    rb_js_put_text(out, stream->state->last_msg_id);
     rb_out_init(&config, out->budget);
     rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
     rb_js_put_text(out, rb_out_slice(&config));
@@ -59,14 +60,14 @@ static void save_rest(const struct rb_js_stream *stream, struct rb_out *out)
 {
     rb_js_fast_save(stream, out);
     if (version_of(stream) == VERSION_WITH_SETTINGS) {
-        rb_js_senders_save(&stream->inside->senders, out);
+        rb_js_senders_save(&stream->state->senders, out);
     }
     rb_js_stream_save_consumers(stream, out);
 }
 
 static void save_footer(const struct rb_js_stream *stream, struct rb_out *out)
 {
-    struct rb_slice account = stream->account->ledger->name, replica = stream->inside->replica;
+    struct rb_slice account = stream->account->ledger->name, replica = stream->group_origin;
     if (replica.len > 0) {
         rb_out_put(out, replica);
         rb_js_put_number(out, replica.len);
@@ -77,45 +78,44 @@ static void save_footer(const struct rb_js_stream *stream, struct rb_out *out)
     rb_js_put_number(out, replica.len > 0 ? FOOTER_REPLICA : FOOTER);
 }
 
-bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *saving,
-                       uint32_t *steps)
+bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blob, uint32_t *steps)
 {
-    const struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_out *out = &saving->out;
-    struct rb_js_saved_place *place = &saving->place;
-    if (saving->part == RB_JS_SAVE_HEAD) {
+    const struct rb_js_state *const state = stream->state;
+    struct rb_out *out = &blob->out;
+    struct rb_js_saved_place *place = &blob->place;
+    if (blob->part == RB_JS_SAVE_HEAD) {
         save_head(stream, out);
-        saving->part = RB_JS_SAVE_IDS;
-        saving->ids_at = out->len;
+        blob->part = RB_JS_SAVE_IDS;
+        blob->ids_at = out->len;
     }
-    if (saving->part == RB_JS_SAVE_IDS) {
-        if (!rb_js_dedup_save(&inside->dedup, place, out, steps)) {
+    if (blob->part == RB_JS_SAVE_IDS) {
+        if (!rb_js_dedup_save(&state->dedup, place, out, steps)) {
             return false;
         }
-        saving->part = RB_JS_SAVE_LIFETIMES;
-        saving->ids_end = out->len;
+        blob->part = RB_JS_SAVE_LIFETIMES;
+        blob->ids_end = out->len;
     }
-    if (saving->part == RB_JS_SAVE_LIFETIMES) {
-        if (!rb_js_expiry_save(&inside->expiry, &saving->list, place, out, steps)) {
+    if (blob->part == RB_JS_SAVE_LIFETIMES) {
+        if (!rb_js_expiry_save(&state->expiry, &blob->list, place, out, steps)) {
             return false;
         }
-        rb_js_places_save(&inside->places, inside->clock_ns, out);
-        saving->part = RB_JS_SAVE_SCHEDULES;
+        rb_js_places_save(&state->places, stream->clock_ns, out);
+        blob->part = RB_JS_SAVE_SCHEDULES;
     }
-    if (saving->part == RB_JS_SAVE_SCHEDULES) {
+    if (blob->part == RB_JS_SAVE_SCHEDULES) {
         if (!rb_js_schedules_save(stream, place, out, steps)) {
             return false;
         }
-        saving->part = RB_JS_SAVE_COUNTERS;
+        blob->part = RB_JS_SAVE_COUNTERS;
     }
-    if (saving->part == RB_JS_SAVE_COUNTERS) {
-        if (!rb_js_counters_save(&inside->counters, stream, place, out, steps)) {
+    if (blob->part == RB_JS_SAVE_COUNTERS) {
+        if (!rb_js_counters_save(&state->counters, stream, place, out, steps)) {
             return false;
         }
         save_rest(stream, out);
-        saving->part = RB_JS_SAVE_SENDERS;
+        blob->part = RB_JS_SAVE_SENDERS;
     }
-    if (!rb_js_senders_save_rest(&inside->senders, place, out, steps)) {
+    if (!rb_js_senders_save_rest(&state->senders, place, out, steps)) {
         return false;
     }
     save_footer(stream, out);
@@ -261,8 +261,8 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
     struct head head;
     enum rb_err err = read_head(blob, &head);
     struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
-    stream->inside->clock_ns = head.clock_ns;
-    rb_js_places_loaded(&stream->inside->places, head.clock_ns);
+    stream->clock_ns = head.clock_ns;
+    rb_js_places_loaded(&stream->state->places, head.clock_ns);
     if (err == RB_OK) {
         err = load_config(stream, head.config);
     }
@@ -273,7 +273,7 @@ enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice b
         err = rb_js_fast_load(stream, &reader);
     }
     if (err == RB_OK && head.version == VERSION_WITH_SETTINGS) {
-        err = rb_js_senders_load(&stream->inside->senders, stream->account->js->budget, &reader);
+        err = rb_js_senders_load(&stream->state->senders, stream->account->js->budget, &reader);
     }
     return err == RB_OK ? rb_js_stream_load_consumers(stream, &reader) : err;
 }

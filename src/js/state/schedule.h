@@ -16,39 +16,64 @@
 #include "base/map.h"
 #include "js/doc/doc.h"
 #include "js/group/command.h"
+#include "js/js.h"
 
 struct rb_js;
-struct rb_js_arming;
 struct rb_js_headers;
 struct rb_js_outcome;
 struct rb_js_saved_place;
-struct rb_js_schedule;
 struct rb_js_stream;
+
+#define RB_JS_ZONE_HEADER RB_S("Nats-Schedule-Time-Zone")
+
+/** `alarm`, `wait`, `opening` and `in_flight` are the leader's (leader/schedules.c). */
+struct rb_js_schedule {
+    struct rb_js_alarm alarm;
+    struct rb_msgstore_wait wait;
+    struct rb_list changed; /* in the state's effects, until the leader has armed the timer */
+    struct rb_js_stream *stream;
+    uint64_t seq;
+    uint64_t base_ns; /* when its message was stored */
+    /* next due time, from the message that the schedule produced last; 0: none yet */
+    uint64_t next_ns;
+    uint64_t opening; /* of the leader, when its timer was armed */
+    bool in_flight;
+    uint32_t subject_len, pattern_len, zone_len;
+    uint8_t text[]; /* subject, pattern, zone */
+};
+
+static inline struct rb_slice rb_js_schedule_subject(const struct rb_js_schedule *schedule)
+{
+    return rb_slice_of(schedule->text, schedule->subject_len);
+}
+
+static inline struct rb_slice rb_js_schedule_pattern(const struct rb_js_schedule *schedule)
+{
+    return rb_slice_of(schedule->text + schedule->subject_len, schedule->pattern_len);
+}
+
+static inline struct rb_slice rb_js_schedule_zone(const struct rb_js_schedule *schedule)
+{
+    return rb_slice_of(schedule->text + schedule->subject_len + schedule->pattern_len,
+                       schedule->zone_len);
+}
+
+/** NULL: there is none. */
+struct rb_js_schedule *rb_js_schedule_find(const struct rb_js_stream *stream,
+                                           struct rb_slice subject);
+/** Forgets a schedule whose message is gone. */
+void rb_js_schedule_drop(struct rb_js_schedule *schedule);
 
 struct rb_js_schedule_set {
     struct rb_map map; /* struct rb_js_schedule, by subject */
     /* place in `map` that is checked next for a message that is gone; up to which they are freed */
     uint32_t tidy_at, freed;
 };
-struct rb_js_schedules {
-    struct rb_js_schedule_set set;
-    bool open;                   /* timers run */
-    uint32_t opening;            /* counts how often they were opened: older timers mean nothing */
-    struct rb_js_arming *arming; /* arms many timers in slices; NULL: all are armed */
-};
 
 void rb_js_schedule_set_init(struct rb_js_schedule_set *set, struct rb_budget *budget);
 /** Call before deinit(), since there may be many: frees `most` at most. True: there are more. */
 bool rb_js_schedule_set_free(struct rb_js_schedule_set *set, uint32_t most);
 void rb_js_schedule_set_deinit(struct rb_js_schedule_set *set);
-/** Arms the timers, many of them in slices; called when the stream leads. */
-void rb_js_schedules_open(struct rb_js_stream *stream);
-void rb_js_schedules_stop(struct rb_js_stream *stream);
-/**
- * RB_COMMAND_NO_ZONE if the headers name a time zone that this machine does not know, else 0. Call
- * before the proposal.
- */
-uint8_t rb_js_schedule_flags(struct rb_js_stream *stream, struct rb_slice block);
 /** Checks the schedule's headers. */
 bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome);
@@ -74,7 +99,6 @@ void rb_js_schedule_delay(struct rb_js_stream *stream, struct rb_slice subject, 
 /** True if a message that a schedule produced belongs to the schedule in force. */
 bool rb_js_schedule_is(const struct rb_js_stream *stream, const struct rb_js_headers *headers,
                        uint64_t seq);
-void rb_js_schedule_timer(struct rb_js_schedule *schedule);
 /** Writes at most *steps schedules, and subtracts them from *steps. False: there are more. */
 bool rb_js_schedules_save(const struct rb_js_stream *stream, struct rb_js_saved_place *place,
                           struct rb_out *out, uint32_t *steps);

@@ -63,7 +63,6 @@ bool rb_js_senders_free(struct rb_js_senders *senders, struct rb_budget *budget,
         }
         *list = (struct rb_js_sender_list){ 0 };
     }
-    rb_free(budget, senders->passed, RB_JS_PASSED_COUNT * sizeof(*senders->passed));
     *senders = (struct rb_js_senders){ 0 };
     return false;
 }

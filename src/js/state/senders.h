@@ -22,14 +22,7 @@ struct rb_js_senders {
         struct rb_js_sender *oldest, *newest; /* by the time of their last letter */
     } lists[RB_JS_SENDER_KINDS];
     uint64_t forgotten;
-    struct rb_js_passed *passed; /* of mqtt_fence.c, and no part of the state; may be NULL */
 };
-
-/** A write that a leader has proposed as a plain message, and the letter that it had to follow. */
-struct rb_js_passed {
-    uint64_t sender, number, previous;
-};
-#define RB_JS_PASSED_COUNT 1024u
 
 /** Frees at most `most` senders. True: there are more. */
 bool rb_js_senders_free(struct rb_js_senders *senders, struct rb_budget *budget, uint32_t most);

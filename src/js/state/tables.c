@@ -1,8 +1,8 @@
-/* tables.c - see tables.h. Each list is its number of items, then those; stream_state.c has their order. */
+/* tables.c - see tables.h. Each list is its number of items, then those; saved.c has their order. */
 #include "js/state/tables.h"
 
 #include "base/steps.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state_inside.h"
 #include "ringbus/check.h"
 
 enum part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
@@ -91,7 +91,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     rb_js_places_deinit(&tables->places);
     rb_js_schedule_set_deinit(&tables->schedules);
     rb_js_counters_deinit(&tables->counters);
-    stream->inside->tables = NULL;
+    stream->state->tables = NULL;
     rb_free(stream->account->js->budget, tables, sizeof(*tables));
     return false;
 }
@@ -111,7 +111,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
                                struct rb_slice senders)
 {
     struct rb_js *js = stream->account->js;
-    if (stream->inside->tables != NULL) {
+    if (stream->state->tables != NULL) {
         return RB_ERR_BUSY;
     }
     struct rb_js_tables *tables = rb_alloc(js->budget, sizeof(*tables));
@@ -127,7 +127,7 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
     rb_js_schedule_set_init(&tables->schedules, js->budget);
     rb_js_counters_init(&tables->counters, &js->pools);
     rb_chore_init(&tables->chore, "reading or freeing a stream's state", run);
-    stream->inside->tables = tables;
+    stream->state->tables = tables;
     if (run(&tables->chore, js->core->chores.slice_steps)) {
         rb_chores_add(&js->core->chores, &tables->chore);
     }
@@ -136,13 +136,13 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
 
 enum rb_err rb_js_tables_state(const struct rb_js_stream *stream)
 {
-    const struct rb_js_tables *tables = stream->inside->tables;
+    const struct rb_js_tables *tables = stream->state->tables;
     return tables->err == RB_OK && tables->part != READ ? RB_ERR_BUSY : tables->err;
 }
 
 enum rb_err rb_js_tables_finish(struct rb_js_stream *stream)
 {
-    struct rb_js_tables *tables = stream->inside->tables;
+    struct rb_js_tables *tables = stream->state->tables;
     rb_chore_cancel(&tables->chore);
     read_some(tables, UINT32_MAX);
     return tables->err;
@@ -157,18 +157,17 @@ enum rb_err rb_js_tables_finish(struct rb_js_stream *stream)
 
 struct rb_slice rb_js_tables_swap(struct rb_js_stream *stream)
 {
-    struct rb_js_stream_inside *inside = stream->inside;
-    struct rb_js_tables *tables = inside->tables;
+    struct rb_js_state *const state = stream->state;
+    struct rb_js_tables *tables = state->tables;
     struct rb_slice rest =
         rb_slice_of(tables->reader.at, (size_t)(tables->reader.end - tables->reader.at));
     rb_assert(rb_js_tables_state(stream) == RB_OK);
-    rb_js_schedules_stop(stream);
-    rb_js_dedup_swap(&inside->dedup, &tables->dedup);
-    SWAP(inside->expiry, tables->expiry);
-    SWAP(inside->places, tables->places);
-    SWAP(inside->schedules.set, tables->schedules);
-    SWAP(inside->counters, tables->counters);
-    SWAP(inside->senders, tables->senders);
+    rb_js_dedup_swap(&state->dedup, &tables->dedup);
+    SWAP(state->expiry, tables->expiry);
+    SWAP(state->places, tables->places);
+    SWAP(state->schedules, tables->schedules);
+    SWAP(state->counters, tables->counters);
+    SWAP(state->senders, tables->senders);
     rb_js_tables_drop(stream);
     return rest;
 }
@@ -177,13 +176,13 @@ void rb_js_tables_drop(struct rb_js_stream *stream)
 {
     struct rb_chores *chores = &stream->account->js->core->chores;
     if (rb_js_tables_free(stream, chores->slice_steps)) {
-        rb_chores_add(chores, &stream->inside->tables->chore);
+        rb_chores_add(chores, &stream->state->tables->chore);
     }
 }
 
 bool rb_js_tables_free(struct rb_js_stream *stream, uint32_t most)
 {
-    struct rb_js_tables *tables = stream->inside->tables;
+    struct rb_js_tables *tables = stream->state->tables;
     if (tables == NULL) {
         return false;
     }

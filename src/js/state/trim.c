@@ -11,45 +11,9 @@
 
 #include "base/steps.h"
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state_inside.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
-
-#define KEPT_MAX 256u /* limit for messages that stay when one call removes all others */
-
-/* Counts a step. False: the steps of this slice are used up. */
-static bool take_step(const struct rb_js_stream *stream, uint32_t *steps)
-{
-    if (*steps == 0) {
-        return false;
-    }
-    (*steps)--;
-    rb_msgstore_charge(stream->store, steps);
-    rb_steps_take(rb_js_stream_recovers(stream) ? 0 : 1); /* a replay is not cut into slices */
-    return true;
-}
-
-/* Removes all messages but the newest `keep` with one call, if that saves a slice. False: they have
- * to be removed one by one. */
-static bool clear(struct rb_js_stream *stream, struct rb_js_trim *trim, uint64_t keep)
-{
-    struct rb_msgstore_state state;
-    uint64_t removed;
-    rb_msgstore_state(stream->store, &state);
-    if (stream->ordered_count > 0) {
-        return false; /* those consumers need the subject of each message */
-    }
-    if (keep > KEPT_MAX || state.messages <= keep + stream->account->js->core->chores.slice_steps) {
-        return false;
-    }
-    stream->inside->gone_all = true; /* consumers recount */
-    if (rb_msgstore_clear(stream->store, keep, &removed) != RB_OK) {
-        return false;
-    }
-    rb_steps_take(rb_js_stream_recovers(stream) ? 0 : (uint32_t)keep);
-    trim->removed += removed;
-    return true;
-}
 
 static void remove_message(struct rb_js_stream *stream, struct rb_js_trim *trim, uint64_t seq)
 {
@@ -79,7 +43,7 @@ static bool shorten(struct rb_js_stream *stream, struct rb_js_trim *trim,
                     uint32_t *steps)
 {
     while (subject->count > keep && (below == 0 || subject->first_seq < below)) {
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         remove_oldest(stream, trim, subject);
@@ -94,9 +58,10 @@ static bool trim_below(struct rb_js_stream *stream, struct rb_js_trim *trim, uin
 {
     uint64_t seq;
     rb_js_stream_purged(stream);
-    (void)clear(stream, trim, rb_msgstore_count(stream->store, NULL, 0, trim->seq));
+    (void)rb_js_stream_clear(stream, rb_msgstore_count(stream->store, NULL, 0, trim->seq),
+                             &trim->removed);
     while ((seq = rb_msgstore_next(stream->store, 1)) != 0 && seq < trim->seq) {
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         remove_message(stream, trim, seq);
@@ -111,15 +76,15 @@ static bool trim_oldest(struct rb_js_stream *stream, struct rb_js_trim *trim, ui
     uint64_t behind = trim->seq == 0 ? 0 : rb_msgstore_count(stream->store, NULL, 0, trim->seq);
     struct rb_msgstore_state state;
     rb_js_stream_purged(stream);
-    if (trim->keep <= KEPT_MAX) {
-        (void)clear(stream, trim, behind + trim->keep);
+    if (trim->keep <= RB_JS_CLEAR_KEPT_MAX) {
+        (void)rb_js_stream_clear(stream, behind + trim->keep, &trim->removed);
     }
     for (;;) {
         rb_msgstore_state(stream->store, &state);
         if (state.messages - behind <= trim->keep) {
             return true;
         }
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         remove_message(stream, trim, state.first_seq);
@@ -136,7 +101,7 @@ static bool trim_find_kept(struct rb_js_stream *stream, struct rb_js_trim *trim,
         trim->at = trim->seq == 0 ? UINT64_MAX : trim->seq;
     }
     while (trim->keep > 0) {
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         trim->at = rb_msgstore_last(stream->store, &trim->subject, literal ? 1 : 0, trim->at - 1);
@@ -227,11 +192,11 @@ static bool trim_excess(struct rb_js_stream *stream, struct rb_js_trim *trim, ui
         return true;
     }
     if (stream->config->max_msgs > 0) {
-        (void)clear(stream, trim, (uint64_t)stream->config->max_msgs);
+        (void)rb_js_stream_clear(stream, (uint64_t)stream->config->max_msgs, &trim->removed);
     }
     rb_msgstore_state(stream->store, &state);
     while (state.messages > 0 && rb_js_stream_exceeds(stream, &state)) {
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         remove_message(stream, trim, state.first_seq);
@@ -244,7 +209,7 @@ static bool trim_excess(struct rb_js_stream *stream, struct rb_js_trim *trim, ui
 static bool trim_expired(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
     while (trim->removed < trim->most) {
-        if (!take_step(stream, steps)) {
+        if (!rb_js_take_step(stream, steps)) {
             return false;
         }
         if (!rb_js_stream_expire_next(stream, trim->now_ns, &trim->removed)) {
@@ -258,56 +223,20 @@ static bool trim_ids(struct rb_js_stream *stream, struct rb_js_trim *trim, uint3
 {
     uint64_t window = (uint64_t)stream->config->duplicate_window;
     uint64_t since_ns = trim->now_ns > window ? trim->now_ns - window : 0;
-    while (take_step(stream, steps)) {
-        if (!rb_js_dedup_forget(&stream->inside->dedup, since_ns, 1)) {
+    while (rb_js_take_step(stream, steps)) {
+        if (!rb_js_dedup_forget(&stream->state->dedup, since_ns, 1)) {
             return true;
         }
     }
     return false;
 }
 
-/* True if only the consumer that leaves had interest, and that in all messages. */
-static bool is_all_unwanted(const struct rb_js_stream *stream, const struct rb_js_trim *trim)
-{
-    const struct rb_list *consumers = &stream->consumers;
-    if (!trim->leaves) {
-        return rb_list_empty(consumers);
-    }
-    const struct rb_js_consumer_config *config = trim->consumer->config;
-    struct rb_slice filter = config->filter_subject;
-    /* counting them needs a walk */
-    if (consumers->next != consumers->prev || config->filter_subjects.count > 0 ||
-        (filter.len > 0 && memchr(filter.ptr, '*', filter.len) != NULL)) {
-        return false;
-    }
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    return filter.len == 0 || rb_msgstore_count(stream->store, &filter, 1, 0) == state.messages;
-}
-
-/* Removes messages of an interest stream that no consumer needs; with trim->consumer, only those
- * that this one may have needed. Likewise those that a work queue has kept only for a mirror or source. */
 static bool trim_unwanted(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
-    const bool interest = stream->config->retention == RB_JS_INTEREST;
-    if (!interest && !(stream->config->retention == RB_JS_WORKQUEUE && trim->leaves &&
-                       trim->consumer->config->sourcing && !trim->consumer->config->direct)) {
-        return true;
-    }
-    if (interest && trim->at == 0 && is_all_unwanted(stream, trim) && clear(stream, trim, 0)) {
-        return true;
-    }
-    stream->inside->acking = trim->leaves ? trim->consumer : NULL;
-    bool done = false;
-    while (!done && take_step(stream, steps)) {
-        uint64_t seq = rb_msgstore_next(stream->store, trim->at + 1);
-        done = seq == 0;
-        if (!done && !rb_js_stream_needs(stream, seq, trim->consumer, trim->leaves)) {
-            remove_message(stream, trim, seq);
-        }
-        trim->at = seq;
-    }
-    stream->inside->acking = NULL;
+    struct rb_js_release_walk walk = { .at = trim->at };
+    const bool done = rb_js_remove_unwanted(stream, &walk, steps);
+    trim->at = walk.at;
+    trim->removed += walk.removed;
     return done;
 }
 
@@ -340,13 +269,10 @@ static bool run(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *
 static bool step(struct rb_js_stream *stream, struct rb_js_work *work,
                  struct rb_js_outcome *outcome, uint32_t steps)
 {
-    if (!run(stream, &work->trim, &steps)) {
+    if (!run(stream, &stream->state->trim, &steps)) {
         return true;
     }
-    outcome->value = work->trim.removed;
-    if (work->trim.leaves) {
-        rb_js_consumer_close(work->trim.consumer, rb_slice_of(NULL, 0));
-    }
+    outcome->value = stream->state->trim.removed;
     return false;
 }
 
@@ -354,16 +280,16 @@ void rb_js_trim(struct rb_js_stream *stream, const struct rb_js_trim *trim, cons
 {
     static const struct rb_command none = { 0 };
     rb_js_stream_go_on(stream, &none, name, step);
-    stream->inside->work.trim = *trim;
+    stream->state->trim = *trim;
 }
 
 void rb_js_trim_stored(struct rb_js_stream *stream, const struct rb_js_trim *given)
 {
-    struct rb_js_work *work = &stream->inside->work;
+    struct rb_js_work *work = &stream->work;
     struct rb_js_trim trim = *given;
     /* For a marker, or a message of a batch: the rest of the command needs the trim to be
      * complete. */
-    bool whole = work->step != NULL || stream->inside->batching;
+    bool whole = work->step != NULL || stream->state->batching;
     uint32_t steps = whole ? UINT32_MAX : stream->account->js->core->chores.slice_steps;
     if (!run(stream, &trim, &steps)) {
         rb_js_trim(stream, &trim, "removing what a message replaces");

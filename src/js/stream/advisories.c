@@ -2,7 +2,6 @@
  * disk space. */
 #include <stdio.h>
 
-#include "js/consumer/consumer.h"
 #include "js/stream/stream.h"
 
 #define SUBJECT_MAX (2 * RB_JS_NAME_MAX + 64)
@@ -53,18 +52,19 @@ void rb_js_advise_stream(struct rb_js_stream *stream, const char *action)
     rb_out_deinit(&members);
 }
 
-void rb_js_advise_consumer(struct rb_js_consumer *consumer, const char *action)
+void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
+                           const char *action)
 {
     char subject[SUBJECT_MAX];
     struct rb_out members;
-    struct rb_js_account *account = consumer->stream->account;
+    struct rb_js_account *account = stream->account;
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.CONSUMER.%s.%.*s.%.*s",
-                   past(action), RB_S_ARG(consumer->stream->name), RB_S_ARG(consumer->name));
+                   past(action), RB_S_ARG(stream->name), RB_S_ARG(name));
     rb_out_init(&members, account->js->budget);
     rb_out_put(&members, RB_S("\"stream\":"));
-    rb_out_string(&members, consumer->stream->name);
+    rb_out_string(&members, stream->name);
     rb_out_put(&members, RB_S(",\"consumer\":"));
-    rb_out_string(&members, consumer->name);
+    rb_out_string(&members, name);
     rb_out_printf(&members, ",\"action\":\"%s\"", action);
     advise(account, subject, "io.nats.jetstream.advisory.v1.consumer_action", &members);
     rb_out_deinit(&members);

@@ -8,8 +8,6 @@
 
 #include <string.h>
 
-#include "js/stream/stream_inside.h"
-
 #define WAIT_MAX_NS UINT64_C(2000000000)
 #define RUN_MAX 128u /* requests of one turn, fewer if they take long; the rest runs in the next */
 
@@ -33,7 +31,7 @@ void rb_js_barrier_add(struct rb_js_barrier *barrier)
 static uint64_t begun_ns(const struct rb_js_stream *stream)
 {
     if (stream->phase == RB_JS_STREAM_OPENING) {
-        return stream->inside->recovery != NULL ? UINT64_MAX : stream->inside->made_ns;
+        return stream->recovery != NULL ? UINT64_MAX : stream->made_ns;
     }
     return rb_js_group_oldest(&stream->group);
 }

@@ -1,14 +1,9 @@
-/* epochs.c - see epochs.h. A stream keeps its own epochs among the positions of its sources. */
+/* epochs.c - see epochs.h. */
 #include "js/stream/epochs.h"
 
 #include <string.h>
 
 #include "base/ascii.h"
-#include "js/stream/stream_inside.h"
-
-#define OWN_KEY                                                                                    \
-    ((struct rb_js_source_header){                                                                 \
-        .origin = RB_S("."), .filter = RB_S("."), .destination = RB_S(".") })
 
 struct epoch {
     uint32_t id;
@@ -117,48 +112,4 @@ struct rb_js_fork rb_js_epochs_compare(const struct rb_js_epochs *copy,
         unknown++;
     }
     return (struct rb_js_fork){ .foreign_seq = before_nth(origin, unknown, UINT64_MAX) + 1 };
-}
-
-void rb_js_epoch_lead(struct rb_js_stream *stream)
-{
-    stream->epoch = 1 + (uint32_t)rb_env_below(stream->account->js->env, UINT32_MAX);
-    stream->owes_epoch = true;
-}
-
-void rb_js_epoch_begin(struct rb_js_stream *stream)
-{
-    if (stream->owes_epoch && stream->config->mirror == NULL) {
-        const struct rb_command command = { .type = RB_COMMAND_SKIP, .value = stream->epoch };
-        stream->owes_epoch = rb_js_stream_propose(stream, &command, NULL) != RB_OK;
-    }
-}
-
-static struct rb_js_epochs with_epoch(const struct rb_js_stream *stream, uint32_t id)
-{
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    struct rb_js_epochs epochs = rb_js_place_epochs(&stream->inside->places, &OWN_KEY);
-    rb_js_epochs_add(&epochs, id, state.last_seq);
-    return epochs;
-}
-
-void rb_js_epoch_apply(struct rb_js_stream *stream, uint32_t id)
-{
-    const struct rb_js_epochs epochs = with_epoch(stream, id);
-    if (rb_js_place_set(&stream->inside->places, &OWN_KEY)) {
-        rb_js_place_set_epochs(&stream->inside->places, &OWN_KEY, &epochs);
-    } else {
-        rb_js_stream_go_offline(stream, "memory was refused for its epochs");
-    }
-}
-
-void rb_js_epochs_forget(struct rb_js_stream *stream)
-{
-    rb_js_place_set_epochs(&stream->inside->places, &OWN_KEY, &(struct rb_js_epochs){ 0 });
-}
-
-struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream)
-{
-    return stream->config->mirror != NULL ? (struct rb_js_epochs){ 0 }
-                                          : with_epoch(stream, stream->epoch);
 }

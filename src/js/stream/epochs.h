@@ -44,14 +44,3 @@ void rb_js_epochs_add(struct rb_js_epochs *epochs, uint32_t id, uint64_t after_s
 uint32_t rb_js_epochs_newest(const struct rb_js_epochs *epochs);
 struct rb_js_fork rb_js_epochs_compare(const struct rb_js_epochs *copy,
                                        const struct rb_js_epochs *origin);
-
-/** Draws the id when the stream takes the lead. */
-void rb_js_epoch_lead(struct rb_js_stream *stream);
-/** Call before a message is proposed, and before a consumer for a mirror or source is made or reset. */
-void rb_js_epoch_begin(struct rb_js_stream *stream);
-/** Applies a SKIP command that has an id. */
-void rb_js_epoch_apply(struct rb_js_stream *stream, uint32_t id);
-/** Call when the log has lost entries: one may have begun an epoch. */
-void rb_js_epochs_forget(struct rb_js_stream *stream);
-/** The epochs of a stream that leads. The last is its own, also before its first message. */
-struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream);

@@ -1,7 +1,8 @@
 /* metadata.c - reads and checks the settings in metadata (metadata.h). */
 #include "js/stream/metadata.h"
 
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
+#include "js/stream/stream.h"
 
 #define PREFIX RB_S("ringbus.")
 #define KEY_SHOWN_MAX 128

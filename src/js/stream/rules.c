@@ -1,7 +1,7 @@
 /* rules.c - what the configurations of streams, sources and consumers have in common. */
 #include <string.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
 
 bool rb_js_rules_hold(const struct rb_js_rule *rules, size_t count, struct rb_js_error *error)
 {

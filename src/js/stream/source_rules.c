@@ -5,9 +5,8 @@
 #include "base/map.h"
 #include "base/steps.h"
 #include "base/subject_set.h"
-#include "js/source/source.h"
 #include "js/stream/metadata.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
 
@@ -546,4 +545,13 @@ bool rb_js_source_rules(struct rb_js_account *account, struct rb_js_stream_confi
         return false;
     }
     return check_cycles(&c);
+}
+
+struct rb_slice rb_js_source_filter(const struct rb_js_source_config *config, uint32_t n)
+{
+    if (config->subject_transforms.count == 0) {
+        return config->filter_subject;
+    }
+    struct rb_slice src = ((const struct rb_js_transform *)config->subject_transforms.items)[n].src;
+    return src.len == 0 ? RB_S(">") : src;
 }

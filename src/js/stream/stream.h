@@ -1,27 +1,26 @@
-/* stream.h - one stream: receives messages, applies commands, enforces limits, owns its consumers.
+/* stream.h - what all parts of a stream share. Three rooms have a struct each:
  *
- *   ingest (a special of the account) --PUBLISH--> group --durable--> apply
- *   apply: checks in nats-server's order, store, acknowledgement
+ *   state/state.h          what commands have made; the same on each replica
+ *   leader/leader.h        what only the leader has; freed when it loses the lead
+ *   lifecycle/lifecycle.h  creation, roles, checkpoints, replicas and deletion
  *
- * 1. apply() makes all decisions; ingest only refuses messages that cannot be proposed (stream
- *    stopped, log full, message too large).
- * 2. Limits, dedup, retention and rollup are deterministic functions of the commands: they use the
- *    command's time.
- * 3. The checkpoint's blob (stream_state.c) has the state that the store does not have:
- *    configuration, dedup window, expiry queue, consumers with their acks.
+ * Calls go down: the life cycle calls sources, leader, state and consumers, in that order, and each of them this room.
+ * A part that needs the life cycle notes what it wants, and calls rb_js_stream_step_later().
+ *
+ *   OPENING --logged and store opened, or replayed--> SERVING
+ *   SERVING --delete--> DELETING --drop durable, files removed--> freed
+ *   any     --damage, an unknown command, memory refused in apply--> OFFLINE
  */
 #pragma once
 
+#include "base/steps.h"
 #include "core/sublist/sublist.h"
 #include "js/group/group.h"
 #include "js/js.h"
+#include "js/stream/work.h"
+#include "proto/transform.h"
 
 #define RB_JS_NAME_MAX 255
-
-/** The meta group's stream (meta/meta.h). Its group's number has this bit, that of no other has. */
-#define RB_JS_META_ACCOUNT "$SYS"
-#define RB_JS_META_STREAM "_meta_"
-#define RB_JS_META_BIT (UINT64_C(1) << 63)
 
 /** How the server's log names a stream, and the arguments for that. */
 #define RB_JS_STREAM_TEXT "JetStream stream \"%.*s\" of account \"%.*s\""
@@ -74,27 +73,6 @@ enum rb_js_role {
     RB_JS_LEADING,   /* its own commands */
 };
 
-/**
- * A filter of a consumer, in stream->filters; embedded in the consumer. Filters of one consumer
- * never overlap.
- */
-struct rb_js_filter {
-    struct rb_sub_ref ref;
-    struct rb_js_consumer *consumer;
-    bool overlaps; /* another filter of the consumer may match the same message */
-};
-
-struct rb_raft_members;
-
-/** What all replicas of a stream have in common from the start. */
-struct rb_js_group_origin {
-    uint64_t number; /* of its group in the cluster, never used twice; 0: it is the only one */
-    /** None (`count` 0) for one that joins later: it waits until the leader adds its server. */
-    const struct rb_raft_members *first;
-    uint64_t created_ns;
-    uint64_t incarnation; /* with which this server is among `first`; 0: that of this home */
-};
-
 /** Of the leader of a cluster's stream: messages from an archive (backup/restore.c). */
 enum rb_js_refill {
     RB_JS_REFILL_NONE, /* nobody restores it */
@@ -110,13 +88,62 @@ struct rb_js_follower {
     uint32_t told_consumers; /* about which they have said so since */
 };
 
+/** What a stream's name says about its use. */
+struct rb_js_traits {
+    bool mqtt;          /* one of the streams of MQTT's sessions */
+    bool mqtt_messages; /* of those, the one with their messages */
+    bool objects;       /* an object store */
+};
+
+/** The stream's part in the sums of its account and of the server (usage.c). */
+struct rb_js_stream_usage {
+    int64_t reserved_bytes;
+    uint64_t bytes, replicated_bytes, messages;
+};
+
+/** A walk over the messages that consumers may need no more. */
+struct rb_js_release_walk {
+    struct rb_js_consumer *consumer; /* its filters changed, or it `leaves`; NULL: any */
+    bool leaves;
+    uint64_t at, removed;
+};
+
+/** Removed messages of which consumers have yet to hear (consumer/consumer_removals.c). */
+struct rb_js_removals {
+    struct rb_js_gone *gone;
+    uint32_t gone_count, gone_cap;
+    bool gone_all;          /* too many for `gone`: all consumers recount */
+    bool purged;            /* by a purge, which also moves their places */
+    bool wants_subjects;    /* the store reports subjects of removed messages */
+    uint32_t needed_at;     /* among the filters of a subject: the last that needed a message */
+    struct rb_list *looked; /* next consumer to recount, while that is done in slices */
+    const struct rb_js_consumer *acking; /* its ack removes messages, of which it is not told */
+    struct rb_js_release_walk release;   /* of the command under way */
+};
+
 struct rb_js_stream {
     struct rb_list link; /* in the account */
     struct rb_js_account *account;
-    struct rb_slice name; /* allocated */
+    struct rb_slice name;
+    struct rb_js_traits traits;
     uint64_t created_ns;
+    uint64_t made_ns; /* monotonic: when this server began to create or load it */
     enum rb_js_stream_phase phase;
+    enum rb_js_role role;
     char why[160];
+
+    struct rb_js_state *state;
+    struct rb_js_leader *leader; /* NULL unless the role is LEADING */
+    struct rb_js_life *life;
+    /* These are NULL until they are needed. */
+    struct rb_js_fast_batches *fast; /* leader/fast_batch.c */
+    struct rb_js_handover *handover; /* leader/handover.c */
+    struct rb_js_sources *sources;   /* source/source_set.c */
+    struct rb_js_recovery *recovery; /* home/recover_job.c */
+    struct rb_list step_link;        /* in js->stepping */
+    bool wants_staging;              /* large messages queue up */
+
+    /* its configuration */
     struct rb_arena *config_arena;
     const struct rb_js_stream_config *config; /* in config_arena; replaced as a whole */
     /**
@@ -124,15 +151,33 @@ struct rb_js_stream {
      * none changes it. Requests are checked against it.
      */
     const struct rb_js_stream_config *next_config;
+    struct rb_transform *transform, *republish; /* NULL: none */
+    bool read_after_write;                      /* metadata.h */
+    struct rb_slice ack_head;                   /* of a PubAck, up to the number; allocated */
+
+    /* its commands and messages */
     struct rb_js_group group;
+    struct rb_slice group_origin; /* the group's number and first members; empty: it is alone */
+    struct rb_js_work work;
+    uint64_t clock_ns; /* latest time of an applied command; the same on each replay */
     struct rb_msgstore *store;
+    struct rb_js_stream_usage usage;
+    uint8_t tier; /* in which its bytes and consumers are counted (tiers.h) */
+    /* the group has other replicas: the stream follows until rb_js_stream_lead(), and consumers in
+     * memory are logged, too */
+    bool replicated;
+    /* found at the start of a server in a cluster: it does not lead until rb_js_stream_confirm() */
+    bool unconfirmed;
+    /* the server keeps none of it: a stream with memory storage, unless it is replicated */
+    bool in_memory;
+
+    /* its consumers */
     struct rb_list consumers; /* struct rb_js_consumer.of_stream; rb_js_consumers_sort() */
     bool consumers_mixed;     /* `consumers` is not in the order of names */
     struct rb_map consumer_map;
     uint32_t consumer_count; /* without direct ones */
     uint32_t ordered_count;  /* consumers with order per key */
     uint32_t led_count;      /* of those: counted in the ledger */
-    uint8_t tier;            /* in which its bytes and those consumers are counted (tiers.h) */
     /* a consumer that still needs rb_js_consumer_count(), or NULL */
     struct rb_js_consumer *uncounted;
     struct rb_list consumers_coming; /* consumer_create.c: consumers proposed and not yet applied */
@@ -141,36 +186,31 @@ struct rb_js_stream {
     uint32_t next_consumer_id;
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
     struct rb_sublist *filters;
-    enum rb_js_role role;
-    bool deaf;         /* rb_js_stream_overhear() */
-    uint64_t given_ns; /* monotonic: when the leader before gave it the lead; 0: it was elected */
-    uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
-    bool reads;            /* answers direct gets; js->api.direct_open() sets it */
-    bool read_after_write; /* of `config` (metadata.h) */
-    bool origin_gone;      /* of a mirror in a cluster, as the account's home said last */
-    struct rb_js_follower follower;
-    enum rb_js_refill refill;
+    struct rb_js_removals removals;
+    bool deaf; /* rb_js_stream_overhear() */
+    /* consumer_meta_copy.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
+    size_t restore_at;
+    uint64_t restore_index;
+
+    /* this replica's present or last lead */
     uint64_t led_since_ns; /* wall clock; for documents */
-    uint32_t epoch;        /* epochs.h: the id that it drew when it took the lead */
-    bool owes_epoch;       /* it has not proposed that id */
-    /* the group has other replicas: the stream follows until rb_js_stream_lead(), and consumers in
-     * memory are logged, too */
-    bool replicated;
-    bool spans_clusters; /* of a leader: the stream is moving to or from another cluster */
-    /* found at the start of a server in a cluster: it does not lead until rb_js_stream_confirm() */
-    bool unconfirmed;
-    /* the server keeps none of it: a stream with memory storage, unless it is replicated */
-    bool in_memory;
-    struct rb_js_stream_inside *inside; /* stream.c: ingest, dedup, expiry, timers, batches */
+    uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
+    uint64_t led_term;
+    uint64_t led_index;  /* the last entry that it had when it lost the lead */
+    uint64_t given_ns;   /* monotonic: when the leader before gave it the lead; 0: it was elected */
+    uint32_t epoch;      /* epochs.h: the id that it drew when it took the lead */
+    bool spans_clusters; /* the stream is moving to or from another cluster */
+    enum rb_js_refill refill;
+
+    /* direct gets */
+    bool reads;       /* it answers them; js->api.direct_open() sets it */
+    bool origin_gone; /* of a mirror in a cluster, as the account's home said last */
+    struct rb_js_follower follower;
 };
 
 static inline bool rb_js_stream_leads(const struct rb_js_stream *stream)
 {
     return stream->role == RB_JS_LEADING;
-}
-static inline bool rb_js_holds_mqtt_messages(const struct rb_js_stream *stream)
-{
-    return rb_slice_equal(stream->name, RB_S("$MQTT_msgs"));
 }
 static inline bool rb_js_stream_recovers(const struct rb_js_stream *stream)
 {
@@ -191,34 +231,15 @@ static inline void rb_js_stream_count_led(struct rb_js_stream *stream)
 struct rb_js_stream *rb_js_stream_find(struct rb_js_account *account, struct rb_slice name);
 /** Finds a stream by name in any phase except DELETING. */
 struct rb_js_stream *rb_js_stream_any(struct rb_js_account *account, struct rb_slice name);
-/** The stream is not served any more, until the server starts again; its data stays. */
+/**
+ * The stream applies no further command until the server starts again; its data stays. Its subscriptions and timers end
+ * with its next step.
+ */
 void rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why);
 /**
  * The first stream after `name` in the order of names; NULL: none. No stream need have that name.
  */
 struct rb_js_stream *rb_js_stream_after(struct rb_js_account *account, struct rb_slice name);
-/**
- * Checks a configuration by itself and against the streams that it copies, and sets nats-server's
- * defaults. An update passes this check before the server looks whether the stream exists.
- */
-bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_stream_config *config,
-                               struct rb_arena *arena, struct rb_js_error *error);
-/**
- * The same, then checks what a single server supports and which fields may change. `update`: the
- * configuration in force; NULL for a new stream.
- */
-bool rb_js_stream_config_check(struct rb_js_account *account, struct rb_js_stream_config *config,
-                               struct rb_arena *arena, const struct rb_js_stream_config *update,
-                               struct rb_js_error *error);
-
-struct rb_subject_set;
-/** Adds the valid ones of `subjects` to a set, which borrows them. False: memory refused. */
-bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings *subjects);
-
-/** The second part of that check, for a configuration that is valid. */
-bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_stream_config *config,
-                               struct rb_arena *arena, const struct rb_js_stream_config *update,
-                               struct rb_js_error *error);
 
 /** A change of streams or consumers that an API request waits for. Embedded; lent until done(). */
 struct rb_js_change {
@@ -229,187 +250,87 @@ struct rb_js_change {
     struct rb_js_change *next;
     uint64_t ticket; /* of its request (control/admit.c); 0: none */
 };
-/** A new stream or an update, which the account's home validates. All of it is in `arena`. */
-struct rb_js_admission {
-    struct rb_arena *arena;
-    struct rb_js_stream_config *config;       /* gets its defaults */
-    const struct rb_js_stream_config *before; /* NULL: it is no update */
-    bool exists;                              /* a stream has this name */
-    struct rb_js_error of_consumers;          /* rb_js_stream_consumers_fit() */
-    struct rb_js_error error;                 /* the result; code 0: valid */
-    uint32_t home;                            /* these three are for control/admit.c */
-    uint64_t number, ticket;
-};
-/** Goes on with rb_js_stream_create() or rb_js_stream_update(), and takes the arena. */
-void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission *admission,
-                           struct rb_js_change *change);
-/**
- * Makes this home's replica of a stream, which follows until its group elects it; done() follows
- * when the disk has it. `config` is copied: valid, complete, and the same on all. Nobody compares it
- * with other streams and limits again.
- */
-void rb_js_stream_create_replica(struct rb_js_account *account,
-                                 const struct rb_js_stream_config *config,
-                                 const struct rb_js_group_origin *replica,
-                                 struct rb_js_change *change);
-/** The number of the stream's group in the cluster; 0: it is the only replica, without a number. */
-uint64_t rb_js_stream_group_number(const struct rb_js_stream *stream);
-/**
- * A stream that is alone and leads becomes the first member of a group with this number, and serves
- * meanwhile (grow.c). A stream in memory moves into files first (spill.c).
- */
-void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
-                            struct rb_js_change *change);
-/** A replica becomes the only member of a group with another number, and keeps all that it has (grow.c). */
-void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number,
-                          struct rb_js_change *change);
-/** True if further members may join its group. False: ask again soon. */
-bool rb_js_stream_may_add_replica(struct rb_js_stream *stream);
-/**
- * Deletes this server's replica; the others go on. `all`: they are being deleted, too, so the one that
- * leads tells of it.
- */
-void rb_js_stream_remove_replica(struct rb_js_stream *stream, bool all,
-                                 struct rb_js_change *change);
-/** Proposes a configuration that the cluster decided on. */
-void rb_js_stream_configure_replica(struct rb_js_stream *stream,
-                                    const struct rb_js_stream_config *config,
-                                    struct rb_js_change *change);
-/**
- * Each function checks, then proposes a command. done() follows exactly once, maybe before return
- * when the outcome is known already (an error, an equal stream). `config` is copied.
- */
-void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                         struct rb_js_change *change);
-void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
-                         struct rb_js_change *change);
-/** False: consumers exceed the configuration's limits for them, and `error` names them. */
-bool rb_js_stream_consumers_fit(struct rb_js_stream *stream,
-                                const struct rb_js_stream_config *config,
-                                struct rb_js_error *error);
-/** Applies the last update of a restore; sends no advisory. */
-void rb_js_stream_restored(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
-                           struct rb_js_change *change);
-/**
- * A stream that is being restored pulls no messages, expires none and fires no schedule, because
- * new messages would land between the restored ones. Restored messages are not republished.
- */
-void rb_js_stream_restoring(struct rb_js_stream *stream, bool restoring);
-/** The next configuration ends a restore, so no advisory tells of it. */
-void rb_js_stream_ends_restore(struct rb_js_stream *stream);
-void rb_js_stream_delete(struct rb_js_stream *stream, struct rb_js_change *change);
-/**
- * True if `seq` lies between the first and the last sequence. False: `error` says so, in the words
- * for the stream's storage.
- */
-bool rb_js_delete_reaches(const struct rb_js_stream *stream, uint64_t seq,
-                          struct rb_js_error *error);
-void rb_js_stream_delete_message(struct rb_js_stream *stream, uint64_t seq, bool erase,
-                                 struct rb_js_change *change);
-/**
- * Deletes a message of a counter whose subject has older messages: `before` is the total in the
- * newest of them, at before_seq.
- */
-void rb_js_stream_delete_counted(struct rb_js_stream *stream, uint64_t seq, bool erase,
-                                 const struct rb_js_counter_value *before, uint64_t before_seq,
-                                 struct rb_js_change *change);
-void rb_js_stream_purge(struct rb_js_stream *stream, struct rb_slice filter, uint64_t below,
-                        uint64_t keep, struct rb_js_change *change);
-/** Publishes a message from inside the server (sources, schedules) like one of a client. */
-void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *command,
-                          struct rb_js_change *change);
-
-/* For consumers */
 
 /** True if the stream's group has a member on another server. */
 bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream);
-/** Latest time of an applied command; unlike a clock, the same on each replay. */
-uint64_t rb_js_stream_time(const struct rb_js_stream *stream);
 
-/**
- * Called at apply when a consumer is done with a message (acked or terminated). Retention may
- * remove the message.
- */
-void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq);
-/**
- * Called when a consumer is deleted. An interest stream removes messages that only this consumer
- * wanted; then the consumer is closed. Runs in slices, at the end of apply.
- */
-void rb_js_stream_released(struct rb_js_stream *stream, struct rb_js_consumer *consumer);
-/**
- * Called when a consumer's filters changed. An interest stream removes messages that only the old
- * filters wanted, except those that wait for an ack. Runs in slices, too.
- */
-void rb_js_stream_refiltered(struct rb_js_stream *stream, struct rb_js_consumer *consumer);
 /** Proposes a command; errors as in rb_js_group_propose. */
 RB_MUST_CHECK enum rb_err rb_js_stream_propose(struct rb_js_stream *stream,
                                                const struct rb_command *command,
                                                struct rb_js_waiter *waiter);
 
-/* For recovery and checkpoints (recover.c) */
-/** Starts to serve the stream: as leader, unless it is replicated. */
-void rb_js_stream_opened(struct rb_js_stream *stream);
-
-/* role.c: for the group of a replicated stream */
-/**
- * Takes the lead: the stream listens, delivers, expires and schedules. Call when the first command
- * of the leader's own term is applied, so that it begins with all that earlier leaders committed.
- */
-void rb_js_stream_lead(struct rb_js_stream *stream);
-/** A current record of the meta group assigns the stream to this server: it may lead from now on. */
-void rb_js_stream_confirm(struct rb_js_stream *stream);
-/**
- * Loses the lead, at any time but in a callback of rb_js_send: pull requests and proposals that
- * wait end with an error, and all that the log does not have is forgotten.
- */
-void rb_js_stream_follow(struct rb_js_stream *stream);
-/* kept.c: the consumers of a stream with one replica in memory, in a cluster */
-/** Call when a command creates, changes or deletes the consumer. */
-void rb_js_kept_changed(const struct rb_js_consumer *consumer);
-void rb_js_kept_write(struct rb_js_stream *stream, struct rb_out *out);
-/** Gives a stream that was made anew those of `text`, once. False: call again, with the same text. */
-bool rb_js_kept_restore(struct rb_js_stream *stream, struct rb_slice text);
-/** Whether the consumers of a follower hear pull requests (consumer_overhear.c). At first they do. */
-void rb_js_stream_overhear(struct rb_js_stream *stream, bool hears);
-/**
- * Logs what the log gets only now and then: places of consumers without acks. Call before a planned
- * change of the leader, and before the server closes.
- */
-void rb_js_stream_log_all(struct rb_js_stream *stream);
-
-/** The state outside the store, while it is written for a checkpoint. */
-struct rb_js_saving;
-/**
- * Writes at most *steps items of its lists, and subtracts them from *steps. False: there are more;
- * until they are written no command may be applied.
- */
-bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_saving *saving,
-                       uint32_t *steps);
-/** Takes all of that at once. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load(struct rb_js_stream *stream, struct rb_slice blob);
-/** The same in slices: begins to read the tables (tables.h), and has their errors or RB_ERR_UNSUPPORTED. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream,
-                                                  struct rb_slice blob);
-/** When those are read: the stream takes them and the rest. */
-RB_MUST_CHECK enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob);
-/** The part of the state that refers to the store. */
-void rb_js_stream_save_consumers(const struct rb_js_stream *stream, struct rb_out *out);
-RB_MUST_CHECK enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream,
-                                                      struct rb_reader *reader);
-/** The record of a stream in the log (docs/internals/ondisk.md). `replica` empty: it has no others. */
-void rb_js_stream_put_record(struct rb_out *out, uint64_t created_ns, struct rb_slice account,
-                             struct rb_slice name, struct rb_slice config, struct rb_slice replica);
-/**
- * Extracts the same record from what rb_js_stream_save wrote. False: an earlier version wrote it,
- * or no memory.
- */
-bool rb_js_stream_find_record(struct rb_slice blob, struct rb_out *out);
-void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer);
-/** Messages refused or dropped at ingest, for /jsz. */
-uint64_t rb_js_stream_refused(const struct rb_js_stream *stream);
-
 /** Sends an advisory about a stream or a consumer; action: "create", "modify", "delete". */
 void rb_js_advise_stream(struct rb_js_stream *stream, const char *action);
-void rb_js_advise_consumer(struct rb_js_consumer *consumer, const char *action);
+void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
+                           const char *action);
 /** Tells the system account that the disk has no room for messages published to `stream`. */
 void rb_js_advise_out_of_space(struct rb_js_stream *stream);
+
+/** Counts the steps of a turn; a replay, which is not cut into slices, does not count. */
+static inline void rb_js_steps_take(const struct rb_js_stream *stream, uint32_t count)
+{
+    rb_steps_take(rb_js_stream_recovers(stream) ? 0 : count);
+}
+/** Counts one step of a slice. False: the steps are used up. */
+static inline bool rb_js_take_step(const struct rb_js_stream *stream, uint32_t *steps)
+{
+    if (*steps == 0) {
+        return false;
+    }
+    (*steps)--;
+    rb_msgstore_charge(stream->store, steps);
+    rb_js_steps_take(stream, 1);
+    return true;
+}
+/** True if a message of `bytes` is large, and so many wait that the stream should stage them (lifecycle/staging.c). */
+static inline bool rb_js_staging_pays(const struct rb_js_stream *stream, size_t bytes,
+                                      uint64_t backlog_bytes)
+{
+    const struct rb_js_stage_bounds *from = &stream->account->js->stage_from[stream->replicated];
+    return bytes >= from->message_bytes && backlog_bytes >= from->backlog_bytes;
+}
+
+/** Links the stream into its account. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_stream_name(struct rb_js_stream *stream);
+/** Removes the stream from the account's names. */
+void rb_js_stream_unname(struct rb_js_stream *stream);
+/** The life cycle takes a step with the stream before the next commands go to the log. */
+void rb_js_stream_step_later(struct rb_js_stream *stream);
+/** Time of the command, but never before that of an earlier one. */
+uint64_t rb_js_stream_clock(struct rb_js_stream *stream, const struct rb_command *command);
+/** The least release of its replicas: commands must mean the same to each. */
+enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream);
+/** Sets the API error for a proposal that was refused or failed. */
+void rb_js_stream_error(struct rb_js_error *error, enum rb_err err);
+void rb_js_change_end(struct rb_js_change *change, struct rb_js_stream *stream,
+                      const struct rb_js_outcome *outcome);
+/** Ends a change with an error. */
+void rb_js_change_refuse(struct rb_js_change *change, struct rb_js_stream *stream, uint16_t code,
+                         const char *detail);
+
+/* config.c */
+/** Gives a new stream a copy of `config`. RB_ERR_MEMORY; RB_ERR_INVALID: a transform. */
+RB_MUST_CHECK enum rb_err rb_js_stream_first_config(struct rb_js_stream *stream,
+                                                    const struct rb_js_stream_config *config);
+/** Sets a new configuration, which lies in `arena`; takes over the arena on success. */
+RB_MUST_CHECK enum rb_err rb_js_stream_set_config(struct rb_js_stream *stream,
+                                                  struct rb_arena *arena,
+                                                  const struct rb_js_stream_config *config);
+/** Parses the configuration in a CONFIG command or a state. */
+RB_MUST_CHECK enum rb_err rb_js_stream_read_config(struct rb_slice json,
+                                                   struct rb_arena **ret_arena,
+                                                   struct rb_js_stream_config **ret_config);
+/** Copies a configuration into the arena. False: memory refused, error is set. */
+bool rb_js_stream_copy_config(const struct rb_js_stream_config *given, struct rb_arena *arena,
+                              struct rb_js_stream_config **ret_config, struct rb_js_error *error);
+/** Call when the stream has got a store. */
+void rb_js_stream_set_compression(struct rb_js_stream *stream);
+
+/* usage.c */
+/** Reserves the bytes that next_config asks for. */
+void rb_js_stream_reserve(struct rb_js_stream *stream);
+void rb_js_stream_unreserve(struct rb_js_stream *stream);
+/** Updates the sums of account and server with the store's present figures. */
+void rb_js_stream_count(struct rb_js_stream *stream);
+/** Takes the stream's messages and bytes off the sums of account and server. */
+void rb_js_stream_uncount(struct rb_js_stream *stream);

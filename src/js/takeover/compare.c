@@ -118,7 +118,7 @@ static bool is_over_limit(const struct rb_js_import *import, const struct rb_com
             (!rb_msgstore_subject(import->stream->store, message->subject, &subject) ||
              message->seq < subject.first_seq)) ||
            (config->max_age > 0 &&
-            message->time_ns + (uint64_t)config->max_age <= rb_js_stream_time(import->stream)) ||
+            message->time_ns + (uint64_t)config->max_age <= import->stream->clock_ns) ||
            (config->allow_msg_ttl && rb_js_headers_has(headers, RB_JS_H_TTL));
 }
 

@@ -1,7 +1,7 @@
 /* home.c - a home's part of each phase of a take-over. It imports one stream at a time, in slices, while earlier ones
  * write their checkpoints. */
-#include "js/meta/meta_inside.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/meta/meta.h"
 #include "js/takeover/takeover_inside.h"
 
 #define FINISHING_MAX 32u

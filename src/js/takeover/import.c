@@ -8,10 +8,14 @@
  * 2. The stream stays in the phase OPENING, where no request finds it.
  * 3. It is filled without the settings that would refuse or change a message which nats-server has accepted.
  */
-#include "js/backup/transfer_inside.h"
+#include "js/backup/backup.h"
 #include "js/consumer/consumer.h"
+#include "js/doc/msg_headers.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/state/publish.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state.h"
+#include "js/stream/rules.h"
 #include "js/takeover/takeover_inside.h"
 #include "proto/subject.h"
 
@@ -133,8 +137,8 @@ static enum rb_err make(struct rb_js_import *import, const struct rb_command *co
             : rb_js_stream_make(account, 0, command->time_ns, import->config, &stream);
     if (err == RB_OK) {
         import->change.done = made;
-        stream->inside->imported = true;
-        stream->inside->waiting = &import->change;
+        stream->life->imported = true;
+        stream->life->waiting = &import->change;
         rb_js_stream_step(stream);
     }
     return err;
@@ -186,7 +190,7 @@ bool rb_js_import_ready(const struct rb_js_import *import)
 {
     return import->stage == RB_JS_IMPORT_SKIPS ||
            (import->stage != RB_JS_IMPORT_MAKES && import->stage != RB_JS_IMPORT_CLEANS &&
-            !import->stream->inside->saving.wanted && !import->comparison.wait.wait.waiting);
+            !import->stream->life->saving.wanted && !import->comparison.wait.wait.waiting);
 }
 
 /* ---- messages ---- */
@@ -197,13 +201,12 @@ static bool store(struct rb_js_import *import, const struct rb_command *command)
     struct rb_js_stream *stream = import->stream;
     struct rb_js_headers headers;
     const bool stored = apply(import, command)->error.code == 0;
-    if (command->header_len == 0 || !stored || stream->inside->saving.paused) {
+    if (command->header_len == 0 || !stored || stream->state->frozen) {
         return stored;
     }
     const uint64_t window = (uint64_t)stream->config->duplicate_window;
-    (void)rb_js_dedup_forget(&stream->inside->dedup,
-                             stream->inside->clock_ns > window ? stream->inside->clock_ns - window
-                                                               : 0,
+    (void)rb_js_dedup_forget(&stream->state->dedup,
+                             stream->clock_ns > window ? stream->clock_ns - window : 0,
                              RB_JS_DEDUP_FREED);
     if (stream->config->allow_msg_schedules) {
         rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
@@ -288,7 +291,7 @@ static void take_logged(struct rb_js_import *import, struct rb_command command)
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
     struct rb_js_headers headers;
     struct rb_out text = { .budget = import->js->budget };
-    const struct rb_transform *transform = import->stream->inside->transform;
+    const struct rb_transform *transform = import->stream->transform;
     const struct rb_slice block = rb_slice_of(command.text.ptr, command.header_len);
     const size_t len = transform == NULL ? 0
                                          : rb_transform_apply(transform, command.subject,
@@ -310,7 +313,7 @@ static void take_logged(struct rb_js_import *import, struct rb_command command)
 /* A position that a stored message has set also has that message's time, and stays. */
 static void take_source(struct rb_js_import *import, const struct rb_command *command)
 {
-    struct rb_js_places *places = &import->stream->inside->places;
+    struct rb_js_places *places = &import->stream->state->places;
     struct rb_js_source_header source = { .seq = command->seq, .identity = command->text };
     struct rb_slice rest = command->subject, identity;
     if (!rb_slice_next_part(&rest, ' ', &source.origin) ||
@@ -331,7 +334,7 @@ static void take_unplaced(struct rb_js_import *import, const struct rb_command *
     rb_assert(command->value < import->config->sources.count);
     struct rb_js_source_header since = rb_js_place_since(&sources[command->value]);
     since.seq = command->time_ns;
-    if (!rb_js_place_set(&import->stream->inside->places, &since)) {
+    if (!rb_js_place_set(&import->stream->state->places, &since)) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
 }
@@ -475,7 +478,7 @@ static bool remove_acked(struct rb_js_import *import)
     if (stream->config->retention != RB_JS_INTEREST || import->lacks_consumers) {
         return true;
     }
-    for (uint32_t i = 0; i < import->js->core->chores.slice_steps && !stream->inside->saving.wanted;
+    for (uint32_t i = 0; i < import->js->core->chores.slice_steps && !stream->life->saving.wanted;
          i++) {
         const uint64_t seq = import->clean_seq =
             rb_msgstore_next(stream->store, import->clean_seq + 1);
@@ -483,7 +486,7 @@ static bool remove_acked(struct rb_js_import *import)
             return true;
         }
         const bool skipped = import->first_logged_seq != 0 && seq >= import->first_logged_seq;
-        if (!rb_js_stream_needs(stream, seq, NULL, false) &&
+        if (!rb_js_stream_needs(stream, seq) &&
             (skipped ||
              rb_js_stream_wanted(stream, rb_msgstore_subject_of(stream->store, seq, subject)))) {
             (void)apply(import, &(struct rb_command){ .type = RB_COMMAND_DELETE, .seq = seq });
@@ -521,9 +524,9 @@ static void save(struct rb_js_import *import)
 {
     struct rb_js_stream *stream = import->stream;
     struct rb_wal_group_info info;
-    if (stream->inside->checkpoint_failed_ns != 0) {
+    if (stream->life->checkpoint_failed_ns != 0) {
         fail(import, "its checkpoint cannot be written");
-    } else if (stream->inside->checkpointing || stream->inside->prefix_write.in_flight) {
+    } else if (stream->life->checkpointing || stream->life->prefix_write.in_flight) {
         return;
     } else if (rb_msgstore_durable_index(stream->store) < stream->group.applied ||
                !rb_wal_group(import->js->log, stream->group.options.id, &info) ||
@@ -540,7 +543,7 @@ bool rb_js_import_finish(struct rb_js_import *import)
         import->stage = RB_JS_IMPORT_SAVED;
     } else if (import->stage == RB_JS_IMPORT_SAVES) {
         save(import);
-    } else if (!import->stream->inside->saving.wanted) {
+    } else if (!import->stream->life->saving.wanted) {
         if (import->stage == RB_JS_IMPORT_ENDS) {
             end_filling(import);
         } else if (remove_acked(import)) {

@@ -50,51 +50,6 @@ static void copy_sub(struct rb_report *report, const struct rb_sub *sub, struct 
                                 .account = sub->conn->account->id };
 }
 
-void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
-{
-    const struct rb_core *core = conn->core;
-    const struct rb_conn_about *about = conn->about;
-    uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
-    uint64_t idle_ns = core->now_ns - conn->last_in_ns;
-    *out = (struct rb_report_conn){
-        .cid = conn->cid,
-        .type = conn->type,
-        .peer = conn->peer,
-        .start_wall_ns = conn->start_wall_ns,
-        .last_wall_ns = wall_ns > idle_ns ? wall_ns - idle_ns : wall_ns,
-        .rtt_ns = conn->rtt_ns,
-        .pending_bytes = rb_conn_pending(conn),
-        .stalls = conn->stall.count,
-        .in_msgs = conn->in_msgs,
-        .in_bytes = conn->in_bytes,
-        .out_msgs = conn->out_msgs,
-        .out_bytes = conn->out_bytes,
-        .sub_count = conn->subs.count,
-        .account = conn->account->id,
-        .account_name = conn->account->name,
-        .user = conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]") : conn->identity,
-        .tls_version = rb_codec_tls_version(conn->codec),
-        .tls_cipher = rb_codec_tls_cipher(conn->codec),
-        .tls_first = rb_codec_tls_first(conn->codec),
-        .proxy_key = conn->proxy_key,
-    };
-    if (out->last_wall_ns < out->start_wall_ns) {
-        out->last_wall_ns = out->start_wall_ns;
-    }
-    if (about != NULL) {
-        out->name = about->name;
-        out->lang = about->lang;
-        out->version = about->version;
-        out->mqtt_id = about->mqtt_id;
-    }
-    if (conn->claims != NULL) {
-        out->name_tag = rb_account_label(conn->account);
-        out->issuer_key = conn->claims->jwt.issuer;
-        out->tags_json = conn->claims->tags_json;
-        out->jwt = rb_jwt_user_shown(conn->claims);
-    }
-}
-
 static void keep_texts(struct rb_report *report, struct rb_report_conn *out)
 {
     struct rb_slice *texts[] = RB_REPORT_CONN_TEXTS(out);

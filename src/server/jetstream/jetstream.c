@@ -7,6 +7,7 @@
  * TELLS may take many turns. Interest that the homes add in the last one leaves with its mail;
  * therefore SERVES begins in the next.
  */
+#include "js/home/home.h"
 #include "server/jetstream/jetstream_inside.h"
 
 #include <errno.h>

@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "core/client/client.h"
+#include "js/home/home.h"
 #include "js/takeover/takeover.h"
 #include "server/jetstream/jetstream_inside.h"
 #include "storage/crypt/convert.h"

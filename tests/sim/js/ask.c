@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "inside.h"
+#include "js/stream/stream.h"
 #include "ringbus/check.h"
 
 void ask_subject(const struct run *r, const struct model_publish *publish, char *out)

@@ -5,7 +5,7 @@
 
 #include "inside.h"
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state.h"
 #include "ringbus/check.h"
 
 #define AGE_NS UINT64_C(3000000000)
@@ -129,7 +129,7 @@ static void check_state(struct run *r, struct sim_stream *s, struct rb_js_stream
     for (uint32_t key = 1; key <= r->key && !r->seed.failed; key++) {
         char id[16];
         (void)snprintf(id, sizeof(id), "k%u", key);
-        uint64_t found = rb_js_dedup_find(&stream->inside->dedup, rb_slice_text(id));
+        uint64_t found = rb_js_dedup_find(&stream->state->dedup, rb_slice_text(id));
         if (found != m->seq_of_key[key]) {
             seed_fail(&r->seed, "%s: id %s is remembered as %llu, not %llu", s->name, id,
                       (unsigned long long)found, (unsigned long long)m->seq_of_key[key]);

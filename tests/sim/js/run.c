@@ -6,6 +6,8 @@
  * A session has at most one kind of trouble beside its end: writes that fail, writes that never complete, a small disk, or all
  * writes held back for a while (then nothing may be confirmed). The last one of a seed may begin with flipped bits.
  */
+#include "js/lifecycle/checkpoint.h"
+#include "js/stream/stream.h"
 #include "run.h"
 
 #include <stdio.h>
@@ -13,7 +15,6 @@
 #include <string.h>
 
 #include "inside.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"
 

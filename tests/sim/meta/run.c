@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "js/replica/replica.h"
+#include "js/stream/stream.h"
 #include "log_pages.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/stream.h"
 #include "ringbus/check.h"
 #include "world.h"
 

@@ -9,7 +9,8 @@
 #include <stdio.h>
 
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/group/saved.h"
+#include "js/state/state.h"
 
 static uint64_t mix(uint64_t a, uint64_t b)
 {
@@ -35,11 +36,11 @@ static uint64_t head(const struct rb_js_stream *stream)
     struct rb_out out;
     rb_out_init(&out, NULL);
     rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
-    rb_js_put_number(&out, stream->inside->clock_ns);
+    rb_js_put_number(&out, stream->clock_ns);
     rb_js_put_number(&out, stream->created_ns);
     rb_js_put_number(&out, stream->next_consumer_id);
-    rb_js_put_text(&out, stream->inside->last_msg_id);
-    rb_js_places_save(&stream->inside->places, stream->inside->clock_ns, &out);
+    rb_js_put_text(&out, stream->state->last_msg_id);
+    rb_js_places_save(&stream->state->places, stream->clock_ns, &out);
     return end_out(&out);
 }
 
@@ -49,7 +50,7 @@ static uint64_t ids(const struct rb_js_stream *stream)
     uint32_t steps = UINT32_MAX;
     struct rb_out out;
     rb_out_init(&out, NULL);
-    (void)rb_js_dedup_save(&stream->inside->dedup, &place, &out, &steps);
+    (void)rb_js_dedup_save(&stream->state->dedup, &place, &out, &steps);
     return end_out(&out);
 }
 
@@ -64,7 +65,7 @@ static uint64_t seqs(const struct rb_js_stream *stream, const struct rb_js_seqs 
 
 static uint64_t lifetimes(const struct rb_js_stream *stream)
 {
-    const struct rb_js_expiry *expiry = &stream->inside->expiry;
+    const struct rb_js_expiry *expiry = &stream->state->expiry;
     uint64_t sum = mix(seqs(stream, &expiry->forever), seqs(stream, &expiry->quiet));
     for (uint32_t i = 0; i < expiry->heap.len; i++) {
         const struct rb_js_due *due = &expiry->heap.items[i];
@@ -100,7 +101,7 @@ static uint64_t counters(const struct rb_js_stream *stream)
     struct rb_out out;
     uint64_t sum = 0;
     rb_out_init(&out, NULL);
-    (void)rb_js_counters_save(&stream->inside->counters, stream, &place, &out, &steps);
+    (void)rb_js_counters_save(&stream->state->counters, stream, &place, &out, &steps);
     struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
     for (uint64_t count = rb_read_u64(&reader); count > 0; count--) {
         uint64_t hash = rb_read_u64(&reader);
@@ -115,7 +116,7 @@ static uint64_t counters(const struct rb_js_stream *stream)
 
 static uint64_t refused(const struct rb_js_stream *stream)
 {
-    const struct rb_js_fast_refused *refused = &stream->inside->fast_refused;
+    const struct rb_js_fast_refused *refused = &stream->state->fast_refused;
     uint64_t sum = 0;
     for (uint32_t i = 0; i < refused->count; i++) {
         sum += refused->indexes[i] + RB_JS_FAST_WINDOW >= stream->group.applied

@@ -9,7 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/consumer/consumer.h"
+#include "js/lifecycle/lifecycle.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"
 #include "world.h"

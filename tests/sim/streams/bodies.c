@@ -1,6 +1,5 @@
 /* bodies.c - reads every message of every replica: the copies that snapshots made have the same bytes. */
 #include "homes.h"
-#include "js/stream/stream_inside.h"
 
 #define PATIENCE_MS 2000u
 

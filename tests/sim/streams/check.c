@@ -6,7 +6,6 @@
 
 #include "homes.h"
 #include "js/group/command.h"
-#include "js/stream/stream_inside.h"
 #include "ringbus/check.h"
 
 /* A replay has no body for a staged message that is erased, so those of erase.c count without theirs. */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "homes.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 #include "ringbus/msgwipe.h"
 #include "storage/disk/sim.h"
 

@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "js/home/home.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
 #include "ringbus/check.h"
 #include "ringbus/msgmend.h"
 #include "storage/disk/sim.h"
@@ -159,9 +161,9 @@ static void look_at_stream(struct home *home)
     uint64_t staged = rb_counter_get(&home->rig.js->stats.staged);
     world->totals->staged += staged - home->staged;
     home->staged = staged;
-    if (home->files != stream->inside->store_id) {
+    if (home->files != stream->life->store_id) {
         world->totals->snapshots += home->files != 0;
-        home->files = stream->inside->store_id;
+        home->files = stream->life->store_id;
         seed_trace(&world->seed, "home %u has its files in %llu, at %llu", home->number,
                    (unsigned long long)home->files, (unsigned long long)home->applied);
     }

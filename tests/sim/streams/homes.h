@@ -5,6 +5,7 @@
 #include "digest.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
+#include "js/stream/stream.h"
 #include "js_lanes.h"
 
 #define HOMES_MAX 5

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "js/api/api_inside.h"
+#include "js/home/home.h"
 #include "js_rig.h"
 
 #define TYPE(name) "{\"type\":\"io.nats.jetstream.api.v1." name "_response\""

@@ -10,7 +10,7 @@
 
 #include "js/backup/backup.h"
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 #include "js_rig.h"
 #include "old_archive.h"
 #include "proto/s2.h"
@@ -529,7 +529,7 @@ static void sorting_is_cut(void **state)
         }
         uint64_t group = rig->js->next_group - 1;
         char directory[RB_JS_DIRECTORY_MAX];
-        rb_js_stream_directory(group, directory);
+        rb_js_store_directory(group, directory);
         assert_true(has_files(rig, directory));
         if (round == 0) {
             js_rig_cut(rig, true);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "consumer_rig.h"
+#include "js/consumer/consumer.h"
 
 static int setup(void **state)
 {

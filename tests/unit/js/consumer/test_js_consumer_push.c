@@ -10,6 +10,8 @@
 #include <cmocka.h>
 
 #include "consumer_rig.h"
+#include "js/consumer/consumer.h"
+#include "js/stream/stream.h"
 
 static int setup(void **state)
 {

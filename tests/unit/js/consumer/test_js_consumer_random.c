@@ -14,6 +14,7 @@
 #include <cmocka.h>
 
 #include "consumer_rig.h"
+#include "js/consumer/consumer.h"
 
 #define SEQ_MAX 4000
 #define STEPS 1500

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "js/leader/letters.h"
+#include "js/stream/metadata.h"
 #include "js_worker.h"
 
 #define SECOND UINT64_C(1000000000)

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "js/doc/duration.h"
+#include "js/stream/rules.h"
 #include "js_rig.h"
 
 static int setup(void **state)

@@ -10,8 +10,8 @@
 #include <cmocka.h>
 
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
 #include "disk_copy.h"
+#include "js/lifecycle/checkpoint.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 

@@ -10,7 +10,6 @@
 
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
-#include "js/stream/stream_inside.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 

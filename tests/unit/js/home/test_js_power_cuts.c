@@ -9,7 +9,10 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/leader/leader.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/state/state.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 
@@ -124,7 +127,7 @@ static void check_promises(void)
         } else if (err == RB_OK) {
             assert_memory_equal(message.payload.ptr + message.header_len, body, strlen(body));
         }
-        assert_int_equal(rb_js_dedup_find(&stream->inside->dedup, rb_slice_text(id)), known->seq);
+        assert_int_equal(rb_js_dedup_find(&stream->state->dedup, rb_slice_text(id)), known->seq);
     }
     /* Bodies are unique: no message was stored twice. */
     static bool seen[MESSAGES_MAX];

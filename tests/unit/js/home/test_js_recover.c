@@ -8,7 +8,10 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/home/home.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/states.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 
@@ -176,7 +179,7 @@ static void given_up_before(void **state)
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o\"]}");
     assert_non_null(js_rig_request(rig, "o", NULL, "x"));
     struct rb_js_stream *stream = js_rig_stream(rig, "O");
-    struct rb_wal_write *write = &stream->inside->write;
+    struct rb_wal_write *write = &stream->life->write;
     *write = (struct rb_wal_write){ .owner = stream, .tag = RB_JS_WRITE_STREAM };
     assert_int_equal(rb_wal_put_state(rig->js->log, write, stream->group.options.id,
                                       RB_JS_STATE_OFFLINE, 0, RB_S("damaged: the log lost")),

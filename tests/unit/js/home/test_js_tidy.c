@@ -8,7 +8,9 @@
 
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/home/home.h"
+#include "js/states.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 

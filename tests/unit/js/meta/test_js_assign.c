@@ -8,11 +8,13 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
 #include "js/meta/place.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
+#include "js/stream/rules.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)

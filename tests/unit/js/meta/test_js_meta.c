@@ -9,6 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/home/home.h"
+#include "js/leader/leader.h"
 #include "js/meta/meta_inside.h"
 #include "js_rig.h"
 

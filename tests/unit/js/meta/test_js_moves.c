@@ -9,7 +9,8 @@
 #include <cmocka.h>
 
 #include "cluster_rig.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 #include "ringbus/msgstage.h"
 
 #define MEMORY(replicas)                                                                           \
@@ -56,7 +57,7 @@ static uint32_t changed_count;
 static void change_between_slices(void *ctx, struct server *server)
 {
     const struct rb_js_stream *stream = js_rig_stream(&server->rig, "S");
-    for (uint32_t i = 0; i < 10 && stream != NULL && stream->inside->spill != NULL; i++) {
+    for (uint32_t i = 0; i < 10 && stream != NULL && stream->life->spill != NULL; i++) {
         put(server, 1 + 2 * changed_count, changed_count);
         changed_count++;
     }

@@ -10,9 +10,9 @@
 
 #include "cluster_rig.h"
 #include "disk_copy.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
-#include "js/stream/stream_inside.h"
 #include "log_pages.h"
 
 #define FIRST_LOG "log/0000000000000001.wal"

@@ -10,7 +10,8 @@
 #include <cmocka.h>
 
 #include "cluster_rig.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 
 /* Streams that are made at once are spread, although no server has told of them yet, and one has some bytes more room. */
 static void spread(void **state)

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "js/replica/replica.h"
+#include "js/stream/stream.h"
 #include "servers_ask.h"
 
 #define SERVERS 3

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "cluster_rig.h"
-#include "js/stream/stream_inside.h"
+#include "js/states.h"
 
 /* ---- how a cluster begins ---- */
 

@@ -187,7 +187,7 @@ static uint32_t reading_turns;
 
 static void count_reading(void *ctx, struct server *server)
 {
-    reading_turns += replica(server) != NULL && replica(server)->inside->tables != NULL;
+    reading_turns += replica(server) != NULL && replica(server)->state->tables != NULL;
 }
 
 /* The ids of the snapshot are read in slices, and the replica's own are freed so. */
@@ -205,10 +205,10 @@ static void many_ids(void **state)
     servers_run_for(&w->all, 8000);
     assert_true(came_as_snapshot(away));
     assert_true(reading_turns > IDS / 10);
-    const struct rb_js_stream_inside *inside = replica(away)->inside;
-    assert_null(inside->tables);
-    assert_int_equal(inside->dedup.map.count, 2 * IDS);
-    assert_int_equal(rb_js_dedup_find(&inside->dedup, RB_S("4000")), 4000);
+    const struct rb_js_state *loaded = replica(away)->state;
+    assert_null(loaded->tables);
+    assert_int_equal(loaded->dedup.map.count, 2 * IDS);
+    assert_int_equal(rb_js_dedup_find(&loaded->dedup, RB_S("4000")), 4000);
 }
 
 /* The server that sends ends, and comes back much later: the next leader sends another snapshot. */
@@ -406,7 +406,7 @@ static void flipped_bits(void **state)
     }
     for (uint32_t i = 0; i < SERVERS; i++) {
         check_whole(w, &w->all.server[i], MESSAGES);
-        assert_true(replica(&w->all.server[i])->inside->damaged);
+        assert_true(replica(&w->all.server[i])->life->damaged);
     }
     /* and has it on its disk */
     servers_run_for(&w->all, 2000);
@@ -419,7 +419,7 @@ static void flipped_bits(void **state)
     for (uint32_t i = 0; i < SERVERS; i++) {
         struct rb_js_stream *stream = replica(&w->all.server[i]);
         check_whole(w, &w->all.server[i], MESSAGES);
-        assert_false(stream->inside->damaged);
+        assert_false(stream->life->damaged);
     }
 }
 

@@ -6,7 +6,9 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/leader/leader.h"
 #include "js/source/source.h"
+#include "js/state/places.h"
 #include "js_rig.h"
 
 /* Each letter is an id, and the digit behind it the sequence before that epoch. */

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)

@@ -11,6 +11,7 @@
 
 #include "js/source/source_inside.h"
 #include "js/state/publish.h"
+#include "js/state/state.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -425,10 +426,10 @@ static struct origin *copy_ten_without_times(void **state, const char *config)
 {
     struct origin *o = copy_ten(state, config);
     struct rb_js_source_header place = rb_js_history_place(RB_CONTAINER(
-        js_rig_stream(o->rig, "C")->inside->sources.next, struct rb_js_source, of_stream));
+        js_rig_stream(o->rig, "C")->sources->list.next, struct rb_js_source, of_stream));
     place.time_ns = 0;
     place.identity = RB_S("first");
-    assert_true(rb_js_place_set(&js_rig_stream(o->rig, "C")->inside->places, &place));
+    assert_true(rb_js_place_set(&js_rig_stream(o->rig, "C")->state->places, &place));
     rb_js_sources_resume(js_rig_stream(o->rig, "C"));
     js_rig_forget(o->rig);
     return o;

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/checkpoint.h"
 #include "js_rig.h"
 
 #define CREATE "{\"name\":\"B\",\"subjects\":[\"b.>\"],\"allow_atomic\":true,\"max_msg_size\":600}"

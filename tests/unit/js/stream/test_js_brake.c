@@ -11,6 +11,7 @@
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "core/gates.h"
+#include "js/home/home.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 

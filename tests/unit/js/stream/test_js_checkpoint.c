@@ -7,7 +7,6 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
 #include "js_rig.h"
 
 #define STREAMS 8u

@@ -9,7 +9,8 @@
 #include <cmocka.h>
 
 #include "js/doc/decimal.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 static int setup(void **state)
@@ -154,7 +155,7 @@ static void purged_subjects(void **state)
         }
     }
     js_rig_settle(rig);
-    const struct rb_map *totals = &js_rig_stream(rig, "C")->inside->counters.map;
+    const struct rb_map *totals = &js_rig_stream(rig, "C")->state->counters.map;
     assert_int_equal(totals->count, 3000);
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":3000");
     for (int i = 0; i < 500; i++) {

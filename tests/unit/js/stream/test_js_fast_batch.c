@@ -8,6 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 #define CREATE "{\"name\":\"F\",\"subjects\":[\"f.>\"],\"allow_batched\":true,\"max_msg_size\":900}"

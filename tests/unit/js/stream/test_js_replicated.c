@@ -10,9 +10,14 @@
 #include <cmocka.h>
 
 #include "js/doc/doc.h"
+#include "js/group/saved.h"
+#include "js/lifecycle/lifecycle.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
-#include "js/stream/stream_inside.h"
+#include "js/state/state.h"
+#include "js/states.h"
+#include "js/stream/rules.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -196,7 +201,7 @@ static void record_in_checkpoint(void **state)
     struct js_rig *rig = *state;
     assert_int_equal(make_now(rig, FILE_STREAM, 3), 0);
     const struct rb_js_stream *stream = js_rig_stream(rig, "S");
-    struct rb_js_saving saving = { .part = RB_JS_SAVE_HEAD };
+    struct rb_js_blob saving = { .part = RB_JS_SAVE_HEAD };
     struct rb_out found;
     uint32_t steps = UINT32_MAX;
     rb_out_init(&saving.out, NULL);
@@ -209,7 +214,7 @@ static void record_in_checkpoint(void **state)
     assert_true(rb_slice_equal(rb_js_get_text(&reader), RB_S("A")));
     assert_true(rb_slice_equal(rb_js_get_text(&reader), RB_S("S")));
     (void)rb_js_get_text(&reader);
-    assert_true(rb_slice_equal(rb_js_get_text(&reader), stream->inside->replica));
+    assert_true(rb_slice_equal(rb_js_get_text(&reader), stream->group_origin));
     assert_true(rb_reader_ok(&reader) && reader.at == reader.end);
     rb_out_deinit(&saving.out);
     rb_out_deinit(&found);

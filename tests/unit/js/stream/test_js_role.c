@@ -10,7 +10,8 @@
 #include <cmocka.h>
 
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/state/state.h"
 #include "js_rig.h"
 
 #define SECOND_NS UINT64_C(1000000000)
@@ -98,7 +99,7 @@ static void end(struct pair *pair)
 
 static struct rb_out state_of(const struct rb_js_stream *stream)
 {
-    struct rb_js_saving saving = { .part = RB_JS_SAVE_HEAD };
+    struct rb_js_blob saving = { .part = RB_JS_SAVE_HEAD };
     uint32_t steps = UINT32_MAX;
     rb_out_init(&saving.out, NULL);
     assert_true(rb_js_stream_save(stream, &saving, &steps));
@@ -187,7 +188,7 @@ static void leave_alone(struct pair *pair)
     rb_msgstore_state(pair->follower->store, &before);
     assert_true(before.messages > 0);
     assert_true(js_rig_delete(rig, "S", NULL));
-    assert_false(rb_timer_armed(&pair->follower->inside->alarm.timer));
+    assert_null(pair->follower->leader);
     js_rig_advance(rig, 2 * 3600 * SECOND_NS);
     (void)rb_account_publish(pair->quiet, RB_S("more"), RB_S("answer"), 0, RB_S("not stored"));
     js_rig_settle(rig);
@@ -215,7 +216,7 @@ static void follow(void **state)
         ask(pair, "CONSUMER.PAUSE.S.pull", "{\"pause_until\":\"2030-01-01T00:00:00Z\"}");
         ask(pair, "STREAM.MSG.DELETE.S", "{\"seq\":5}");
         js_rig_advance(pair->rig, 10 * SECOND_NS); /* a lifetime ends, a schedule is carried out */
-        assert_int_equal(pair->follower->inside->schedules.set.map.count, 1);
+        assert_int_equal(pair->follower->state->schedules.map.count, 1);
         expect_same(pair, "time");
         char update[256];
         (void)snprintf(update, sizeof(update),

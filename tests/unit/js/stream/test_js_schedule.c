@@ -10,7 +10,9 @@
 
 #include "js/api/api_inside.h"
 #include "js/doc/cron.h"
-#include "js/stream/stream_inside.h"
+#include "js/leader/leader_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/state/state.h"
 #include "js_rig.h"
 #include "proto/gotime.h"
 
@@ -284,19 +286,19 @@ static void many(void **state)
     rb_chores_cut_short(&rig->core.chores, 5);
     struct rb_js_stream *stream = js_rig_stream(rig, "C");
     rb_js_checkpoint(stream, true);
-    assert_true(stream->inside->saving.wanted);
+    assert_true(stream->life->saving.wanted);
     js_rig_settle(rig);
     js_rig_cut(rig, true);
     js_rig_open(rig);
     stream = js_rig_stream(rig, "C");
-    assert_int_equal(stream->inside->schedules.set.map.count, MANY);
+    assert_int_equal(stream->state->schedules.map.count, MANY);
     for (uint32_t turns = 0; turns < 200; turns += 50) { /* each time some more are armed */
         rb_js_stream_follow(stream);
         rb_js_stream_lead(stream);
         for (uint32_t i = 0; i < turns; i++) {
             (void)js_rig_turn(rig);
         }
-        assert_non_null(stream->inside->schedules.arming);
+        assert_non_null(stream->leader->arming);
     }
     js_rig_settle(rig);
     rb_js_stream_follow(stream);
@@ -305,7 +307,7 @@ static void many(void **state)
     rb_js_stream_lead(stream);
     js_rig_advance(rig, 5 * SECOND_NS);
     assert_int_equal(count_of(rig, "c.t"), MANY);
-    assert_int_equal(stream->inside->schedules.set.map.count, 0);
+    assert_int_equal(stream->state->schedules.map.count, 0);
 }
 
 int main(void)

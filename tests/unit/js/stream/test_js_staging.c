@@ -9,7 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/stream/stream_inside.h"
+#include "js/lifecycle/lifecycle.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 #include "ringbus/msgstage.h"
 #include "storage/disk/sim.h"
@@ -346,7 +347,7 @@ static void checkpoints_say_when_it_is_over(void **state)
             js_rig_open(&w->rig);
         }
         assert_true(has_version(w, names, 3));
-        assert_null(stream_of(w)->inside->staging);
+        assert_null(stream_of(w)->life->staging);
         assert_false(rb_msgstage_flagged(stream_of(w)->store));
         check_all(w, 0);
         end_world(w);

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/stream/stream.h"
 #include "js_rig.h"
 #ifndef JS_RIG_REAL
 #include "msgstore_model.h"
@@ -549,7 +550,7 @@ static void too_many_wait(void **state)
     assert_string_equal(message->body, ERR("Q", 429, 10167, "too many requests"));
     assert_string_equal(js_rig_nth(rig, "answers", 4)->body, OK("Q", 3));
     assert_int_equal(messages_of(rig, "Q", NULL), 3);
-    assert_int_equal(rb_js_stream_refused(js_rig_stream(rig, "Q")), 2);
+    assert_int_equal(rb_counter_get(&rig->js->stats.refused), 2);
 }
 
 /* True: the answer is 503, for that subject. */

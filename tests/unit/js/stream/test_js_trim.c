@@ -10,7 +10,6 @@
 #include <cmocka.h>
 
 #include "js/consumer/consumer.h"
-#include "js/stream/stream_inside.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
 

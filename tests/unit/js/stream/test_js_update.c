@@ -7,6 +7,8 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "js/leader/leader.h"
+#include "js/stream/stream.h"
 #include "js_rig.h"
 
 static int setup(void **state)

@@ -1,0 +1,239 @@
+/* accounts.c - a home's state for each account: made when it is first needed, and found by id or name.
+ *
+ *   made, or taken from the spare ones --> reviewed: limits read --> listed in js->reviewed --> API opened or closed
+ *   its slot goes to another account   --> gone, listed in js->reviewed --> API closed --> spare
+ *
+ * Any room may need an account. The top room serves its API, and takes js->reviewed in each turn (home/accounts.c).
+ * Requests that outlive an account point to its state, so that is reused and not freed.
+ */
+#include <string.h>
+
+#include "js/doc/short_hash.h"
+#include "proto/subject.h"
+#include "js/js.h"
+
+#define TIERS_BYTES (RB_JS_TIERS * sizeof(struct rb_js_limits))
+
+struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account)
+{
+    uint32_t slot = rb_account_slot(account->id);
+    return account->id != RB_ACCOUNT_NONE && slot < js->by_id_cap ? js->by_id[slot] : NULL;
+}
+
+static void init(struct rb_js *js, struct rb_account *account, struct rb_js_account *own)
+{
+    own->js = js;
+    own->account = account;
+    own->id = account->id;
+    rb_list_init(&own->streams);
+    rb_list_init(&own->sources);
+    rb_list_init(&own->requests.all);
+    rb_list_init(&own->requests.transfers);
+    rb_list_init(&own->requests.gathers);
+    rb_list_init(&own->requests.listings);
+    rb_list_init(&own->requests.fenced);
+    rb_list_init(&own->tickets);
+    rb_list_init(&own->assignments);
+    rb_list_init(&own->review_link);
+    rb_list_append(&js->accounts, &own->link);
+}
+
+static void list_reviewed(struct rb_js_account *own)
+{
+    if (rb_list_empty(&own->review_link)) {
+        rb_list_append(&own->js->reviewed, &own->review_link);
+    }
+}
+
+/* NULL: memory refused. */
+static struct rb_js_account *acquire(struct rb_js *js, struct rb_account *account)
+{
+    struct rb_list *const spare = rb_list_pop(&js->spare_accounts);
+    struct rb_js_account *const own = spare != NULL
+                                          ? RB_CONTAINER(spare, struct rb_js_account, review_link)
+                                          : rb_alloc(js->budget, sizeof(*own));
+    if (spare != NULL) {
+        rb_js_ledger_release(own->ledger);
+        own->account = account;
+        own->id = account->id;
+        own->hash[0] = '\0';
+        own->gone = false;
+    } else if (own != NULL) {
+        init(js, account, own);
+    }
+    return own;
+}
+
+struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account)
+{
+    struct rb_js_account *const former = rb_js_account_of(js, account);
+    if (former != NULL && former->id == account->id) {
+        return former;
+    }
+    const uint32_t slot = rb_account_slot(account->id);
+    struct rb_js_ledger *const ledger =
+        rb_js_ledger_hold(&js->homes->catalog, account->record->name);
+    if (ledger == NULL) {
+        return NULL;
+    }
+    struct rb_js_account *const own =
+        RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, slot) ? acquire(js, account) : NULL;
+    if (own == NULL) {
+        rb_js_ledger_release(ledger);
+        return NULL;
+    }
+    if (former != NULL) { /* of an account that had no streams */
+        former->gone = true;
+        former->enabled = former->answers = false;
+        list_reviewed(former);
+    }
+    js->by_id[slot] = own;
+    own->ledger = ledger;
+    own->is_home = rb_js_account_home(js->homes, ledger->name) == js->options.home;
+    return own;
+}
+
+struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name)
+{
+    struct rb_account *account = rb_account_find(js->core, name);
+    account = account != NULL ? account : rb_account_named(js->core, name, RB_ACCOUNTS_MAX);
+    struct rb_js_account *own = account == NULL ? NULL : rb_js_account_of(js, account);
+    if (account == NULL || (own != NULL && own->id == account->id)) {
+        return own;
+    }
+    own = rb_js_account_need(js, account);
+    if (own != NULL) {
+        rb_js_account_review(js, account);
+    }
+    return own;
+}
+
+/* The account of the core is a name and nothing else: no client can be in it, even if the
+ * configuration has an account of that name. */
+struct hidden {
+    struct rb_js_account own;
+    struct rb_account account;
+    struct rb_js_ledger ledger; /* in no catalog */
+};
+
+struct rb_js_account *rb_js_account_hidden(struct rb_js *js)
+{
+    if (js->hidden == NULL) {
+        struct hidden *hidden = rb_alloc(js->budget, sizeof(*hidden));
+        if (hidden != NULL) {
+            hidden->account = (struct rb_account){ .core = js->core,
+                                                   .id = UINT32_MAX,
+                                                   .name = RB_S(RB_JS_META_ACCOUNT) };
+            hidden->own.hidden = true;
+            hidden->ledger.name = hidden->account.name;
+            hidden->own.ledger = &hidden->ledger;
+            init(js, &hidden->account, &hidden->own);
+            js->hidden = &hidden->own;
+        }
+    }
+    return js->hidden;
+}
+
+void rb_js_account_free(struct rb_js_account *own)
+{
+    struct rb_js *js = own->js;
+    rb_map_deinit(&own->stream_map);
+    rb_list_remove(&own->review_link);
+    rb_map_deinit(&own->admitting);
+    rb_free(js->budget, own->tiers, TIERS_BYTES);
+    if (!own->hidden) {
+        rb_js_ledger_release(own->ledger);
+    }
+    rb_map_deinit(&own->watches); /* empty: all consumers are gone */
+    js->hidden = own->hidden ? NULL : js->hidden;
+    rb_free(js->budget, own, own->hidden ? sizeof(struct hidden) : sizeof(*own));
+}
+
+struct rb_slice rb_js_account_hash(struct rb_js_account *account)
+{
+    if (account->hash[0] == '\0' && !rb_js_short_hash(account->ledger->name, account->hash)) {
+        return rb_slice_of(NULL, 0);
+    }
+    return rb_slice_of(account->hash, RB_JS_ACCOUNT_HASH_LEN);
+}
+
+/* True if the account imports `$JS.API`; the exporting account then answers. */
+static bool imports_api(const struct rb_account *account)
+{
+    for (uint32_t i = 0; i < account->imports.service_count; i++) {
+        if (rb_subject_overlap(rb_sublist_subject(&account->imports.services[i].internal.sub.ref),
+                               RB_S("$JS.API.>"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* False: memory refused. */
+static bool set_limits(struct rb_js_account *own, const struct rb_js_limits limits[1 + RB_JS_TIERS])
+{
+    rb_free(own->js->budget, own->tiers, TIERS_BYTES);
+    own->limits = limits[0];
+    own->tiers = limits[0].tier_mask == 0 ? NULL : rb_alloc(own->js->budget, TIERS_BYTES);
+    if (own->tiers != NULL) {
+        memcpy(own->tiers, &limits[1], TIERS_BYTES);
+    }
+    return own->tiers != NULL || limits[0].tier_mask == 0;
+}
+
+void rb_js_account_lacks_memory(const struct rb_js *js, const struct rb_account *account)
+{
+    rb_log_err(js->text_log, "memory budget spent: JetStream is off for account \"%.*s\"",
+               RB_S_ARG(account->name));
+}
+
+/* The home of an account without JetStream answers API requests with an error, unless the account imports the API.
+ * Other homes know only the accounts that they have needed. */
+void rb_js_account_review(struct rb_js *js, struct rb_account *account)
+{
+    if (!js->ready_to_serve || js->closing) {
+        return;
+    }
+    struct rb_js_limits limits[1 + RB_JS_TIERS];
+    struct rb_js_account *own = rb_js_account_of(js, account);
+    const bool on = js->options.limits(js->options.ctx, account->id, limits);
+    const bool answers = on || (account->policy != NULL && !imports_api(account));
+    if (own == NULL &&
+        (!answers || rb_js_account_home(js->homes, account->name) != js->options.home)) {
+        return;
+    }
+    own = answers ? rb_js_account_need(js, account) : own;
+    if (own != NULL) {
+        own->returns |= on && !own->enabled;
+        own->enabled = on && set_limits(own, limits);
+        own->answers = answers;
+        list_reviewed(own);
+    }
+    if (own == NULL || own->enabled != on) {
+        rb_js_account_lacks_memory(js, account);
+    }
+}
+
+static void add_to(_Atomic int64_t *sum, int64_t more)
+{
+    if (more != 0) {
+        atomic_fetch_add_explicit(sum, more, memory_order_relaxed);
+    }
+}
+
+void rb_js_tally_flush(struct rb_js *js)
+{
+    struct rb_js_tally *tally = &js->tally;
+    if (tally->account == NULL) {
+        return;
+    }
+    for (uint32_t memory = 0; memory < 2; memory++) {
+        tally->account->bytes += tally->bytes[memory];
+        add_to(&tally->account->ledger->bytes[memory], tally->bytes[memory]);
+        add_to(&tally->account->ledger->replicated_bytes[tally->tier][memory],
+               tally->replicated_bytes[memory]);
+        add_to(memory ? &js->shared->memory : &js->shared->storage, tally->bytes[memory]);
+    }
+    add_to(&js->shared->messages, tally->messages);
+    *tally = (struct rb_js_tally){ .waits = tally->waits };
+}

@@ -1,0 +1,112 @@
+/* leader.c - the leader's state begins, carries out the effects of commands, and ends. */
+#include "js/leader/leader_inside.h"
+
+enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
+{
+    struct rb_js *const js = stream->account->js;
+    struct rb_js_leader *const leader = rb_alloc(js->budget, sizeof(*leader));
+    if (leader == NULL) {
+        return RB_ERR_MEMORY;
+    }
+    rb_list_init(&leader->batches);
+    rb_list_init(&leader->brake.link);
+    rb_timer_init(&leader->alarm.timer, RB_JS_TIMER_STREAM);
+    leader->alarm.owner = leader->stream = stream;
+    if (!stream->account->hidden) {
+        stream->epoch = 1 + (uint32_t)rb_env_below(js->env, UINT32_MAX);
+        leader->owes_epoch = true;
+    }
+    stream->leader = leader;
+    stream->state->effects.wants_stored = true;
+    return RB_OK;
+}
+
+void rb_js_leader_stop(struct rb_js_stream *stream)
+{
+    rb_js_fast_drop(stream);
+    if (stream->leader != NULL) {
+        rb_js_stream_unlisten(stream);
+        rb_js_schedules_stop(stream);
+        rb_js_batches_drop(stream);
+        rb_wheel_disarm(&stream->account->js->wheel, &stream->leader->alarm.timer);
+    }
+}
+
+void rb_js_leader_release(struct rb_js_stream *stream)
+{
+    struct rb_js_leader *const leader = stream->leader;
+    struct rb_budget *const budget = stream->account->js->budget;
+    rb_js_leader_stop(stream);
+    if (leader != NULL) {
+        rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
+        rb_free(budget, leader, sizeof(*leader));
+    }
+    stream->leader = NULL;
+    stream->state->effects.wants_stored = false;
+}
+
+static void republish_stored(struct rb_js_stream *stream)
+{
+    struct rb_out *const stored = &stream->state->effects.stored;
+    struct rb_reader reader = rb_reader_over(rb_slice_of(stored->bytes, stored->len));
+    struct rb_message message;
+    uint64_t previous_seq;
+    while (rb_js_stored_next(&reader, &message, &previous_seq)) {
+        rb_js_republish(stream, &message, previous_seq);
+    }
+    rb_out_deinit(stored);
+    rb_out_init(stored, stream->account->js->budget);
+}
+
+void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects)
+{
+    struct rb_js_leader *const leader = stream->leader;
+    if ((effects & RB_JS_EFFECT_SCHEDULES) != 0) {
+        rb_js_schedules_arm_changed(stream);
+    }
+    if (leader == NULL) {
+        return;
+    }
+    if ((effects & RB_JS_EFFECT_STORED) != 0) {
+        republish_stored(stream);
+    }
+    if ((effects & RB_JS_EFFECT_CONFIGURED) != 0 && !stream->config->allow_batched) {
+        rb_js_fast_drop(stream);
+    }
+    if ((effects & (RB_JS_EFFECT_OWN_LIFETIME | RB_JS_EFFECT_CONFIGURED)) != 0 ||
+        ((effects & RB_JS_EFFECT_AGES) != 0 && !rb_timer_armed(&leader->alarm.timer))) {
+        rb_js_stream_arm(stream);
+    }
+    if ((effects & RB_JS_EFFECT_CONFIGURED) != 0) {
+        if (!leader->ends_restore) {
+            rb_js_advise_stream(stream, "modify");
+        }
+        leader->ends_restore = false;
+    }
+}
+
+bool rb_js_stream_is_restoring(const struct rb_js_stream *stream)
+{
+    return stream->leader != NULL && stream->leader->restoring;
+}
+
+void rb_js_leader_restoring(struct rb_js_stream *stream, bool restoring)
+{
+    stream->leader->restoring = restoring;
+    /* The messages of an archive were republished when they were new. */
+    stream->state->effects.wants_stored = !restoring;
+    if (restoring) {
+        rb_js_schedules_stop(stream);
+    } else {
+        rb_js_schedules_open(stream);
+        stream->leader->ends_restore = false; /* also if no command was applied */
+    }
+    rb_js_stream_arm(stream);
+}
+
+void rb_js_stream_ends_restore(struct rb_js_stream *stream)
+{
+    if (stream->leader != NULL) {
+        stream->leader->ends_restore = true;
+    }
+}

@@ -1,0 +1,99 @@
+/* leader.h - what only the leader of a stream does: it takes messages and acks, proposes commands, answers publishers,
+ * and keeps the timers of lifetimes and schedules.
+ *
+ *   a message on its subjects --ingest.c--> PUBLISH --group--> applied (state/state.h) --> PubAck
+ *
+ * 1. The state makes all decisions. The leader refuses only what cannot be proposed.
+ * 2. stream->leader exists while the stream leads, and nothing of it survives the lead. Publishers still get answers
+ *    afterwards, from stream->fast and stream->handover.
+ * 3. Unless a comment says otherwise, a function may be called for a stream that does not lead.
+ */
+#pragma once
+
+#include "js/stream/epochs.h"
+#include "js/stream/stream.h"
+
+struct rb_js_schedule;
+
+/** Sets stream->leader. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
+/** Ends the subscriptions and timers, and drops open batches without an answer. */
+void rb_js_leader_stop(struct rb_js_stream *stream);
+/** Stops and frees it. */
+void rb_js_leader_release(struct rb_js_stream *stream);
+/** Takes these effects of a command (enum rb_js_effect). */
+void rb_js_leader_carry_out(struct rb_js_stream *stream, uint8_t effects);
+/** Makes stream->ack_head. False: memory refused. */
+bool rb_js_puback_prepare(struct rb_js_stream *stream);
+/** Call when no message of a batch waits for the log. */
+void rb_js_fast_deinit(struct rb_js_stream *stream);
+
+/* Only for a stream that leads */
+
+/** Subscribes to the subjects of the configuration, and to those of its consumers' acks. */
+RB_MUST_CHECK enum rb_err rb_js_stream_listen(struct rb_js_stream *stream);
+void rb_js_stream_unlisten(struct rb_js_stream *stream);
+/** Arms the timers, many of them in slices; called when the stream leads. */
+void rb_js_schedules_open(struct rb_js_stream *stream);
+/** A stream that is being restored expires no message, fires no schedule and republishes nothing. */
+void rb_js_leader_restoring(struct rb_js_stream *stream, bool restoring);
+/** The epochs of a stream that leads. The last is its own, also before its first message. */
+struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream);
+
+/* Timers */
+
+/** Arms the timer for the next message that expires, or batch that ends. */
+void rb_js_stream_arm(struct rb_js_stream *stream);
+void rb_js_stream_timer(struct rb_js_stream *stream, struct rb_timer *timer);
+/** Call when its timer fires, or its message is loaded. */
+void rb_js_schedule_timer(struct rb_js_schedule *schedule);
+/**
+ * Before a recovered stream is served: proposes to remove all messages that expired while the
+ * server was down. True: done() follows, with a struct rb_js_replier whose `ctx` is the stream.
+ */
+bool rb_js_stream_expire_first(struct rb_js_stream *stream,
+                               void (*done)(struct rb_js_waiter *waiter, enum rb_err err,
+                                            const void *outcome));
+
+/* Proposals */
+
+/** The subject under which a message is stored: `subject`, or its transform in `out`. */
+struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice subject,
+                                 uint8_t out[RB_MSGSTORE_SUBJECT_MAX]);
+/** Refuses messages that apply() could not handle; errors as of rb_js_group_propose(). */
+RB_MUST_CHECK enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream);
+/**
+ * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
+ */
+void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command);
+/** Call before a message is proposed, and before a consumer for a mirror or source is made or reset. */
+void rb_js_epoch_begin(struct rb_js_stream *stream);
+/** Publishes a message from inside the server (sources, schedules) like one of a client. */
+void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *command,
+                          struct rb_js_change *change);
+void rb_js_stream_delete_message(struct rb_js_stream *stream, uint64_t seq, bool erase,
+                                 struct rb_js_change *change);
+/**
+ * Deletes a message of a counter whose subject has older messages: `before` is the total in the
+ * newest of them, at before_seq.
+ */
+void rb_js_stream_delete_counted(struct rb_js_stream *stream, uint64_t seq, bool erase,
+                                 const struct rb_js_counter_value *before, uint64_t before_seq,
+                                 struct rb_js_change *change);
+void rb_js_stream_purge(struct rb_js_stream *stream, struct rb_slice filter, uint64_t below,
+                        uint64_t keep, struct rb_js_change *change);
+/** The `done` of a change's waiter. */
+void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome);
+bool rb_js_stream_is_restoring(const struct rb_js_stream *stream);
+/** The next configuration ends a restore, so no advisory tells of it. */
+void rb_js_stream_ends_restore(struct rb_js_stream *stream);
+
+/* handover.c */
+
+/** Call when the stream that takes the lead listens. */
+void rb_js_handover_lead(struct rb_js_stream *stream);
+/** Call while the stream that loses the lead, or closes, still listens. */
+void rb_js_handover_begin(struct rb_js_stream *stream);
+/** A leader ceases to listen for messages before it gives the lead away. False: it has none. */
+bool rb_js_handover_withdraw(struct rb_js_stream *stream);
+void rb_js_handover_end(struct rb_js_stream *stream);

@@ -1,0 +1,135 @@
+/* leader_inside.h - the leader's state, and declarations shared by the files of this room. */
+#pragma once
+
+#include "js/leader/brake.h"
+#include "js/leader/leader.h"
+#include "js/state/publish.h"
+#include "js/state/state.h"
+
+/** One subject that a stream captures. */
+struct rb_js_capture {
+    struct rb_importer importer;
+    struct rb_js_stream *stream;
+};
+
+/** A write that a leader has proposed as a plain message, and the letter that it had to follow. */
+struct rb_js_passed {
+    uint64_t sender, number, previous;
+};
+
+#define RB_JS_PASSED_COUNT 1024u
+
+struct rb_js_leader {
+    struct rb_js_stream *stream;
+    /* listen.c */
+    struct rb_js_capture *captures;
+    uint32_t capture_count;
+    struct rb_internal_sub acks[2], flows[2]; /* both forms of their subjects */
+    bool listening;
+    struct rb_js_brake brake;
+    bool owes_epoch;   /* it has not proposed stream->epoch */
+    bool restoring;    /* rb_js_leader_restoring() */
+    bool ends_restore; /* the next configuration ends a restore: no advisory */
+    /* timer.c */
+    struct rb_js_alarm alarm;
+    bool expiring;
+    uint64_t expire_ns; /* when the expiry was proposed */
+    uint64_t fired_ns;  /* when the alarm last fired */
+    /* schedules.c */
+    uint64_t opening; /* a schedule's timer counts only if it has this number; 0: none counts */
+    struct rb_js_arming *arming; /* arms many timers in slices; NULL: all are armed */
+    /* batch.c */
+    struct rb_list batches; /* struct rb_js_batch, longest silent first */
+    uint32_t batch_count;
+    struct rb_js_passed *passed; /* mqtt_fence.c; may be NULL */
+};
+
+static inline uint64_t or_default(uint64_t value, uint64_t fallback)
+{
+    return value == 0 ? fallback : value;
+}
+
+/* listen.c */
+/** Ends the subscriptions for messages only. */
+void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
+
+/* acks.c: handlers of subscriptions; `ctx` is the stream */
+bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+
+/* ingest.c */
+/** The handler of a struct rb_js_capture, which is `ctx`. */
+bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+
+/* propose.c */
+/** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
+uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                 uint64_t account_bytes);
+
+/* handover.c */
+void rb_js_handover_timer(struct rb_js_stream *stream);
+
+/* puback.c */
+/** Sends a PubAck, also for a stream with no_ack. `batch.ptr` NULL: of a single message. */
+void rb_js_puback_send(struct rb_js_stream *stream, struct rb_slice reply, uint64_t seq,
+                       bool duplicate, struct rb_slice batch, uint64_t count);
+/** Sends the PubAck of an outcome. `batch` empty: none. */
+void rb_js_stream_answer(struct rb_js_stream *stream, struct rb_slice reply,
+                         const struct rb_js_outcome *outcome, struct rb_slice batch,
+                         uint64_t count);
+/** Answers a publisher with an error of the API. */
+void rb_js_stream_reject(struct rb_js_stream *stream, struct rb_slice reply, uint16_t code,
+                         const char *detail);
+/** Answers a publisher whose message could not be proposed. */
+void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enum rb_err err);
+
+/* republish.c */
+void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *message,
+                     uint64_t last_seq);
+
+/* schedules.c */
+void rb_js_schedules_stop(struct rb_js_stream *stream);
+/**
+ * RB_COMMAND_NO_ZONE if the headers name a time zone that this machine does not know, else 0. Call
+ * before the proposal.
+ */
+uint8_t rb_js_schedule_flags(struct rb_js_stream *stream, struct rb_slice block);
+/** Arms those of the state's effects; without a leader it only forgets them. */
+void rb_js_schedules_arm_changed(struct rb_js_stream *stream);
+
+/* batch.c */
+/** Takes a message with Nats-Batch-Id; `headers` are its headers. */
+void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                     const struct rb_js_headers *headers);
+/** Drops every open batch without an answer. */
+void rb_js_batches_drop(struct rb_js_stream *stream);
+/**
+ * Abandons batches that are too old. Returns when the next one will be (by js->now_ns); UINT64_MAX:
+ * never.
+ */
+uint64_t rb_js_batches_due(struct rb_js_stream *stream);
+
+/* fast_batch.c */
+/** True if the reply subject is that of a fast batch, valid or not. */
+bool rb_js_fast_is(struct rb_slice reply);
+/**
+ * Takes a message with such a reply subject, which may be proposed. `headers` NULL: it has none.
+ */
+void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
+                    const struct rb_js_headers *headers);
+/**
+ * Removes Nats-Required-Api-Level from a message of a batch, since it is not stored.
+ * The command's text is then the returned copy, which comes from the pools and is as large as the
+ * text was. NULL: memory refused.
+ */
+uint8_t *rb_js_without_level(struct rb_js_stream *stream, struct rb_command *command);
+/**
+ * Ends every batch without an answer. A batch with messages on their way to the log ends when those
+ * are stored.
+ */
+void rb_js_fast_drop(struct rb_js_stream *stream);
+/**
+ * Ends batches that were silent too long. Returns when the next one will be (by js->now_ns);
+ * UINT64_MAX: never.
+ */
+uint64_t rb_js_fast_due(struct rb_js_stream *stream);

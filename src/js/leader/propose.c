@@ -1,0 +1,162 @@
+/* propose.c - the leader makes commands: it stamps messages with what replicas cannot know, and proposes the changes
+ * that requests ask for. */
+#include "js/leader/leader_inside.h"
+#include "js/leader/letters.h"
+#include "js/stream/tiers.h"
+
+/* An MQTT client has to store its session before it can take the messages that wait for it. So those
+ * leave room for that. */
+static bool over(const struct rb_js_stream *stream, int64_t limit, int64_t used, uint64_t more)
+{
+    limit -= stream->traits.mqtt_messages ? limit / 16 : 0;
+    return limit >= 0 && used + (int64_t)more > limit;
+}
+
+uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
+                                 uint64_t account_bytes)
+{
+    const struct rb_js_account *account = stream->account;
+    struct rb_js *js = account->js;
+    bool memory = stream->config->storage == RB_JS_MEMORY;
+    rb_js_tally_flush(js);
+    uint64_t more = stream->group.pending_bytes + account_bytes;
+    uint8_t flags = 0;
+    int64_t server = atomic_load_explicit(memory ? &js->shared->memory : &js->shared->storage,
+                                          memory_order_relaxed);
+    bool full =
+        !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
+    if (full || over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
+                     stream->group.pending_bytes + server_bytes)) {
+        flags |= RB_COMMAND_NO_ROOM;
+    }
+    int64_t replicas = stream->config->num_replicas,
+            limit = rb_js_bytes_limit(account, replicas, memory);
+    if (limit >= 0 && over(stream, limit, rb_js_bytes_used(account, replicas, memory),
+                           more * (uint64_t)replicas)) {
+        flags |= RB_COMMAND_OVER_ACCOUNT;
+    }
+    return flags;
+}
+
+void rb_js_epoch_begin(struct rb_js_stream *stream)
+{
+    struct rb_js_leader *const leader = stream->leader;
+    if (leader != NULL && leader->owes_epoch && stream->config->mirror == NULL) {
+        const struct rb_command command = { .type = RB_COMMAND_SKIP, .value = stream->epoch };
+        leader->owes_epoch = rb_js_stream_propose(stream, &command, NULL) != RB_OK;
+    }
+}
+
+struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream)
+{
+    return stream->config->mirror != NULL ? (struct rb_js_epochs){ 0 }
+                                          : rb_js_epochs_with(stream, stream->epoch);
+}
+
+void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
+{
+    struct rb_js *js = stream->account->js;
+    uint64_t bytes = command->subject.len + command->text.len;
+    command->time_ns = js->wall_ns;
+    rb_js_counter_stamp(stream, command);
+    if (command->header_len > 0) {
+        command->flags |=
+            rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
+    }
+    command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
+    if (!stream->in_memory) {
+        rb_js_room_take(js, bytes);
+    }
+    rb_js_epoch_begin(stream); /* last, so that its command takes no room from the message */
+}
+
+enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream)
+{
+    struct rb_js *js = stream->account->js;
+    if (stream->phase != RB_JS_STREAM_SERVING || js->closing) {
+        return RB_ERR_CANCELED;
+    }
+    if (stream->group.no_space) {
+        return RB_ERR_SPACE;
+    }
+    if (!rb_js_room_has_memory(js, stream->in_memory)) {
+        return RB_ERR_MEMORY;
+    }
+    if (stream->in_memory) {
+        return RB_OK;
+    }
+    if (rb_msgstore_home_full(js->store_home) || !rb_js_room_has(js)) {
+        js->disk_full = true; /* so that the client notices the end */
+        return RB_ERR_SPACE;
+    }
+    return RB_OK;
+}
+
+void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
+{
+    struct rb_js_change *change = RB_CONTAINER(waiter, struct rb_js_change, waiter);
+    if (err == RB_OK) {
+        change->done(change, change->stream, outcome);
+        return;
+    }
+    struct rb_js_outcome failed = { .seq = 0 };
+    rb_js_stream_error(&failed.error, err);
+    change->done(change, change->stream, &failed);
+}
+
+static void propose(struct rb_js_stream *stream, struct rb_command *command,
+                    struct rb_js_change *change)
+{
+    change->stream = stream;
+    change->waiter.done = rb_js_change_applied;
+    if (command->time_ns == 0) {
+        command->time_ns = stream->account->js->wall_ns;
+    }
+    enum rb_err err = rb_js_stream_propose(stream, command, &change->waiter);
+    if (err != RB_OK) {
+        rb_js_change_applied(&change->waiter, err, NULL);
+    }
+}
+
+void rb_js_stream_delete_message(struct rb_js_stream *stream, uint64_t seq, bool erase,
+                                 struct rb_js_change *change)
+{
+    struct rb_command command = { .type = RB_COMMAND_DELETE,
+                                  .flags = erase ? RB_COMMAND_ERASE : 0,
+                                  .seq = seq };
+    propose(stream, &command, change);
+}
+
+void rb_js_stream_delete_counted(struct rb_js_stream *stream, uint64_t seq, bool erase,
+                                 const struct rb_js_counter_value *before, uint64_t before_seq,
+                                 struct rb_js_change *change)
+{
+    struct rb_command command = { .type = RB_COMMAND_DELETE,
+                                  .flags = erase ? RB_COMMAND_ERASE : 0,
+                                  .seq = seq,
+                                  .value = before_seq,
+                                  .subject = before->sources,
+                                  .text = before->total };
+    propose(stream, &command, change);
+}
+
+void rb_js_stream_purge(struct rb_js_stream *stream, struct rb_slice filter, uint64_t below,
+                        uint64_t keep, struct rb_js_change *change)
+{
+    struct rb_command command = {
+        .type = RB_COMMAND_PURGE, .seq = below, .value = keep, .text = filter
+    };
+    propose(stream, &command, change);
+}
+
+void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *command,
+                          struct rb_js_change *change)
+{
+    struct rb_command copy = *command;
+    const uint8_t excused = copy.type == RB_COMMAND_LETTER ? rb_js_letter_excuses(stream) : 0;
+    if ((copy.flags & RB_COMMAND_KEEP_SEQ) == 0) {
+        rb_js_stream_stamp(stream, &copy);
+    }
+    copy.flags &= (uint8_t)~excused;
+    propose(stream, &copy, change);
+}

@@ -1,0 +1,49 @@
+/* state.c - the memory of a stream's state. */
+#include "js/state/state_inside.h"
+#include "js/state/tables.h"
+
+void rb_js_state_init(struct rb_js_state *state, struct rb_js *js)
+{
+    rb_js_dedup_init(&state->dedup, &js->pools);
+    rb_js_counters_init(&state->counters, &js->pools);
+    rb_js_places_init(&state->places, js->budget);
+    rb_js_schedule_set_init(&state->schedules, js->budget);
+    rb_js_expiry_init(&state->expiry, js->budget);
+    rb_out_init(&state->parts.text, js->budget);
+    rb_out_init(&state->effects.stored, js->budget);
+    rb_list_init(&state->effects.schedules);
+}
+
+bool rb_js_state_free_some(struct rb_js_stream *stream, uint32_t steps)
+{
+    struct rb_js_state *const state = stream->state;
+    return rb_js_dedup_forget(&state->dedup, UINT64_MAX, steps) ||
+           rb_js_counters_free(&state->counters, steps) ||
+           rb_js_schedule_set_free(&state->schedules, steps) ||
+           rb_js_senders_free(&state->senders, stream->account->js->budget, steps) ||
+           rb_js_tables_free(stream, steps);
+}
+
+void rb_js_state_forget_latest(struct rb_js_stream *stream)
+{
+    struct rb_js_fast_refused *const refused = &stream->state->fast_refused;
+    (void)rb_js_remember_id(stream, RB_S(""));
+    rb_free(stream->account->js->budget, refused->indexes,
+            refused->cap * sizeof(*refused->indexes));
+    *refused = (struct rb_js_fast_refused){ 0 };
+}
+
+void rb_js_state_deinit(struct rb_js_stream *stream)
+{
+    struct rb_js_state *const state = stream->state;
+    rb_js_state_forget_latest(stream);
+    rb_js_dedup_deinit(&state->dedup);
+    rb_js_counters_deinit(&state->counters);
+    rb_js_places_deinit(&state->places);
+    (void)rb_js_senders_free(&state->senders, stream->account->js->budget, UINT32_MAX);
+    rb_js_schedule_set_deinit(&state->schedules);
+    (void)rb_js_tables_free(stream, UINT32_MAX);
+    rb_js_parts_drop(stream);
+    rb_js_expiry_deinit(&state->expiry);
+    rb_out_deinit(&state->effects.stored);
+}

@@ -1,0 +1,76 @@
+/* usage.c - counts a stream's messages, bytes and reserved bytes in the sums of its account and of the server. */
+#include "js/stream/stream.h"
+#include "js/stream/tiers.h"
+
+/* Counts the bytes that the configuration reserves in account and server. */
+static void reserve(struct rb_js_stream *stream, int64_t bytes)
+{
+    struct rb_js_account *account = stream->account;
+    struct rb_js_shared *shared = account->js->shared;
+    bool memory = stream->config->storage == RB_JS_MEMORY;
+    int64_t more = bytes - stream->usage.reserved_bytes;
+    stream->usage.reserved_bytes = bytes;
+    account->ledger->reserved_bytes[memory] += more;
+    atomic_fetch_add_explicit(memory ? &shared->reserved_memory : &shared->reserved_storage, more,
+                              memory_order_relaxed);
+}
+
+void rb_js_stream_reserve(struct rb_js_stream *stream)
+{
+    int64_t bytes = stream->next_config->max_bytes;
+    reserve(stream, bytes > 0 ? bytes : 0);
+}
+
+void rb_js_stream_unreserve(struct rb_js_stream *stream)
+{
+    reserve(stream, 0);
+}
+
+static void count_in_tier(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
+{
+    struct rb_js *js = stream->account->js;
+    struct rb_js_tally *tally = &js->tally;
+    if (stream->account->hidden) {
+        return;
+    }
+    if (tally->account != stream->account || tally->tier != stream->tier) {
+        rb_js_tally_flush(js);
+        tally->account = stream->account;
+        tally->tier = stream->tier;
+    }
+    uint64_t replicated_bytes = bytes * (uint64_t)stream->config->num_replicas;
+    bool memory = stream->config->storage == RB_JS_MEMORY;
+    tally->bytes[memory] += (int64_t)(bytes - stream->usage.bytes);
+    tally->replicated_bytes[memory] += (int64_t)(replicated_bytes - stream->usage.replicated_bytes);
+    tally->messages += (int64_t)(messages - stream->usage.messages);
+    stream->usage.bytes = bytes;
+    stream->usage.replicated_bytes = replicated_bytes;
+    stream->usage.messages = messages;
+    if (!tally->waits) {
+        rb_js_tally_flush(js);
+    }
+}
+
+static void count_as(struct rb_js_stream *stream, uint64_t bytes, uint64_t messages)
+{
+    uint32_t tier = rb_js_tier(stream->config->num_replicas);
+    if (tier != stream->tier) {
+        count_in_tier(stream, 0, 0);
+        stream->account->ledger->led_consumers[stream->tier] -= stream->led_count;
+        stream->account->ledger->led_consumers[tier] += stream->led_count;
+        stream->tier = (uint8_t)tier;
+    }
+    count_in_tier(stream, bytes, messages);
+}
+
+void rb_js_stream_count(struct rb_js_stream *stream)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(stream->store, &state);
+    count_as(stream, state.bytes, state.messages);
+}
+
+void rb_js_stream_uncount(struct rb_js_stream *stream)
+{
+    count_as(stream, 0, 0);
+}
