@@ -13,7 +13,7 @@
 #include "auth/nkey.h"
 #include "jwt/token.h"
 #include "ringbus/mem.h"
-#include "server/config/conf.h"
+#include "server/grammar/conf.h"
 #include "server/config/config.h"
 
 #define RB_SECOND_NS 1000000000ull

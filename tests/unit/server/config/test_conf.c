@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "server/config/conf.h"
+#include "server/grammar/conf.h"
 
 #define ERROR_MAX 1024
 

@@ -10,8 +10,8 @@
 #include <stdint.h>
 
 #include "base/ascii.h"
-#include "server/config/conf.h"
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf.h"
+#include "server/grammar/conf_chars.h"
 
 /**
  * An environment variable or an included file whose text is being read, and the text that named it.

@@ -3,10 +3,10 @@
  * Everything lies in the arena of the load and is counted against RB_CONF_VALUES_MAX and
  * RB_CONF_DEPTH_MAX (conf.c, invariant 2).
  */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
 #include "ringbus/check.h"
-#include "server/config/conf.h"
+#include "server/grammar/conf.h"
 
 /* ------------------------------------------------------------------ values */
 

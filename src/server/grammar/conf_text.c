@@ -1,9 +1,9 @@
 /* conf_text.c - text values: bare and quoted words, escapes, blocks; and the end of a word. */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
 #include "base/ascii.h"
-#include "server/config/conf.h"
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf.h"
+#include "server/grammar/conf_chars.h"
 
 /** Reads an escape at a backslash. */
 static bool parse_escape(struct rb_conf_parser *p, uint8_t *ret_byte)

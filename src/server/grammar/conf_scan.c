@@ -2,9 +2,9 @@
  *
  * Characters beyond ASCII follow conf.c, invariants 5 and 6.
  */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf_chars.h"
 
 size_t rb_conf_line_end_len(const struct rb_conf_parser *p)
 {

@@ -2,7 +2,7 @@
  *
  * Blanks are those of Go's unicode.IsSpace, because nats-server skips them before keys and values.
  */
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf_chars.h"
 
 #include <stdio.h>
 #include <string.h>

@@ -1,11 +1,11 @@
 /* conf_errors.c - errors and warnings of the configuration parser, with their places. */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "server/config/conf.h"
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf.h"
+#include "server/grammar/conf_chars.h"
 
 bool rb_conf_fail_with(struct rb_conf_load *load, enum rb_err err, const char *format, ...)
 {

@@ -21,13 +21,13 @@
  *   document:  { key [= or :] value (newline , ; } end)  |  include name  |  "{"  |  "}" }
  *   value:     "text" 'text' (block) [array] {map} number date bool $variable or bare text
  */
-#include "server/config/conf.h"
+#include "server/grammar/conf.h"
 
 #include <stdio.h>
 
 #include "ringbus/check.h"
-#include "server/config/conf_chars.h"
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_chars.h"
+#include "server/grammar/conf_inside.h"
 
 /* ------------------------------------------------------------------ keys */
 

@@ -2,7 +2,7 @@
  *
  * Depth and cycles are checked along the chain of rb_conf_nesting (conf.c, invariant 2).
  */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -11,8 +11,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "server/config/conf.h"
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf.h"
+#include "server/grammar/conf_chars.h"
 
 /* ------------------------------------------------------------------ variables */
 

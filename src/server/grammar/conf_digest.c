@@ -5,7 +5,7 @@
  * 2. The tree's height is bounded (conf.c, invariant 2), so walking it may recurse.
  * 3. Escapes and numbers are Go's, because operators compare the digest with nats-server's.
  */
-#include "server/config/conf.h"
+#include "server/grammar/conf.h"
 
 #include <math.h>
 #include <stdio.h>

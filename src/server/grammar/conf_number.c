@@ -1,13 +1,13 @@
 /* conf_number.c - numbers with their units, IP addresses and dates. */
-#include "server/config/conf_inside.h"
+#include "server/grammar/conf_inside.h"
 
 #include <ctype.h>
 #include <math.h>
 #include <stdlib.h>
 
 #include "proto/gotime.h"
-#include "server/config/conf.h"
-#include "server/config/conf_chars.h"
+#include "server/grammar/conf.h"
+#include "server/grammar/conf_chars.h"
 
 static void skip_digits(struct rb_conf_parser *p)
 {
