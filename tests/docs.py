@@ -22,18 +22,18 @@ FOREIGN_FILES = {'dpdk-devbind.py'}
 
 # block: the text around one of its options, and the file and name of the table that reads it
 BLOCKS = {
-    'top level': ('%s', 'config.c', 'top_options'),
-    'jetstream': ('jetstream { %s }', 'config_jetstream.c', 'block_options'),
+    'top level': ('%s', 'config_server.c', 'rb_top_options'),
+    'jetstream': ('jetstream { %s }', 'config_jetstream.c', 'rb_jetstream_options'),
     'jetstream of an account': ('accounts { A { jetstream { %s } } }', 'config_jetstream.c', 'account_options'),
     'cluster': ('cluster { %s }', 'config_cluster.c', 'cluster_options'),
     'leafnodes': ('leafnodes { %s }', 'config_leaf.c', 'leaf_options'),
     'remote': ('leafnodes { remotes: [{ %s }] }', 'config_leaf_remote.c', 'remote_options'),
     'gateway': ('gateway { %s }', 'config_gateway.c', 'gateway_options'),
     'tls': ('tls { %s }', 'config_tls.c', 'tls_options'),
-    'websocket': ('websocket { %s }', 'config_websocket.c', 'options'),
-    'mqtt': ('mqtt { %s }', 'config_mqtt.c', 'options'),
-    'authorization': ('authorization { %s }', 'config_auth.c', 'options'),
-    'feature_flags': ('feature_flags { %s }', 'config.c', 'flags'),
+    'websocket': ('websocket { %s }', 'config_websocket.c', 'rb_websocket_options'),
+    'mqtt': ('mqtt { %s }', 'config_mqtt.c', 'mqtt_options'),
+    'authorization': ('authorization { %s }', 'config_auth.c', 'authorization_options'),
+    'feature_flags': ('feature_flags { %s }', 'config_server.c', 'flags'),
 }
 REFUSAL = 'is not supported by ringbus'
 ANSWERS = {'refused': '"%s" ' + REFUSAL, 'unknown': 'unknown field "%s"', 'ignored': '"%s" has no effect'}
@@ -146,7 +146,7 @@ def check_options() -> Iterator[str]:
         # The program cannot list its options, so its tables do. A row has the aliases of one option, or options of one kind.
         _, file, table = BLOCKS[block]
         text = re.findall(rf'struct rb_option {table}\[\] = (.*?)\{{ NULL \}}', SOURCES[CONFIG / file], re.S)
-        for names, kind in re.findall(r'\{ "([a-z_ ]+)",\s*(\w+)', max(text, key=len)):
+        for names, kind in re.findall(r'\{ "([a-z_ ]+)",\s*(\w+(?:,\s*TUNING)?)', max(text, key=len)):
             found = {documented[name] for name in names.split() if name in documented}
             if not found and names not in BLOCKS:
                 yield f'{block}: no page lists {names}'
@@ -174,7 +174,7 @@ def check_refusals() -> Iterator[str]:
     yield from (f'differences.md gives no reason or no alternative for {row[0]}' for row in table if len(row) != 3 or not all(row))
     spans = [span for row in table for span in re.findall(r'`([^`]+)`', row[0])]
     code = re.sub(r'"\s+"', '', '\n'.join(text for path, text in SOURCES.items() if path.parent == CONFIG and path.suffix == '.c'))
-    names = ' '.join([*re.findall(r'\{ "([a-z_ ]+)",\s*(?:RB_OPTION_REFUSED|RB_OPTION_OFF|OFF\()', code),
+    names = ' '.join([*re.findall(r'\{ "([a-z_ ]+)",\s*NO_EFFECT,\s*(?:RB_OPTION_REFUSED|RB_OPTION_OFF|OFF\()', code),
                       *re.findall(r'\{ "(\w+)", FLAG_UNSUPPORTED', code),
                       *re.findall(r'\{ "(\w+)", NULL\b', SOURCES[ROOT / 'src/tls/names.c'])]).split()
     yield from (f'differences.md does not list {name} as refused' for name in set(names) - set(re.findall(r'\w+', ' '.join(spans))))

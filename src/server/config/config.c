@@ -1,5 +1,4 @@
-/* config.c - the options of a configuration: their names, and how a file or a text becomes a struct
- * rb_config.
+/* config.c - how a file or a text becomes a struct rb_config.
  *
  * 1. Every key is one of four: an option in force, one that only tunes nats-server (the log says that
  *    it has no effect), a name that nats-server knows and ringbus does not support (refused, except
@@ -12,8 +11,7 @@
  * 5. Keys that name other parts of the file (accounts, users, no_auth_user) are only noted while
  *    the top level is read, and read after it.
  *
- * A new option is a line in `top_options`, and if it needs a setter, that is in the file of its
- * subject (config_load.h lists them).
+ * A new option is a row (option.h) in the table of its block; that of the top level is in config_server.c.
  */
 #include "server/config/config.h"
 
@@ -50,169 +48,6 @@ static void write_messages(const struct rb_load *load, char error[RB_CONFIG_ERRO
         error[warnings_len + errors_len - 1] = 0; /* the newline at the end */
     }
 }
-
-/* ------------------------------------------------------------------ blocks for later */
-
-static void note_no_auth_user(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_kind(load, entry, RB_CONF_TEXT)) {
-        load->blocks.no_auth_user = entry;
-    }
-}
-
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    uint32_t errors = load->errors.count;
-    rb_load_tls(load, entry, &load->lists->tls);
-    bool bare = load->errors.count == errors && !rb_config_tls_has_cert(&load->lists->tls);
-    load->blocks.tls_without_cert = bare ? entry : NULL;
-}
-
-/* ------------------------------------------------------------------ options supported in part */
-
-#define BLOCK struct rb_config
-
-/** Two flags concern nats-server's replication only; the others change what clients see. */
-static void set_feature_flags(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    static const struct rb_option flags[] = {
-        { "js_ack_fc_v2", FIELD(BOOL, jetstream.acks_name_domain) },
-        { "js_raft_delete_range js_snapshot_sources", TUNING(BOOL) },
-        { NULL },
-    };
-    if (entry->value->kind != RB_CONF_MAP) {
-        if (entry->value->kind != RB_CONF_ARRAY || !rb_load_is_nothing(entry->value)) {
-            rb_load_refuse(load, entry);
-        }
-        return;
-    }
-    RB_CONF_EACH (flag, entry->value) {
-        if (!rb_load_option(load, flag, flags, base) && !rb_load_is_nothing(flag->value)) {
-            rb_load_refuse(load, entry);
-            return;
-        }
-    }
-}
-
-/* Files that were written for earlier releases have this option. */
-static void set_busy_poll(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_kind(load, entry, RB_CONF_BOOL)) {
-        rb_load_no_effect(load, entry, "shards do not poll for publishers");
-    }
-}
-
-/** Keys are Ed25519, so a list that allows just that is in force. */
-static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_entry *entry,
-                                   void *base)
-{
-    const char **names;
-    uint32_t count;
-    if (!rb_load_strings(load, entry, &names, &count)) {
-        return;
-    }
-    if (count == 0) {
-        rb_load_error(load, entry, "allowed_algorithms cannot be empty");
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        if (strcasecmp(names[i], "ed25519") != 0 && strcasecmp(names[i], "ed25519-nkey") != 0) {
-            rb_load_error(load, entry,
-                          "option \"%.*s\" with the value \"%s\" is not supported by ringbus: "
-                          "only ed25519 is",
-                          RB_KEY(entry), names[i]);
-        }
-    }
-}
-
-/* ------------------------------------------------------------------ the names */
-
-#define LATER(block) RB_OPTION_ENTRY, offsetof(struct rb_load_blocks, block)
-
-static const struct rb_option top_options[] = {
-    { "listen", CALL(rb_load_set_listen) },
-    { "port", CALL(rb_load_set_port) },
-    { "host net", CALL(rb_load_set_host) },
-    { "client_advertise", FIELD(TEXT, client_advertise) },
-    { "server_name", CALL(rb_load_set_server_name) },
-    { "server_tags", CALL(rb_load_set_tags) },
-    { "server_metadata", CALL(rb_load_set_metadata) },
-    { "debug", FIELD(BOOL, debug) },
-    { "trace", FIELD(BOOL, trace) },
-    { "trace_verbose trace_headers", CALL(rb_load_set_trace_part) },
-    { "max_traced_msg_len", CALL(rb_load_set_max_traced_msg_len) },
-    { "logtime", FIELD(BOOL, logtime) },
-    { "logtime_utc", FIELD(BOOL, logtime_utc) },
-    { "log_file logfile", FIELD(TEXT, log_file) },
-    { "log_size_limit logfile_size_limit", CALL_ON(rb_load_not_negative, log_size_limit) },
-    { "log_max_num logfile_max_num", CALL_ON(rb_load_not_negative, log_max_num) },
-    { "syslog", FIELD(BOOL, syslog) },
-    { "remote_syslog", FIELD(TEXT, remote_syslog) },
-    { "pid_file pidfile", FIELD(TEXT, pid_file) },
-    { "ports_file_dir", FIELD(TEXT, ports_file_dir) },
-    { "http https", CALL(rb_load_set_http) },
-    { "http_port monitor_port", FIELD(PORT, http_port) },
-    { "health", CALL(rb_load_set_health) },
-    { "https_port", FIELD(PORT, https_port) },
-    { "http_base_path", CALL(rb_load_set_http_base_path) },
-    { "max_connections max_conn", CALL(rb_load_set_max_connections) },
-    { "max_subscriptions max_subs", CALL(rb_load_set_max_subscriptions) },
-    { "max_sub_tokens max_subscription_tokens", CALL(rb_load_set_max_sub_tokens) },
-    { "max_control_line", FIELD(COUNT, max_control_line), .unset = RB_CONTROL_LINE_DEFAULT },
-    { "max_connect_line", FIELD(COUNT, max_connect_line) },
-    { "max_payload", FIELD(COUNT, max_payload), .unset = RB_PAYLOAD_DEFAULT },
-    { "max_pending", CALL(rb_load_set_max_pending) },
-    { "max_closed_clients", FIELD(COUNT, max_closed_clients), .unset = RB_CLOSED_CLIENTS_DEFAULT },
-    { "ping_interval", FIELD(DURATION, ping_interval_ns), .unset = RB_PING_INTERVAL_DEFAULT_NS },
-    { "ping_max", FIELD(COUNT, ping_max), .unset = RB_PING_MAX_DEFAULT },
-    { "write_deadline", FIELD(DURATION, write_deadline_ns), .unset = RB_WRITE_DEADLINE_DEFAULT_NS },
-    { "write_timeout", CALL(rb_load_set_write_timeout) },
-    { "no_fast_producer_stall", FIELD(BOOL, no_fast_producer_stall) },
-    { "lame_duck_duration", CALL(rb_load_set_lame_duck_duration) },
-    { "lame_duck_grace_period", CALL(rb_load_set_lame_duck_grace) },
-    { "proxy_protocol", FIELD(BOOL, proxy_protocol) },
-    { "proxies", CALL(rb_load_proxies) },
-    { "no_header_support", FIELD(BOOL, no_header_support) },
-    { "tls", CALL(set_tls) },
-    { "allow_non_tls", FIELD(BOOL, allow_non_tls) },
-    { "authorization", LATER(authorization) },
-    { "accounts", LATER(accounts) },
-    { "mappings maps", LATER(mappings) },
-    { "no_auth_user", CALL(note_no_auth_user) },
-    { "operator operators root roots root_operator root_operators", LATER(operators) },
-    { "trusted_keys trusted", LATER(trusted_keys) },
-    { "default_sentinel", LATER(default_sentinel) },
-    { "resolver account_resolver accounts_resolver", LATER(resolver) },
-    { "resolver_tls", LATER(resolver_tls) },
-    { "resolver_preload", LATER(preload) },
-    { "resolver_pinned_accounts", LATER(pinned_accounts) },
-    { "system_account system", LATER(system_account) },
-    { "no_system_account no_system no_sys_acc", FIELD(BOOL, no_system_account) },
-    { "websocket ws", CALL(rb_load_websocket) },
-    { "mqtt", CALL(rb_load_mqtt) },
-    { "cluster", CALL(rb_load_cluster) },
-    { "leafnodes", LATER(leafnodes) },
-    { "leaf", LATER(leaf) },
-    { "gateway", LATER(gateway) },
-    { "jetstream", CALL(rb_load_jetstream) },
-    { "default_js_domain", LATER(default_js_domain) },
-    { "store_dir storedir", CALL(rb_load_store_dir) },
-    /* ringbus's own */
-    { "unix_socket", FIELD(TEXT, unix_socket) },
-    { "pin_shards", FIELD(BOOL, pin_shards) },
-    { "busy_poll", CALL(set_busy_poll) },
-    { "shards", CALL(rb_load_set_shards) },
-    { "transport", CALL(rb_load_transport) },
-    { "memory_budget", CALL(rb_load_set_memory_budget) },
-    /* known to nats-server 2.15 */
-    { "disable_sublist_cache no_sublist_cache", TUNING(BOOL) },
-    { "prof_block_rate connect_error_reports reconnect_error_reports", TUNING(INT) },
-    { "ocsp", CALL(rb_load_ocsp) },
-    { "ocsp_cache", CALL(rb_load_ocsp_cache) },
-    { "feature_flags", CALL(set_feature_flags) },
-    { "allowed_algorithms", CALL(set_allowed_algorithms) },
-    { "prof_port", OFF(INT) },
-    { NULL },
-};
 
 /* ------------------------------------------------------------------ loading */
 
@@ -328,7 +163,7 @@ static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *co
         changed->policy = load->policy;
         changed->lists = load->lists;
         warn_of_text(load, conf->warnings);
-        rb_load_options(load, conf->root, top_options, changed);
+        rb_load_options(load, conf->root, rb_top_options, changed);
         read_blocks(load);
         write_messages(load, error);
         err = load->out_of_memory ? RB_ERR_MEMORY : load->errors.count > 0 ? RB_ERR_INVALID : RB_OK;

@@ -204,10 +204,10 @@ static void read_limit(struct rb_load *load, const struct rb_conf_entry *entry, 
 static void read_limits(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "max_connections max_conn", CALL_ON(read_limit, connections) },
-        { "max_subscriptions max_subs", CALL_ON(read_limit, subscriptions) },
-        { "max_payload max_pay", CALL_ON(read_limit, payload) },
-        { "max_leafnodes max_leafs", CALL_ON(read_limit, leafnodes) },
+        { "max_connections max_conn", POLICY, CALL_ON(read_limit, connections) },
+        { "max_subscriptions max_subs", POLICY, CALL_ON(read_limit, subscriptions) },
+        { "max_payload max_pay", POLICY, CALL_ON(read_limit, payload) },
+        { "max_leafnodes max_leafs", POLICY, CALL_ON(read_limit, leafnodes) },
         { NULL },
     };
 
@@ -342,15 +342,15 @@ static void read_account_trace(struct rb_load *load, const struct rb_conf_entry 
 }
 
 static const struct rb_option account_options[] = {
-    { "nkey", CALL(read_account_nkey) },
-    { "users", CALL(read_account_users) },
-    { "default_permissions", CALL(rb_load_set_permissions) },
-    { "limits", CALL(read_limits) },
-    { "jetstream", CALL(rb_load_account_jetstream) },
-    { "mappings maps", CALL(rb_load_mappings) },
-    { "exports", CALL(rb_load_exports) },
-    { "imports", CALL(rb_load_imports) },
-    { "msg_trace trace_dest", CALL(read_account_trace) },
+    { "nkey", POLICY, CALL(read_account_nkey) },
+    { "users", POLICY, CALL(read_account_users) },
+    { "default_permissions", POLICY, CALL(rb_load_set_permissions) },
+    { "limits", POLICY, CALL(read_limits) },
+    { "jetstream", POLICY, CALL(rb_load_account_jetstream) },
+    { "mappings maps", POLICY, CALL(rb_load_mappings) },
+    { "exports", POLICY, CALL(rb_load_exports) },
+    { "imports", POLICY, CALL(rb_load_imports) },
+    { "msg_trace trace_dest", POLICY, CALL(read_account_trace) },
     { NULL },
 };
 

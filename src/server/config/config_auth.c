@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "auth/nkey.h"
 
@@ -51,27 +52,46 @@ static void put_text(struct rb_load *load, const struct rb_conf_entry *entry, co
     snprintf(out, RB_CONFIG_TEXT_MAX, "%.*s", RB_S_ARG(text));
 }
 
+static void note_timeout(const struct rb_diff *diff)
+{
+    rb_diff_note(diff, "Reloaded: authorization timeout = %g",
+                 (double)diff->wanted->auth_timeout_ns / 1e9);
+}
+
+static void note_nkeys(const struct rb_diff *diff)
+{
+    if (diff->running->policy->nkey_count > 0 || diff->wanted->policy->nkey_count > 0) {
+        rb_diff_note(diff, "Reloaded: authorization nkey users");
+    }
+}
+
+static const struct rb_option authorization_options[] = {
+    { "user username", LIVE_AS("Reloaded: authorization username"), READ(SLICE, user),
+      OF_CONFIG(user), .unshown = true },
+    { "pass password", LIVE_AS("Reloaded: authorization password"), READ(SLICE, pass),
+      OF_CONFIG(pass), .unshown = true },
+    { "token", LIVE_AS("Reloaded: authorization token"), READ(SLICE, token), OF_CONFIG(token),
+      .unshown = true },
+    { "timeout", COMPARED(note_timeout), CALL(read_auth_timeout), OF_CONFIG(auth_timeout_ns) },
+    { "users", COMPARED(note_nkeys), CALL(read_global_users) },
+    { "default_permissions default_permission permissions", POLICY,
+      CALL_ON(rb_load_set_permissions, permissions) },
+    { "proxy_required", RESTART_AS("ProxyRequired"), CALL(read_proxy_required),
+      OF_POLICY(proxy_required) },
+    { "auth_callout auth_hook", RESTART_AS("AuthCallout"), CALL(rb_load_callout),
+      .same = rb_same_callout },
+    { NULL },
+};
+
 void rb_load_authorization(struct rb_load *load, const struct rb_conf_entry *entry)
 {
-    static const struct rb_option options[] = {
-        { "user username", FIELD(SLICE, user) },
-        { "pass password", FIELD(SLICE, pass) },
-        { "token", FIELD(SLICE, token) },
-        { "timeout", CALL(read_auth_timeout) },
-        { "users", CALL(read_global_users) },
-        { "default_permissions default_permission permissions",
-          CALL_ON(rb_load_set_permissions, permissions) },
-        { "proxy_required", CALL(read_proxy_required) },
-        { "auth_callout auth_hook", CALL(rb_load_callout) },
-        { NULL },
-    };
     struct rb_config *config = load->config;
     struct authorization auth = { 0 };
     uint32_t first = load->user_count;
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
         return;
     }
-    rb_load_options(load, entry->value, options, &auth);
+    rb_load_options(load, entry->value, authorization_options, &auth);
     rb_load_fill_permissions(load, first, auth.permissions);
     load->policy->default_permissions = auth.permissions;
     put_text(load, entry, "user", auth.user, config->user);
@@ -240,8 +260,68 @@ static void read_trusted(struct rb_load *load, const struct rb_conf_entry *entry
 
 void rb_load_proxies(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option options[] = { { "trusted", CALL(read_trusted) }, { NULL } };
+    static const struct rb_option options[] = { { "trusted", ELSEWHERE, CALL(read_trusted) },
+                                                { NULL } };
     if (rb_load_expect(load, entry, RB_CONF_MAP, "expected proxies to be a map/struct, got")) {
         rb_load_options(load, entry->value, options, base);
+    }
+}
+
+/* ------------------------------------------------------------------ reload */
+
+bool rb_same_login(const struct rb_policy_login *x, const struct rb_policy_login *y)
+{
+    return rb_slice_equal(x->user, y->user) && rb_slice_equal(x->pass, y->pass) &&
+           rb_slice_equal(x->token, y->token) && x->timeout_ns == y->timeout_ns;
+}
+
+/** The name of a no_auth_user; empty: none. */
+static struct rb_slice anonymous_of(const struct rb_policy *policy,
+                                    const struct rb_policy_login *login)
+{
+    if (login->no_auth_user < 0) {
+        return RB_S("");
+    }
+    const struct rb_policy_user *user = &policy->users[login->no_auth_user];
+    return user->nkey.len > 0 ? user->nkey : user->name;
+}
+
+static const char *system_of(const struct rb_policy *policy, char *out, size_t cap)
+{
+    struct rb_slice name =
+        policy->system_account < 0 ? RB_S("") : policy->accounts[policy->system_account].name;
+    snprintf(out, cap, "%.*s", rb_slice_equal(name, RB_S("$SYS")) ? 0 : RB_S_ARG(name));
+    return out;
+}
+
+bool rb_same_no_auth_user(const struct rb_diff *diff, const struct rb_policy_login *x,
+                          const struct rb_policy_login *y)
+{
+    return rb_slice_equal(anonymous_of(diff->running->policy, x),
+                          anonymous_of(diff->wanted->policy, y));
+}
+
+void rb_diff_authorization(const struct rb_diff *diff)
+{
+    rb_diff_block(diff, authorization_options, NULL, NULL, (struct rb_diff_words){ 0 });
+}
+
+void rb_diff_system_account(const struct rb_diff *diff)
+{
+    char was[256], is[256];
+    if (strcmp(system_of(diff->running->policy, was, sizeof(was)),
+               system_of(diff->wanted->policy, is, sizeof(is))) != 0) {
+        rb_diff_refuse(diff, "SystemAccount: old=%s, new=%s", was, is);
+    }
+}
+
+/* The option may go together with its user. */
+void rb_diff_no_auth_user(const struct rb_diff *diff)
+{
+    const struct rb_policy *const x = diff->running->policy, *const y = diff->wanted->policy;
+    const struct rb_slice was = anonymous_of(x, &x->login), is = anonymous_of(y, &y->login);
+    if (!rb_slice_equal(was, is) && (is.len > 0 || rb_policy_user_by_name(y, was) != NULL ||
+                                     rb_policy_user_by_nkey(y, was) != NULL)) {
+        rb_diff_refuse(diff, "NoAuthUser: old=%.*s, new=%.*s", RB_S_ARG(was), RB_S_ARG(is));
     }
 }

@@ -42,11 +42,11 @@ static void read_names(struct rb_load *load, const struct rb_conf_entry *entry, 
 void rb_load_callout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "issuer issuers", CALL_ON(read_issuers, issuers) },
-        { "account acc", FIELD(SLICE, account) },
-        { "auth_users users", CALL_ON(read_names, users) },
-        { "allowed_accounts", CALL_ON(read_names, accounts) },
-        { "xkey key", CALL_ON(read_xkey, xkey) },
+        { "issuer issuers", ELSEWHERE, CALL_ON(read_issuers, issuers) },
+        { "account acc", ELSEWHERE, FIELD(SLICE, account) },
+        { "auth_users users", ELSEWHERE, CALL_ON(read_names, users) },
+        { "allowed_accounts", ELSEWHERE, CALL_ON(read_names, accounts) },
+        { "xkey key", ELSEWHERE, CALL_ON(read_xkey, xkey) },
         { NULL },
     };
     struct rb_callout *callout = rb_load_take(load, sizeof(*callout));
@@ -135,4 +135,26 @@ uint64_t rb_config_callout_terms(const struct rb_policy *policy,
         terms += mix(mix(mix(place, user->name), user->nkey), user->pass);
     }
     return terms;
+}
+
+bool rb_same_keys(const struct rb_jwt_texts *a, const struct rb_jwt_texts *b)
+{
+    bool same = a->count == b->count;
+    for (uint32_t i = 0; same && i < a->count; i++) {
+        same = rb_jwt_texts_have(b, a->items[i]) && rb_jwt_texts_have(a, b->items[i]);
+    }
+    return same;
+}
+
+bool rb_same_callout(const struct rb_diff *diff)
+{
+    const struct rb_callout *const a = diff->running->policy->callout, *const b =
+                                                                           diff->wanted->policy
+                                                                               ->callout;
+    if (a == NULL || b == NULL) {
+        return a == b;
+    }
+    return rb_slice_equal(a->account, b->account) && rb_slice_equal(a->xkey, b->xkey) &&
+           rb_same_keys(&a->issuers, &b->issuers) && rb_same_keys(&a->users, &b->users) &&
+           rb_same_keys(&a->accounts, &b->accounts);
 }

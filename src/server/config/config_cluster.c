@@ -3,6 +3,8 @@
  * Options missing in the block stay 0 or NULL here; config_cluster_settle.c sets the defaults,
  * since some of them depend on options that come later in the file, or on flags.
  */
+#include <strings.h>
+
 #include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
@@ -181,28 +183,72 @@ static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *
 
 /* ------------------------------------------------------------------ the block */
 
+static bool has_route(const struct rb_cluster_options *options,
+                      const struct rb_cluster_route *route)
+{
+    for (uint32_t i = 0; i < options->route_count; i++) {
+        const struct rb_cluster_route *const own = &options->routes[i];
+        if (own->port == route->port && strcasecmp(own->host, route->host) == 0 &&
+            rb_same_string(own->user, route->user) && rb_same_string(own->pass, route->pass)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The order does not count. */
+static bool same_routes(const struct rb_diff *diff)
+{
+    const struct rb_cluster_options *const a = diff->before, *const b = diff->after;
+    bool same = a->route_count == b->route_count;
+    for (uint32_t i = 0; same && i < a->route_count; i++) {
+        same = has_route(b, &a->routes[i]) && has_route(a, &b->routes[i]);
+    }
+    return same;
+}
+
+static bool same_subjects(const struct rb_cluster_subjects *a, const struct rb_cluster_subjects *b)
+{
+    return rb_same_slices(a->allow, a->allow_count, b->allow, b->allow_count) &&
+           rb_same_slices(a->deny, a->deny_count, b->deny, b->deny_count);
+}
+
+static bool same_permissions(const struct rb_diff *diff)
+{
+    const struct rb_cluster_options *const a = diff->before, *const b = diff->after;
+    return same_subjects(&a->import, &b->import) && same_subjects(&a->export, &b->export);
+}
+
+static bool same_tls(const struct rb_diff *diff)
+{
+    return rb_same_tls(&diff->running->lists->cluster_tls, &diff->wanted->lists->cluster_tls);
+}
+
 #define BLOCK struct cluster_block
 
 static const struct rb_option cluster_options[] = {
-    { "name", CALL(set_name) },
-    { "listen", CALL(set_listen) },
-    { "port", FIELD(PORT, options.port) },
-    { "host net", FIELD(TEXT, host) },
-    { "authorization", CALL(set_authorization) },
-    { "routes", CALL(set_routes) },
-    { "tls", CALL(set_tls) },
-    { "cluster_advertise advertise", FIELD(STRING, options.advertise) },
-    { "no_advertise", FIELD(BOOL, options.no_advertise) },
-    { "connect_retries", FIELD(COUNT, options.connect_retries) },
-    { "connect_backoff", FIELD(BOOL, options.connect_backoff) },
-    { "permissions", CALL(set_permissions) },
-    { "pool_size", CALL(set_pool_size) },
-    { "accounts", CALL(set_accounts) },
-    { "compression", CALL(set_compression) },
-    { "ping_interval", CALL(set_ping_interval) },
-    { "ping_max", FIELD(COUNT, options.ping_max) },
-    { "write_deadline", FIELD(DURATION, options.write_deadline_ns) },
-    { "write_timeout", CALL_ON(rb_load_set_close_on_timeout, options.close_on_write_timeout) },
+    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "host net", RESTART, READ(TEXT, host), OF(options.host) },
+    { "port", RESTART, FIELD(PORT, options.port) },
+    { "name", RESTART, CALL(set_name), OF(options.name) },
+    { "authorization", LIVE, CALL(set_authorization), OF(options.user), AND(options.pass),
+      AND_ALSO(options.auth_timeout_ns), .unshown = true },
+    { "routes", LIVE_AS("Reloaded: cluster routes"), CALL(set_routes), .same = same_routes },
+    { "tls", LIVE, CALL(set_tls), .same = same_tls },
+    { "cluster_advertise advertise", LIVE, FIELD(STRING, options.advertise) },
+    { "no_advertise", LIVE, FIELD(BOOL, options.no_advertise) },
+    { "connect_retries", LIVE, FIELD(COUNT, options.connect_retries) },
+    { "connect_backoff", LIVE, FIELD(BOOL, options.connect_backoff) },
+    { "permissions", LIVE, CALL(set_permissions), .same = same_permissions },
+    { "pool_size", LIVE, CALL(set_pool_size), OF(options.pool_size) },
+    { "accounts", LIVE, CALL(set_accounts), OF(options.accounts), AND(options.account_count) },
+    { "compression", LIVE, CALL(set_compression), OF(options.compression),
+      AND(options.rtt_thresholds_ns) },
+    { "ping_interval", LIVE, CALL(set_ping_interval), OF(options.ping_interval_ns) },
+    { "ping_max", LIVE, FIELD(COUNT, options.ping_max) },
+    { "write_deadline", LIVE, FIELD(DURATION, options.write_deadline_ns) },
+    { "write_timeout", LIVE,
+      CALL_ON(rb_load_set_close_on_timeout, options.close_on_write_timeout) },
     { NULL },
 };
 
@@ -220,4 +266,20 @@ void rb_load_cluster(struct rb_load *load, const struct rb_conf_entry *entry, vo
     rb_load_options(load, entry->value, cluster_options, &block);
     *options = block.options;
     options->host = (const char *)rb_load_copy(load, rb_slice_text(block.host)).ptr;
+}
+
+/* Of a block without a port only the name has an effect. */
+static struct rb_cluster_options in_force(const struct rb_config *config)
+{
+    const struct rb_cluster_options *const options = config->lists->cluster;
+    return rb_config_has_cluster(config)
+               ? *options
+               : (struct rb_cluster_options){ .name = options == NULL ? NULL : options->name };
+}
+
+void rb_diff_cluster(const struct rb_diff *diff)
+{
+    const struct rb_cluster_options a = in_force(diff->running), b = in_force(diff->wanted);
+    rb_diff_block(diff, cluster_options, &a, &b,
+                  (struct rb_diff_words){ .prefix = "cluster ", .line = "Reloaded: cluster" });
 }

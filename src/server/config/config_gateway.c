@@ -53,9 +53,9 @@ static bool read_remote(struct rb_load *load, const struct rb_conf_entry *entry,
                         struct remote_block *block)
 {
     static const struct rb_option options[] = {
-        { "name", FIELD(STRING, remote.name) },
-        { "url urls", CALL(set_urls) },
-        { "tls", CALL_ON(set_remote_tls, tls) },
+        { "name", ELSEWHERE, FIELD(STRING, remote.name) },
+        { "url urls", ELSEWHERE, CALL(set_urls) },
+        { "tls", ELSEWHERE, CALL_ON(set_remote_tls, tls) },
         { NULL },
     };
     uint32_t errors = load->errors.count;
@@ -184,6 +184,36 @@ static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *
     }
 }
 
+static void compare_authorization(const struct rb_diff *diff)
+{
+    const struct rb_gateway_options *const a = diff->before, *const b = diff->after;
+    if (a->auth_timeout_ns != b->auth_timeout_ns) {
+        rb_diff_refuse(diff, "Gateway: field \"authorization.timeout\"");
+    } else if (!rb_same_string(a->user, b->user) || !rb_same_string(a->pass, b->pass)) {
+        rb_diff_note(diff, "Reloaded: gateway authorization");
+    }
+}
+
+static bool same_tls(const struct rb_diff *diff)
+{
+    return rb_same_tls(&diff->running->lists->gateway->tls, &diff->wanted->lists->gateway->tls);
+}
+
+static bool same_remotes(const struct rb_diff *diff)
+{
+    const struct rb_config_gateway *const a = diff->running->lists->gateway, *const b =
+                                                                                 diff->wanted->lists
+                                                                                     ->gateway;
+    const struct rb_gateway_options *const x = &a->options, *const y = &b->options;
+    bool same = x->remote_count == y->remote_count &&
+                rb_same_urls(x->urls, x->url_count, y->urls, y->url_count);
+    for (uint32_t i = 0; i < x->remote_count && same; i++) {
+        same = strcmp(x->remotes[i].name, y->remotes[i].name) == 0 &&
+               rb_same_tls(&a->remote_tls[i], &b->remote_tls[i]);
+    }
+    return same;
+}
+
 /* The list needs the name, the login and the tls block, which may come after it. */
 static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -194,24 +224,41 @@ static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 #define BLOCK struct gateway_block
 
 static const struct rb_option gateway_options[] = {
-    { "name", CALL(set_name) },
-    { "listen", CALL(set_listen) },
-    { "port", FIELD(PORT, gateway.options.port) },
-    { "host net", FIELD(TEXT, host) },
-    { "authorization", CALL(set_authorization) },
-    { "tls", CALL_ON(set_listener_tls, gateway.tls) },
-    { "advertise", CALL_ON(rb_load_set_advertise, gateway.options.advertise) },
-    { "connect_retries", FIELD(COUNT, gateway.options.connect_retries) },
-    { "connect_backoff", FIELD(BOOL, gateway.options.connect_backoff) },
-    { "gateways", CALL(note_remotes) },
-    { "reject_unknown reject_unknown_cluster", FIELD(BOOL, gateway.options.reject_unknown) },
-    { "write_deadline", FIELD(DURATION, gateway.options.write_deadline_ns) },
-    { "write_timeout",
+    { "port", RESTART, FIELD(PORT, gateway.options.port) },
+    { "name", RESTART, CALL(set_name), OF(gateway.options.name) },
+    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "host net", RESTART, READ(TEXT, host), OF(gateway.options.host) },
+    { "authorization", COMPARED(compare_authorization), CALL(set_authorization) },
+    { "tls", LIVE_AS("Reloaded: gateway TLS"), READ(CALL, gateway.tls), .set = set_listener_tls,
+      .same = same_tls },
+    { "advertise", RESTART, CALL_ON(rb_load_set_advertise, gateway.options.advertise) },
+    { "connect_retries", RESTART, FIELD(COUNT, gateway.options.connect_retries) },
+    { "connect_backoff", RESTART, FIELD(BOOL, gateway.options.connect_backoff) },
+    { "gateways", LIVE_AS("Reloaded: gateways"), CALL(note_remotes), .same = same_remotes },
+    { "reject_unknown_cluster reject_unknown", RESTART,
+      FIELD(BOOL, gateway.options.reject_unknown) },
+    { "write_deadline", RESTART, FIELD(DURATION, gateway.options.write_deadline_ns) },
+    { "write_timeout", RESTART,
       CALL_ON(rb_load_set_close_on_timeout, gateway.options.close_on_write_timeout) },
-    { "ping_interval", CALL(set_ping_interval) },
-    { "ping_max", FIELD(COUNT, gateway.options.ping_max) },
+    { "ping_interval", RESTART, CALL(set_ping_interval), OF(gateway.options.ping_interval_ns) },
+    { "ping_max", RESTART, FIELD(COUNT, gateway.options.ping_max) },
     { NULL },
 };
+
+/* Options are compared as given, since a reload may change the defaults that they follow. A block that comes or goes
+ * is refused for its port. */
+void rb_diff_gateway(const struct rb_diff *diff)
+{
+    static const struct rb_gateway_options none;
+    const struct rb_config_gateway *const a = diff->running->lists->gateway, *const b =
+                                                                                 diff->wanted->lists
+                                                                                     ->gateway;
+    if (a != NULL || b != NULL) {
+        rb_diff_block(diff, gateway_options, a == NULL ? &none : &a->given,
+                      b == NULL ? &none : &b->given,
+                      (struct rb_diff_words){ .prefix = "Gateway: field \"", .suffix = "\"" });
+    }
+}
 
 /** False if the block is off, and after an error. */
 static bool check_block(struct rb_load *load, const struct rb_conf_entry *entry,

@@ -8,58 +8,9 @@
 #include <string.h>
 
 #include "server/config/config_load.h"
+#include "server/text/text.h"
 
 /* ------------------------------------------------------------------ values */
-
-/** Reads "5G", "100M": powers of 1024. Returns NULL, or the error in Go's words. */
-static const char *read_suffixed(struct rb_slice text, int64_t *ret_bytes, char problem[160])
-{
-    static const char suffixes[] = "KMGT";
-    char digits[32], *end = digits;
-    int64_t number = 0;
-    bool fits = text.len - 1 < sizeof(digits);
-    if (fits) {
-        memcpy(digits, text.ptr, text.len - 1);
-        digits[text.len - 1] = 0;
-        number = strtoll(digits, &end, 10);
-    }
-    if (!fits || end == digits || *end != 0 || strchr(" \t", digits[0]) != NULL) {
-        snprintf(problem, 160, "strconv.ParseInt: parsing \"%.*s\": invalid syntax",
-                 (int)(text.len - 1 < 64 ? text.len - 1 : 64), (const char *)text.ptr);
-        return problem;
-    }
-    const char *suffix = strchr(suffixes, text.ptr[text.len - 1]);
-    if (suffix == NULL || *suffix == 0) {
-        return "sizes defined as strings must end in K, M, G, T";
-    }
-    if (__builtin_mul_overflow(number, INT64_C(1) << (10 * (suffix - suffixes + 1)), ret_bytes)) {
-        return "is too big";
-    }
-    return NULL;
-}
-
-static bool read_storage(struct rb_load *load, const struct rb_conf_entry *entry, const char *name,
-                         int64_t *ret_bytes)
-{
-    const struct rb_conf_value *value = entry->value;
-    char problem[160];
-    if (value->kind == RB_CONF_INT) {
-        *ret_bytes = value->integer;
-        return true;
-    }
-    if (value->kind != RB_CONF_TEXT) {
-        return rb_load_error(load, entry, "%s must be int64 or string", name);
-    }
-    if (value->text.len == 0) {
-        *ret_bytes = 0;
-        return true;
-    }
-    const char *wrong = read_suffixed(value->text, ret_bytes, problem);
-    if (wrong != NULL) {
-        rb_load_error(load, entry, "%s %s", name, wrong);
-    }
-    return wrong == NULL;
-}
 
 /** Reads an integer, with errors in the words of nats-server's block. */
 static void read_count(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
@@ -142,23 +93,6 @@ void rb_load_store_dir(struct rb_load *load, const struct rb_conf_entry *entry, 
     }
 }
 
-/* Any negative limit is -1: computed at the start. */
-static void set_max_memory(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t bytes = 0;
-    if (read_storage(load, entry, "max_mem_store", &bytes)) {
-        load->config->jetstream.max_memory = bytes < 0 ? -1 : bytes;
-    }
-}
-
-static void set_max_storage(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t bytes = 0;
-    if (read_storage(load, entry, "max_file_store", &bytes)) {
-        load->config->jetstream.max_storage = bytes < 0 ? -1 : bytes;
-    }
-}
-
 static void set_sync(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_jetstream *block = &load->config->jetstream;
@@ -169,23 +103,6 @@ static void set_sync(struct rb_load *load, const struct rb_conf_entry *entry, vo
     } else if (rb_load_duration(load, entry, 0, &interval_ns)) {
         block->lazy = true;
         block->sync_interval_ns = interval_ns;
-    }
-}
-
-static void set_max_buffered_size(struct rb_load *load, const struct rb_conf_entry *entry,
-                                  void *base)
-{
-    int64_t bytes = 0;
-    if (read_storage(load, entry, "max_buffered_size", &bytes)) {
-        load->config->jetstream.max_buffered_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
-    }
-}
-
-static void set_max_index(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t bytes = 0;
-    if (read_storage(load, entry, "max_index_mem", &bytes)) {
-        load->config->jetstream.max_index_bytes = bytes < 0 ? 0 : (uint64_t)bytes;
     }
 }
 
@@ -200,41 +117,28 @@ static void set_max_buffered_msgs(struct rb_load *load, const struct rb_conf_ent
 #define BLOCK struct rb_config_jetstream
 
 static const struct rb_option batch_options[] = {
-    { "max_inflight_per_stream", FIELD(INT, batch_inflight_per_stream) },
-    { "max_inflight_total", FIELD(INT, batch_inflight_total) },
-    { "max_msgs", FIELD(INT, batch_msgs) },
-    { "timeout", CALL_ON(read_duration, batch_timeout_ns) },
+    { "max_inflight_per_stream", LIVE, FIELD(INT, batch_inflight_per_stream) },
+    { "max_inflight_total", LIVE, FIELD(INT, batch_inflight_total) },
+    { "max_msgs", LIVE, FIELD(INT, batch_msgs) },
+    { "timeout", LIVE, CALL_ON(read_duration, batch_timeout_ns) },
     { NULL },
 };
-
-static void set_batch(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_expect(load, entry, RB_CONF_MAP, "Expected a map to define batch limits, got")) {
-        rb_load_options(load, entry->value, batch_options, base);
-    }
-}
 
 static const struct rb_option limit_options[] = {
-    { "max_ack_pending", FIELD(INT, max_ack_pending) },
-    { "max_request_batch", FIELD(INT, max_request_batch) },
-    { "duplicate_window", CALL_ON(read_duration, duplicate_window_ns) },
-    { "batch", CALL(set_batch) },
-    { "default_max_consumers", FIELD(INT, default_max_consumers) },
-    { "max_ha_assets", FIELD(INT, max_ha_assets) },
+    { "max_ack_pending", LIVE, FIELD(INT, max_ack_pending) },
+    { "max_request_batch", LIVE, FIELD(INT, max_request_batch) },
+    { "duplicate_window", LIVE, CALL_ON(read_duration, duplicate_window_ns) },
+    { "batch", LIVE_AS("Reloaded: JetStream limits"),
+      PARTS(batch_options, "Expected a map to define batch limits, got") },
+    { "default_max_consumers", LIVE, FIELD(INT, default_max_consumers) },
+    { "max_ha_assets", LIVE, FIELD(INT, max_ha_assets) },
     { NULL },
 };
-
-static void set_limits(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    if (rb_load_expect(load, entry, RB_CONF_MAP, "Expected a map to define JetStreamLimits, got")) {
-        rb_load_options(load, entry->value, limit_options, base);
-    }
-}
 
 static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     int64_t bytes = 0;
-    if (read_storage(load, entry, (const char *)rb_load_copy(load, entry->key).ptr, &bytes) &&
+    if (rb_load_storage(load, entry, (const char *)rb_load_copy(load, entry->key).ptr, &bytes) &&
         bytes != 0) {
         rb_load_tuning(load, entry);
     }
@@ -274,31 +178,78 @@ static void set_cipher(struct rb_load *load, const struct rb_conf_entry *entry, 
     }
 }
 
-static const struct rb_option block_options[] = {
-    { "enabled enable", FIELD(BOOL, enabled) },
-    { "strict", CALL(set_strict) },
-    { "store_dir storedir store", CALL(rb_load_store_dir) },
-    { "take_over", FIELD(TEXT, take_over) },
-    { "max_memory_store max_mem_store max_mem", CALL(set_max_memory) },
-    { "max_file_store max_file", CALL(set_max_storage) },
-    { "sync_interval sync", CALL(set_sync) },
-    { "domain", FIELD(TEXT, domain) },
-    { "unique_tag", FIELD(TEXT, unique_tag) },
-    { "limits", CALL(set_limits) },
-    { "max_buffered_size", CALL(set_max_buffered_size) },
-    { "max_index_memory max_index_mem", CALL(set_max_index) },
-    { "max_buffered_msgs", CALL_ON(set_max_buffered_msgs, max_buffered_msgs) },
-    { "request_queue_limit", CALL_ON(read_count, request_queue_limit) },
-    { "info_queue_limit", CALL_ON(read_count, info_queue_limit) },
+static void refuse_store_dir(const struct rb_diff *diff)
+{
+    rb_diff_refuse(diff, diff->wanted->jetstream.store_dir[0] == 0 ? "jetstream storage dir"
+                                                                   : "jetstream storage directory");
+}
+
+/* The option may be removed once the take-over is done. */
+static bool same_take_over(const struct rb_diff *diff)
+{
+    const char *const wanted = diff->wanted->jetstream.take_over;
+    return wanted[0] == '\0' || strcmp(diff->running->jetstream.take_over, wanted) == 0;
+}
+
+/* A size that was given may grow. */
+static void compare_size(const struct rb_diff *diff, const char *name, int64_t was, int64_t is)
+{
+    char text[RB_BYTES_TEXT_MAX];
+    if (was >= 0 && is > was) {
+        rb_diff_note(diff, "Reloaded: JetStream %s = %s", name, rb_text_bytes(is, text));
+    } else {
+        rb_diff_refuse(diff, was < 0  ? "jetstream dynamic max memory and store"
+                             : is < 0 ? "jetstream max memory and max store"
+                                      : "decreasing jetstream max memory and store");
+    }
+}
+
+static void compare_max_memory(const struct rb_diff *diff)
+{
+    compare_size(diff, "max_mem_store", diff->running->jetstream.max_memory,
+                 diff->wanted->jetstream.max_memory);
+}
+
+static void compare_max_storage(const struct rb_diff *diff)
+{
+    compare_size(diff, "max_file_store", diff->running->jetstream.max_storage,
+                 diff->wanted->jetstream.max_storage);
+}
+
+const struct rb_option rb_jetstream_options[] = {
+    { "enabled enable", RESTART_AS("JetStream"), FIELD(BOOL, enabled) },
+    { "strict", RESTART_AS("NoJetStreamStrict"), CALL(set_strict), OF(lenient) },
+    { "store_dir storedir store", COMPARED(refuse_store_dir), CALL(rb_load_store_dir),
+      OF(store_dir) },
+    { "take_over", RESTART_AS("jetstream take_over"), READ(TEXT, take_over),
+      .same = same_take_over },
+    { "max_mem_store max_memory_store max_mem", COMPARED(compare_max_memory),
+      FIELD(STORAGE, max_memory), .preset = -1 },
+    { "max_file_store max_file", COMPARED(compare_max_storage), FIELD(STORAGE, max_storage),
+      .preset = -1 },
+    { "sync_interval sync", RESTART_AS("SyncInterval"), CALL(set_sync), OF(sync_interval_ns),
+      AND(lazy) },
+    { "domain", RESTART_AS("JetStreamDomain"), FIELD(TEXT, domain) },
+    { "unique_tag", RESTART_AS("JetStreamUniqueTag"), FIELD(TEXT, unique_tag) },
+    { "limits", LIVE_AS("Reloaded: JetStream limits"),
+      PARTS(limit_options, "Expected a map to define JetStreamLimits, got") },
+    { "max_buffered_size", RESTART_AS("StreamMaxBufferedSize"),
+      FIELD(STORAGE, max_buffered_bytes) },
+    { "max_index_mem max_index_memory", RESTART, FIELD(STORAGE, max_index_bytes) },
+    { "max_buffered_msgs", RESTART_AS("StreamMaxBufferedMsgs"),
+      CALL_ON(set_max_buffered_msgs, max_buffered_msgs) },
+    { "request_queue_limit", LIVE, CALL_ON(read_count, request_queue_limit) },
+    { "info_queue_limit", LIVE, CALL_ON(read_count, info_queue_limit) },
     /* known to nats-server 2.15 */
-    { "max_outstanding_catchup meta_compact_size", CALL(set_tuning_size) },
-    { "meta_compact max_concurrent_io", TUNING(INT) },
-    { "meta_compact_sync", TUNING(BOOL) },
-    { "extension_hint", CALL(set_extension_hint) },
-    { "key ek encryption_key", FIELD(TEXT, key) },
-    { "prev_key prev_ek prev_encryption_key", FIELD(TEXT, prev_key) },
-    { "tpm", RB_OPTION_OFF_EMPTY },
-    { "cipher", CALL(set_cipher) },
+    { "max_outstanding_catchup meta_compact_size", NO_EFFECT, CALL(set_tuning_size) },
+    { "meta_compact max_concurrent_io", NO_EFFECT, TUNING(INT) },
+    { "meta_compact_sync", NO_EFFECT, TUNING(BOOL) },
+    { "extension_hint", NO_EFFECT, CALL(set_extension_hint) },
+    { "key ek encryption_key", RESTART_AS("JetStreamKey"), FIELD(TEXT, key), .unshown = true },
+    { "prev_key prev_ek prev_encryption_key", RESTART_AS("JetStreamOldKey"), FIELD(TEXT, prev_key),
+      .unshown = true },
+    { "tpm", NO_EFFECT, RB_OPTION_OFF_EMPTY },
+    { "cipher", RESTART_AS("JetStreamCipher"), CALL(set_cipher), OF(cipher), .unshown = true },
     { NULL },
 };
 
@@ -307,7 +258,18 @@ void rb_load_jetstream(struct rb_load *load, const struct rb_conf_entry *entry, 
     struct rb_config_jetstream *block = &load->config->jetstream;
     if (!read_switch(load, entry, &block->enabled)) {
         block->enabled = true;
-        rb_load_options(load, entry->value, block_options, block);
+        rb_load_options(load, entry->value, rb_jetstream_options, block);
+    }
+}
+
+/* While JetStream is off, only its domain has an effect: leaf nodes are told. */
+void rb_diff_jetstream(const struct rb_diff *diff)
+{
+    const struct rb_config_jetstream *const a = &diff->running->jetstream, *const b =
+                                                                               &diff->wanted
+                                                                                    ->jetstream;
+    if (a->enabled || b->enabled || strcmp(a->domain, b->domain) != 0) {
+        rb_diff_block(diff, rb_jetstream_options, a, b, (struct rb_diff_words){ 0 });
     }
 }
 
@@ -344,6 +306,19 @@ static void check_default_domain(struct rb_load *load, const struct rb_conf_entr
                       "default_js_domain contains account \"%.*s\" with invalid domain name \"%s\"",
                       RB_KEY(entry), domain);
     }
+}
+
+bool rb_same_default_domains(const struct rb_diff *diff)
+{
+    const struct rb_config_lists *const a = diff->running->lists, *const b = diff->wanted->lists;
+    uint32_t equal_count = 0;
+    for (uint32_t i = 0; i < a->js_domain_count; i++) {
+        for (uint32_t k = 0; k < b->js_domain_count; k++) {
+            equal_count += rb_slice_equal(a->js_domain_accounts[i], b->js_domain_accounts[k]) &&
+                           rb_slice_equal(a->js_domains[i], b->js_domains[k]);
+        }
+    }
+    return equal_count == a->js_domain_count && equal_count == b->js_domain_count;
 }
 
 void rb_load_default_domains(struct rb_load *load, const struct rb_conf_entry *entry)
@@ -405,17 +380,17 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
 }
 
 static const struct rb_option account_options[] = {
-    { "max_memory max_mem mem memory", CALL_ON(read_count, max_memory) },
-    { "max_store max_file max_disk store disk", CALL_ON(read_count, max_storage) },
-    { "max_streams streams", CALL_ON(read_count, max_streams) },
-    { "max_consumers consumers", CALL_ON(read_count, max_consumers) },
-    { "max_bytes_required max_stream_bytes max_bytes", CALL(account_bytes_required) },
-    { "mem_max_stream_bytes memory_max_stream_bytes",
+    { "max_memory max_mem mem memory", POLICY, CALL_ON(read_count, max_memory) },
+    { "max_store max_file max_disk store disk", POLICY, CALL_ON(read_count, max_storage) },
+    { "max_streams streams", POLICY, CALL_ON(read_count, max_streams) },
+    { "max_consumers consumers", POLICY, CALL_ON(read_count, max_consumers) },
+    { "max_bytes_required max_stream_bytes max_bytes", POLICY, CALL(account_bytes_required) },
+    { "mem_max_stream_bytes memory_max_stream_bytes", POLICY,
       CALL_ON(read_count, memory_max_stream_bytes) },
-    { "disk_max_stream_bytes store_max_stream_bytes",
+    { "disk_max_stream_bytes store_max_stream_bytes", POLICY,
       CALL_ON(read_count, storage_max_stream_bytes) },
-    { "max_ack_pending", CALL_ON(read_count, max_ack_pending) },
-    { "cluster_traffic", CALL(account_cluster_traffic) },
+    { "max_ack_pending", POLICY, CALL_ON(read_count, max_ack_pending) },
+    { "cluster_traffic", POLICY, CALL(account_cluster_traffic) },
     { NULL },
 };
 

@@ -40,10 +40,10 @@ static void set_account(struct rb_load *load, const struct rb_conf_entry *entry,
 #define BLOCK struct rb_leaf_user
 
 static const struct rb_option user_options[] = {
-    { "user username", FIELD(STRING, user) },
-    { "pass password", FIELD(STRING, pass) },
-    { "account", CALL_ON(set_account, account) },
-    { "proxy_required", FIELD(BOOL, proxy_required) },
+    { "user username", ELSEWHERE, FIELD(STRING, user) },
+    { "pass password", ELSEWHERE, FIELD(STRING, pass) },
+    { "account", ELSEWHERE, CALL_ON(set_account, account) },
+    { "proxy_required", ELSEWHERE, FIELD(BOOL, proxy_required) },
     { NULL },
 };
 
@@ -215,6 +215,33 @@ static void set_compression(struct rb_load *load, const struct rb_conf_entry *en
 
 /* ------------------------------------------------------------------ the block */
 
+static bool same_users(const struct rb_leaf_options *a, const struct rb_leaf_options *b)
+{
+    bool equal = a->user_count == b->user_count && strcmp(a->account, b->account) == 0;
+    for (uint32_t i = 0; i < a->user_count && equal; i++) {
+        const struct rb_leaf_user *x = &a->users[i], *y = &b->users[i];
+        equal = rb_same_string(x->user, y->user) && rb_same_string(x->pass, y->pass) &&
+                rb_same_string(x->nkey, y->nkey) && strcmp(x->account, y->account) == 0 &&
+                x->proxy_required == y->proxy_required;
+    }
+    return equal;
+}
+
+static void compare_authorization(const struct rb_diff *diff)
+{
+    const struct rb_leaf_options *const a = diff->before, *const b = diff->after;
+    if (a->auth_timeout_ns != b->auth_timeout_ns) {
+        rb_diff_refuse(diff, "LeafNode: field \"authorization.timeout\"");
+    } else if (!same_users(a, b)) {
+        rb_diff_note(diff, "Reloaded: LeafNode authorization");
+    }
+}
+
+static bool same_tls(const struct rb_diff *diff)
+{
+    return rb_same_tls(&diff->running->lists->leaf->tls, &diff->wanted->lists->leaf->tls);
+}
+
 /* The remotes need dial_timeout, which may come after them. */
 static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -225,25 +252,48 @@ static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 #define BLOCK struct leaf_block
 
 static const struct rb_option leaf_options[] = {
-    { "listen", CALL(set_listen) },
-    { "port", FIELD(PORT, leaf.options.port) },
-    { "host net", FIELD(TEXT, host) },
-    { "authorization", CALL(set_authorization) },
-    { "remotes", CALL(note_remotes) },
-    { "reconnect reconnect_delay reconnect_interval", FIELD(DURATION, leaf.options.reconnect_ns) },
-    { "dial_timeout", FIELD(DURATION, dial_timeout_ns) },
-    { "tls", CALL(set_tls) },
-    { "leafnode_advertise advertise", CALL_ON(rb_load_set_advertise, leaf.options.advertise) },
-    { "no_advertise", FIELD(BOOL, leaf.options.no_advertise) },
-    { "min_version minimum_version", CALL(set_min_version) },
-    { "compression", CALL(set_compression) },
-    { "isolate_leafnode_interest isolate", FIELD(BOOL, leaf.options.isolate) },
-    { "write_deadline", FIELD(DURATION, leaf.options.write_deadline_ns) },
-    { "write_timeout", CALL_ON(rb_load_set_close_on_timeout, leaf.options.close_on_write_timeout) },
-    { "ping_interval", FIELD(DURATION, leaf.options.ping_interval_ns) },
-    { "ping_max", FIELD(COUNT, leaf.options.ping_max) },
+    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "port", RESTART, FIELD(PORT, leaf.options.port) },
+    { "host net", RESTART, READ(TEXT, host), OF(leaf.options.host) },
+    { "authorization", COMPARED(compare_authorization), CALL(set_authorization) },
+    { "remotes", COMPARED(rb_diff_remotes), CALL(note_remotes) },
+    { "reconnect reconnect_delay reconnect_interval", RESTART,
+      FIELD(DURATION, leaf.options.reconnect_ns) },
+    { "dial_timeout", ELSEWHERE, FIELD(DURATION, dial_timeout_ns) },
+    { "tls", LIVE_AS("Reloaded: LeafNode TLS"), CALL(set_tls), .same = same_tls },
+    { "advertise leafnode_advertise", RESTART,
+      CALL_ON(rb_load_set_advertise, leaf.options.advertise) },
+    { "no_advertise", RESTART, FIELD(BOOL, leaf.options.no_advertise) },
+    { "min_version minimum_version", RESTART, CALL(set_min_version), OF(leaf.options.min_version) },
+    { "compression", LIVE_AS("Reloaded: LeafNode Compression"), CALL(set_compression),
+      OF(leaf.options.compression), AND(leaf.options.rtt_thresholds_ns) },
+    { "isolate_leafnode_interest isolate", RESTART, FIELD(BOOL, leaf.options.isolate) },
+    { "write_deadline", RESTART, FIELD(DURATION, leaf.options.write_deadline_ns) },
+    { "write_timeout", RESTART,
+      CALL_ON(rb_load_set_close_on_timeout, leaf.options.close_on_write_timeout) },
+    { "ping_interval", RESTART, FIELD(DURATION, leaf.options.ping_interval_ns) },
+    { "ping_max", RESTART, FIELD(COUNT, leaf.options.ping_max) },
     { NULL },
 };
+
+/* Options are compared as given, since a reload may change the defaults that they follow. A block with only remotes
+ * may come and go. */
+void rb_diff_leafnodes(const struct rb_diff *diff)
+{
+    static const struct rb_leaf_options none;
+    const struct rb_config_leaf *const a = diff->running->lists->leaf, *const b = diff->wanted
+                                                                                      ->lists->leaf;
+    const struct rb_leaf_options *const x = a == NULL ? &none : &a->given, *const y =
+                                                                               b == NULL
+                                                                                   ? &none
+                                                                                   : &b->given;
+    if ((a != NULL && b != NULL) || x->port != y->port) {
+        rb_diff_block(diff, leaf_options, x, y,
+                      (struct rb_diff_words){ .prefix = "LeafNode: field \"", .suffix = "\"" });
+    } else {
+        rb_diff_remotes(diff);
+    }
+}
 
 void rb_load_leafnodes(struct rb_load *load)
 {

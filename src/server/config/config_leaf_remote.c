@@ -1,6 +1,7 @@
 /* config_leaf_remote.c - `leafnodes { remotes }`: value tree -> struct rb_leaf_remote, with its
  * defaults. */
 #include <ctype.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -172,11 +173,11 @@ static void set_proxy_tls(struct rb_load *load, const struct rb_conf_entry *entr
 static void set_proxy(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "url", FIELD(SLICE, proxy_url) },
-        { "username", FIELD(STRING, proxy.user) },
-        { "password", FIELD(STRING, proxy.pass) },
-        { "timeout", FIELD(DURATION, proxy.timeout_ns) },
-        { "tls", CALL(set_proxy_tls) },
+        { "url", ELSEWHERE, FIELD(SLICE, proxy_url) },
+        { "username", ELSEWHERE, FIELD(STRING, proxy.user) },
+        { "password", ELSEWHERE, FIELD(STRING, proxy.pass) },
+        { "timeout", ELSEWHERE, FIELD(DURATION, proxy.timeout_ns) },
+        { "tls", ELSEWHERE, CALL(set_proxy_tls) },
         { NULL },
     };
     if (rb_load_expect(load, entry, RB_CONF_MAP, "Expected proxy to be a map, got")) {
@@ -256,7 +257,7 @@ static void finish_proxy(struct rb_load *load, struct remote_block *block)
 static void set_migrate(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "leader_migrate_delay", FIELD(DURATION, remote.migrate_delay_ns) },
+        { "leader_migrate_delay", ELSEWHERE, FIELD(DURATION, remote.migrate_delay_ns) },
         { NULL },
     };
     if (entry->value->kind == RB_CONF_BOOL) {
@@ -274,27 +275,70 @@ static void set_compression(struct rb_load *load, const struct rb_conf_entry *en
                         REMOTE(base)->rtt_thresholds_ns);
 }
 
+static bool same_urls(const struct rb_diff *diff)
+{
+    const struct rb_leaf_remote *const a = diff->before, *const b = diff->after;
+    return rb_same_urls(a->urls, a->url_count, b->urls, b->url_count);
+}
+
+static bool same_tls(const struct rb_diff *diff)
+{
+    const struct remote_block *const a = diff->before, *const b = diff->after;
+    return rb_same_tls(&a->rest.tls, &b->rest.tls);
+}
+
+static void note_disabled(const struct rb_diff *diff)
+{
+    const struct remote_block *const block = diff->after;
+    rb_diff_note(diff, "Reloaded: LeafNode Remote %.256s Disabled value is: %s", block->rest.name,
+                 block->remote.disabled ? "true" : "false");
+}
+
+/* The proxy stays; its login, timeout and tls block may change. */
+static void compare_proxy(const struct rb_diff *diff)
+{
+    const struct remote_block *const x = diff->before, *const y = diff->after;
+    const struct rb_link_proxy *const a = x->remote.proxy, *const b = y->remote.proxy;
+    if (a == NULL && b == NULL) {
+        return;
+    }
+    if (a == NULL || b == NULL || strcmp(a->host, b->host) != 0 || a->port != b->port ||
+        a->tls != b->tls) {
+        rb_diff_refuse(diff, "%sproxy\"", diff->words.prefix);
+    } else if (!rb_same_string(a->user, b->user) || !rb_same_string(a->pass, b->pass) ||
+               a->timeout_ns != b->timeout_ns ||
+               !rb_same_tls(&x->rest.proxy_tls, &y->rest.proxy_tls)) {
+        rb_diff_note(diff, "%s", diff->words.line);
+    }
+}
+
+/* With other URLs, account or credentials it is another remote (key_of). */
 static const struct rb_option remote_options[] = {
-    { "url urls", CALL(set_urls) },
-    { "no_randomize dont_randomize", FIELD(BOOL, remote.no_randomize) },
-    { "account local", CALL(set_account) },
-    { "creds credentials", CALL(set_credentials) },
-    { "nkey seed", CALL(set_seed) },
-    { "tls", CALL(set_tls) },
-    { "hub", FIELD(BOOL, remote.hub) },
-    { "deny_imports deny_import deny_exports deny_export", CALL(set_deny) },
-    { "ws_compress ws_compression websocket_compress websocket_compression",
+    { "url urls", LIVE, CALL(set_urls), .same = same_urls },
+    { "no_randomize dont_randomize", RESTART, FIELD(BOOL, remote.no_randomize) },
+    { "account local", ELSEWHERE, CALL(set_account) },
+    { "creds credentials", ELSEWHERE, CALL(set_credentials) },
+    { "nkey seed", ELSEWHERE, CALL(set_seed) },
+    { "tls", LIVE, CALL(set_tls), .same = same_tls },
+    { "hub", RESTART, FIELD(BOOL, remote.hub) },
+    { "deny_imports deny_import", RESTART, CALL(set_deny), OF(remote.deny_imports),
+      AND(remote.deny_import_count) },
+    { "deny_exports deny_export", RESTART, CALL(set_deny), OF(remote.deny_exports),
+      AND(remote.deny_export_count) },
+    { "ws_compression ws_compress websocket_compress websocket_compression", RESTART,
       FIELD(BOOL, remote.ws_compression) },
-    { "ws_no_masking websocket_no_masking", FIELD(BOOL, remote.ws_no_masking) },
-    { "jetstream_cluster_migrate js_cluster_migrate", CALL(set_migrate) },
-    { "isolate_leafnode_interest isolate", FIELD(BOOL, remote.isolate) },
-    { "request_isolation", FIELD(BOOL, remote.request_isolation) },
-    { "compression", CALL(set_compression) },
-    { "first_info_timeout", FIELD(DURATION, remote.first_info_timeout_ns) },
-    { "dial_timeout", FIELD(DURATION, remote.dial_timeout_ns) },
-    { "disabled", FIELD(BOOL, remote.disabled) },
-    { "proxy", CALL(set_proxy) },
-    { "ignore_discovered_servers", FIELD(BOOL, remote.ignore_discovered_servers) },
+    { "ws_no_masking websocket_no_masking", RESTART, FIELD(BOOL, remote.ws_no_masking) },
+    { "jetstream_cluster_migrate js_cluster_migrate", RESTART, CALL(set_migrate),
+      OF(remote.jetstream_migrate), AND(remote.migrate_delay_ns) },
+    { "isolate_leafnode_interest isolate", RESTART, FIELD(BOOL, remote.isolate) },
+    { "request_isolation", RESTART, FIELD(BOOL, remote.request_isolation) },
+    { "compression", LIVE, CALL(set_compression), OF(remote.compression),
+      AND(remote.rtt_thresholds_ns) },
+    { "first_info_timeout", RESTART, FIELD(DURATION, remote.first_info_timeout_ns) },
+    { "dial_timeout", RESTART, FIELD(DURATION, remote.dial_timeout_ns) },
+    { "disabled", COMPARED(note_disabled), FIELD(BOOL, remote.disabled) },
+    { "proxy", COMPARED(compare_proxy), CALL(set_proxy) },
+    { "ignore_discovered_servers", RESTART, FIELD(BOOL, remote.ignore_discovered_servers) },
     { NULL },
 };
 
@@ -436,4 +480,35 @@ const struct rb_leaf_remote *rb_config_find_remote(const struct rb_config_leaf *
         }
     }
     return NULL;
+}
+
+static void compare_remote(const struct rb_diff *diff, const struct remote_block *a,
+                           const struct remote_block *b)
+{
+    char prefix[NAME_BYTES_MAX + 32], line[320];
+    (void)snprintf(prefix, sizeof(prefix), "LeafNode: remote %s: field \"", b->rest.name);
+    (void)snprintf(line, sizeof(line), "Reloaded: LeafNode Remote %.256s changed", b->rest.name);
+    rb_diff_block(diff, remote_options, a, b, (struct rb_diff_words){ prefix, "\"", line });
+}
+
+void rb_diff_remotes(const struct rb_diff *diff)
+{
+    const struct rb_config_leaf *const a = diff->running->lists->leaf, *const b = diff->wanted
+                                                                                      ->lists->leaf;
+    for (uint32_t i = 0; a != NULL && i < a->options.remote_count; i++) {
+        if (rb_config_find_remote(b, a->options.remotes[i].key) == NULL) {
+            rb_diff_note(diff, "Reloaded: LeafNode Remote %.256s removed", a->remotes[i].name);
+        }
+    }
+    for (uint32_t i = 0; b != NULL && i < b->options.remote_count; i++) {
+        const struct rb_leaf_remote *const was =
+            rb_config_find_remote(a, b->options.remotes[i].key);
+        if (was == NULL) {
+            rb_diff_note(diff, "Reloaded: LeafNode Remote %.256s added", b->remotes[i].name);
+        } else {
+            compare_remote(diff,
+                           &(struct remote_block){ *was, a->remotes[was - a->options.remotes] },
+                           &(struct remote_block){ b->options.remotes[i], b->remotes[i] });
+        }
+    }
 }

@@ -112,12 +112,12 @@ void rb_load_server_login(struct rb_load *load, const struct rb_conf_entry *entr
                           struct rb_load_login *login)
 {
     static const struct rb_option options[] = {
-        { "user username", FIELD(STRING, user) },
-        { "pass password", FIELD(STRING, pass) },
-        { "timeout", CALL_ON(rb_load_set_auth_timeout, timeout_ns) },
-        { "users token auth_callout auth_hook", CALL(refuse_login) },
-        { "default_permissions default_permission permissions", CALL(note_permissions) },
-        { "proxy_required", CALL(pass_over) },
+        { "user username", ELSEWHERE, FIELD(STRING, user) },
+        { "pass password", ELSEWHERE, FIELD(STRING, pass) },
+        { "timeout", ELSEWHERE, CALL_ON(rb_load_set_auth_timeout, timeout_ns) },
+        { "users token auth_callout auth_hook", ELSEWHERE, CALL(refuse_login) },
+        { "default_permissions default_permission permissions", ELSEWHERE, CALL(note_permissions) },
+        { "proxy_required", ELSEWHERE, CALL(pass_over) },
         { NULL },
     };
     if (rb_load_kind(load, entry, RB_CONF_MAP)) {
@@ -333,8 +333,8 @@ void rb_load_compression(struct rb_load *load, const struct rb_conf_entry *entry
                          uint64_t thresholds_ns[3])
 {
     static const struct rb_option options[] = {
-        { "mode", CALL(set_mode) },
-        { "rtt_thresholds thresholds rtts rtt", CALL(set_thresholds) },
+        { "mode", ELSEWHERE, CALL(set_mode) },
+        { "rtt_thresholds thresholds rtts rtt", ELSEWHERE, CALL(set_thresholds) },
         { NULL },
     };
     struct compression block = { .mode = *mode, .on = on };
@@ -356,4 +356,15 @@ void rb_load_compression(struct rb_load *load, const struct rb_conf_entry *entry
                       RB_KEY(entry), rb_conf_kind_text(value->kind));
     }
     *mode = block.mode;
+}
+
+bool rb_same_urls(const struct rb_cluster_route *a, uint32_t a_count,
+                  const struct rb_cluster_route *b, uint32_t b_count)
+{
+    bool equal = a_count == b_count;
+    for (uint32_t i = 0; i < a_count && equal; i++) {
+        equal = strcmp(a[i].shown, b[i].shown) == 0 && rb_same_string(a[i].user, b[i].user) &&
+                rb_same_string(a[i].pass, b[i].pass);
+    }
+    return equal;
 }

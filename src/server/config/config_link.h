@@ -56,6 +56,9 @@ void rb_config_lend_login(const struct rb_cluster_route *urls, uint32_t count, c
 /** Appends a URL, or an array of them, to *urls. `what` names the kind in errors. */
 void rb_load_urls(struct rb_load *load, const struct rb_conf_entry *entry, const char *what,
                   rb_url_reader *read, const struct rb_cluster_route **urls, uint32_t *count);
+/** True for the same URLs with the same logins, in the same order. */
+bool rb_same_urls(const struct rb_cluster_route *a, uint32_t a_count,
+                  const struct rb_cluster_route *b, uint32_t b_count);
 /** `on` is the mode that "on" and true mean. What the option does not name stays. */
 void rb_load_compression(struct rb_load *load, const struct rb_conf_entry *entry,
                          enum rb_compression on, enum rb_compression *mode,
@@ -71,6 +74,7 @@ void rb_load_remotes(struct rb_load *load, const struct rb_conf_entry *entry,
                      uint64_t dial_timeout_ns, struct rb_config_leaf *leaf);
 /** NULL: `leaf` is NULL or has no remote with that key. */
 const struct rb_leaf_remote *rb_config_find_remote(const struct rb_config_leaf *leaf, uint64_t key);
+rb_diff_compare rb_diff_remotes;
 void rb_load_gateway(struct rb_load *load, const struct rb_conf_entry *entry);
 /** Parts of the seal: set the defaults that follow other options. False: no memory. */
 void rb_config_settle_leaf(struct rb_config *config);

@@ -13,6 +13,7 @@
 #include "auth/nkey.h"
 #include "jwt/token.h"
 #include "ringbus/mem.h"
+#include "server/config/option.h"
 #include "server/grammar/conf.h"
 #include "server/config/config.h"
 
@@ -69,48 +70,6 @@ struct rb_load {
     bool closed;     /* files named in the text are not opened */
     bool mutual_tls; /* the tls block being read is one of routes or gateways */
 };
-
-/** Reads the value of one option into `base`: the place that its line of the table names. */
-typedef void rb_load_setter(struct rb_load *load, const struct rb_conf_entry *entry, void *base);
-
-enum rb_option_kind {
-    RB_OPTION_CALL,      /* `set` reads it */
-    RB_OPTION_BOOL,      /* bool */
-    RB_OPTION_TEXT,      /* char[cap] */
-    RB_OPTION_STRING,    /* const char *, in the arena */
-    RB_OPTION_SLICE,     /* struct rb_slice, in the arena */
-    RB_OPTION_INT,       /* int64_t */
-    RB_OPTION_PORT,      /* int32_t */
-    RB_OPTION_COUNT,     /* uint32_t, up to INT32_MAX; 0 gives `unset` */
-    RB_OPTION_RANGE,     /* uint32_t: 0, or from `min` to `max` */
-    RB_OPTION_DURATION,  /* uint64_t; 0 gives `unset` */
-    RB_OPTION_ENTRY,     /* noted at `offset` of rb_load_blocks, to be read later */
-    RB_OPTION_TUNING,    /* only tunes nats-server: accepted, and the log says so */
-    RB_OPTION_REFUSED,   /* known, not supported: docs/differences.md says why */
-    RB_OPTION_OFF,       /* the same, but for the false, 0 or "" that it `takes` */
-    RB_OPTION_OFF_EMPTY, /* the same, but for a list or block without any value */
-};
-
-/**
- * `names`: one or more, with a blank between. `offset` is counted from the `base` that
- * rb_load_options gets.
- */
-struct rb_option {
-    const char *names;
-    enum rb_option_kind kind;
-    size_t offset, cap;
-    rb_load_setter *set;
-    uint64_t unset;
-    int64_t min, max;
-    enum rb_conf_kind takes;
-};
-
-/* Lines of a table. A file defines BLOCK as the struct that its tables fill. */
-#define FIELD(kind, field) RB_OPTION_##kind, offsetof(BLOCK, field), sizeof(((BLOCK *)0)->field)
-#define CALL(function) RB_OPTION_CALL, .set = function
-#define CALL_ON(function, field) RB_OPTION_CALL, offsetof(BLOCK, field), .set = function
-#define TUNING(kind) RB_OPTION_TUNING, .takes = RB_CONF_##kind
-#define OFF(kind) RB_OPTION_OFF, .takes = RB_CONF_##kind
 
 /** The key as the file spells it, for "%.*s". */
 #define RB_KEY(entry) RB_S_ARG((entry)->key)
@@ -197,6 +156,12 @@ bool rb_load_listen(struct rb_load *load, const struct rb_conf_entry *entry, cha
 /** Reads a port from -1 to 65535. */
 bool rb_load_port(struct rb_load *load, const struct rb_conf_entry *entry, int32_t *ret_port);
 
+/** Reads bytes: a number, or a text such as "5G". `name` begins the error. */
+bool rb_load_storage(struct rb_load *load, const struct rb_conf_entry *entry, const char *name,
+                     int64_t *ret_bytes);
+
+/** Gives a block the defaults of its table. */
+void rb_load_presets(const struct rb_option *options, void *base);
 /** Reads the entry by the table; false when it is not in it. */
 bool rb_load_option(struct rb_load *load, const struct rb_conf_entry *entry,
                     const struct rb_option *options, void *base);
@@ -257,6 +222,8 @@ bool rb_load_is_memory(struct rb_slice type);
 /** Reads public keys of one kind: a text, or an array of them. `words` begin the error. */
 struct rb_jwt_texts rb_load_keys(struct rb_load *load, const struct rb_conf_entry *entry,
                                  enum rb_nkey_kind kind, const char *words);
+/** The order does not count. */
+bool rb_same_keys(const struct rb_jwt_texts *a, const struct rb_jwt_texts *b);
 rb_load_setter rb_load_callout;
 /** Checks the callout's accounts and users; call after all users are read. */
 void rb_load_check_callout(struct rb_load *load);
@@ -331,15 +298,24 @@ RB_MUST_CHECK enum rb_err rb_config_read_file(struct rb_config *config, const ch
 const char *rb_config_keep(struct rb_config *config, const char *text);
 
 /* config_server.c */
-rb_load_setter rb_load_set_port, rb_load_set_host, rb_load_set_listen, rb_load_set_server_name,
-    rb_load_set_health, rb_load_set_http, rb_load_set_http_base_path, rb_load_set_tags,
-    rb_load_set_metadata, rb_load_set_trace_part, rb_load_not_negative;
+extern const struct rb_option rb_top_options[];
 
-/* config_limits.c */
-rb_load_setter rb_load_set_max_connections, rb_load_set_max_subscriptions,
-    rb_load_set_max_traced_msg_len, rb_load_set_max_sub_tokens, rb_load_set_max_pending,
-    rb_load_set_write_timeout, rb_load_set_lame_duck_duration, rb_load_set_lame_duck_grace,
-    rb_load_set_shards, rb_load_set_memory_budget;
+/* The tables and comparisons of blocks, each in the file of its block */
+extern const struct rb_option rb_websocket_options[], rb_jetstream_options[];
+rb_diff_compare rb_diff_client_tls, rb_diff_websocket, rb_diff_mqtt, rb_diff_jetstream,
+    rb_diff_cluster, rb_diff_leafnodes, rb_diff_gateway, rb_diff_transport, rb_diff_ocsp,
+    rb_diff_ocsp_cache, rb_diff_authorization, rb_diff_no_auth_user, rb_diff_system_account,
+    rb_diff_operator, rb_diff_resolver;
+rb_diff_same rb_same_default_domains, rb_same_callout;
+bool rb_same_tls(const struct rb_tls_config *a, const struct rb_tls_config *b);
+bool rb_same_ocsp_peer(const struct rb_config_ocsp_peer *a, const struct rb_config_ocsp_peer *b);
+/** Compares the tls blocks of the listener of WebSocket or MQTT clients. */
+void rb_diff_listener_tls(const struct rb_diff *diff, const struct rb_tls_config *a,
+                          const struct rb_tls_config *b);
+/** These two compare the logins of such listeners, in the running and the wanted configuration. */
+bool rb_same_login(const struct rb_policy_login *x, const struct rb_policy_login *y);
+bool rb_same_no_auth_user(const struct rb_diff *diff, const struct rb_policy_login *x,
+                          const struct rb_policy_login *y);
 
 /* config_accounts.c */
 /** Gives users from `first` on without permissions of their own those of the block. */

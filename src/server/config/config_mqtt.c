@@ -53,21 +53,6 @@ static void set_max_ack_pending(struct rb_load *load, const struct rb_conf_entry
     }
 }
 
-/* A negative number means the default, as 0 does. */
-static void set_stream_replicas(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
-{
-    int64_t value;
-    if (!rb_load_int(load, entry, &value)) {
-        return;
-    }
-    if (value > REPLICAS_MAX) {
-        rb_load_error(load, entry, "stream_replicas %lld is above %d", (long long)value,
-                      REPLICAS_MAX);
-    } else {
-        *(uint32_t *)base = value < 0 ? 0 : (uint32_t)value;
-    }
-}
-
 static void set_js_domain(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_slice *domain = base;
@@ -85,35 +70,68 @@ static void set_consumer_replicas(struct rb_load *load, const struct rb_conf_ent
 
 #define BLOCK struct rb_config_mqtt
 
+static void compare_tls(const struct rb_diff *diff)
+{
+    rb_diff_listener_tls(diff, &diff->running->lists->mqtt.tls, &diff->wanted->lists->mqtt.tls);
+}
+
+static bool same_login(const struct rb_diff *diff)
+{
+    return rb_same_login(&diff->running->policy->mqtt_login, &diff->wanted->policy->mqtt_login);
+}
+
+static bool same_no_auth_user(const struct rb_diff *diff)
+{
+    return rb_same_no_auth_user(diff, &diff->running->policy->mqtt_login,
+                                &diff->wanted->policy->mqtt_login);
+}
+
+static const struct rb_option mqtt_options[] = {
+    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "port", RESTART, FIELD(PORT, port) },
+    { "host net", RESTART, FIELD(TEXT, host), .preset_text = "0.0.0.0" },
+    { "tls", COMPARED(compare_tls), READ(CALL, tls), .set = set_tls },
+    { "authorization authentication", RESTART, CALL(set_authorization), .same = same_login },
+    { "no_auth_user", RESTART, CALL(set_no_auth_user), .same = same_no_auth_user },
+    { "ack_wait ackwait", LIVE_AS("Reloaded: MQTT ack_wait ="),
+      FIELD(DURATION, options.ack_wait_ns) },
+    { "js_api_timeout api_timeout", LIVE_AS("Reloaded: MQTT js_api_timeout ="),
+      FIELD(DURATION, options.api_timeout_ns) },
+    { "max_ack_pending max_pending max_inflight", LIVE_AS("Reloaded: MQTT max_ack_pending ="),
+      CALL_ON(set_max_ack_pending, options.max_ack_pending) },
+    { "js_domain", RESTART, CALL_ON(set_js_domain, options.js_domain) },
+    { "stream_replicas", LIVE_AS("Reloaded: MQTT stream_replicas ="),
+      FIELD(LIMIT, options.stream_replicas), .max = REPLICAS_MAX },
+    { "consumer_replicas", NO_EFFECT, CALL(set_consumer_replicas) },
+    { "consumer_memory_storage", LIVE_AS("Reloaded: MQTT consumer_memory_storage ="),
+      FIELD(BOOL, options.consumer_memory) },
+    { "consumer_inactive_threshold consumer_auto_cleanup",
+      LIVE_AS("Reloaded: MQTT consumer_inactive_threshold ="),
+      FIELD(DURATION, options.consumer_inactive_ns) },
+    { "reject_qos2_publish", LIVE_AS("Reloaded: MQTT reject_qos2_publish ="),
+      FIELD(BOOL, options.reject_qos2) },
+    { "downgrade_qos2_subscribe", LIVE_AS("Reloaded: MQTT downgrade_qos2_subscribe ="),
+      FIELD(BOOL, options.downgrade_qos2) },
+    { NULL },
+};
+
 void rb_load_mqtt(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option options[] = {
-        { "listen", CALL(set_listen) },
-        { "port", FIELD(PORT, port) },
-        { "host net", FIELD(TEXT, host) },
-        { "tls", CALL_ON(set_tls, tls) },
-        { "authorization authentication", CALL(set_authorization) },
-        { "no_auth_user", CALL(set_no_auth_user) },
-        { "ack_wait ackwait", FIELD(DURATION, options.ack_wait_ns) },
-        { "js_api_timeout api_timeout", FIELD(DURATION, options.api_timeout_ns) },
-        { "max_ack_pending max_pending max_inflight",
-          CALL_ON(set_max_ack_pending, options.max_ack_pending) },
-        { "js_domain", CALL_ON(set_js_domain, options.js_domain) },
-        { "stream_replicas", CALL_ON(set_stream_replicas, options.stream_replicas) },
-        { "consumer_replicas", CALL(set_consumer_replicas) },
-        { "consumer_memory_storage", FIELD(BOOL, options.consumer_memory) },
-        { "consumer_inactive_threshold consumer_auto_cleanup",
-          FIELD(DURATION, options.consumer_inactive_ns) },
-        { "reject_qos2_publish", FIELD(BOOL, options.reject_qos2) },
-        { "downgrade_qos2_subscribe", FIELD(BOOL, options.downgrade_qos2) },
-        { NULL },
-    };
     struct rb_config_mqtt *mqtt = &load->lists->mqtt;
     if (!rb_load_expect(load, entry, RB_CONF_MAP, "Expected mqtt to be a map, got")) {
         return;
     }
-    rb_load_options(load, entry->value, options, mqtt);
-    if (mqtt->host[0] == 0) {
-        (void)snprintf(mqtt->host, sizeof(mqtt->host), "0.0.0.0");
+    rb_load_presets(mqtt_options, mqtt);
+    rb_load_options(load, entry->value, mqtt_options, mqtt);
+}
+
+/* Without a listener the other options have no effect. */
+void rb_diff_mqtt(const struct rb_diff *diff)
+{
+    const struct rb_config_mqtt *const a = &diff->running->lists->mqtt, *const b =
+                                                                            &diff->wanted->lists
+                                                                                 ->mqtt;
+    if (a->port != 0 || b->port != 0) {
+        rb_diff_block(diff, mqtt_options, a, b, (struct rb_diff_words){ .prefix = "MQTT: " });
     }
 }

@@ -1,8 +1,6 @@
 /* config_ocsp.c - `ocsp`, `ocsp_cache`, and `ocsp_peer` of a tls block. Each is a boolean or a block. */
 #include "server/config/config_load.h"
 
-#include "server/config/config_diff_inside.h"
-
 #define PEER_WORDS "error parsing tls peer config"
 #define CACHE_WORDS "error parsing OCSP peer cache config"
 
@@ -49,18 +47,19 @@ static void set_seconds(struct rb_load *load, const struct rb_conf_entry *entry,
 
 #define BLOCK struct rb_config_ocsp_peer
 
+static const struct rb_option peer_options[] = {
+    { "verify", LIVE, FIELD(BOOL, verify) },
+    { "ca_timeout", LIVE, CALL_ON(set_seconds, times.timeout_ns) },
+    { "allowed_clockskew", LIVE, CALL_ON(set_seconds, times.skew_ns) },
+    { "cache_ttl_when_next_update_unset", LIVE, CALL_ON(set_seconds, times.ttl_ns) },
+    { "warn_only", LIVE, FIELD(BOOL, warn_only) },
+    { "unknown_is_good", LIVE, FIELD(BOOL, unknown_is_good) },
+    { "allow_when_ca_unreachable", LIVE, FIELD(BOOL, allow_when_ca_unreachable) },
+    { NULL },
+};
+
 void rb_load_ocsp_peer(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option peer_options[] = {
-        { "verify", FIELD(BOOL, verify) },
-        { "ca_timeout", CALL_ON(set_seconds, times.timeout_ns) },
-        { "allowed_clockskew", CALL_ON(set_seconds, times.skew_ns) },
-        { "cache_ttl_when_next_update_unset", CALL_ON(set_seconds, times.ttl_ns) },
-        { "warn_only", FIELD(BOOL, warn_only) },
-        { "unknown_is_good", FIELD(BOOL, unknown_is_good) },
-        { "allow_when_ca_unreachable", FIELD(BOOL, allow_when_ca_unreachable) },
-        { NULL },
-    };
     struct rb_config_ocsp_peer *peer = base;
     *peer =
         (struct rb_config_ocsp_peer){ .verify = is_true(entry), .times = RB_OCSP_TIMES_DEFAULT };
@@ -70,13 +69,9 @@ void rb_load_ocsp_peer(struct rb_load *load, const struct rb_conf_entry *entry, 
     }
 }
 
-bool rb_diff_same_ocsp_peer(const struct rb_tls_config *a, const struct rb_tls_config *b)
+bool rb_same_ocsp_peer(const struct rb_config_ocsp_peer *a, const struct rb_config_ocsp_peer *b)
 {
-    const struct rb_config_ocsp_peer *x = &a->ocsp_peer, *y = &b->ocsp_peer;
-    return x->verify == y->verify && x->warn_only == y->warn_only &&
-           x->unknown_is_good == y->unknown_is_good &&
-           x->allow_when_ca_unreachable == y->allow_when_ca_unreachable &&
-           memcmp(&x->times, &y->times, sizeof(x->times)) == 0;
+    return rb_diff_same_block(peer_options, a, b);
 }
 
 /* ------------------------------------------------------------------ ocsp */
@@ -117,14 +112,15 @@ static void set_skew(struct rb_load *load, const struct rb_conf_entry *entry, vo
     set_seconds(load, entry, &ocsp->skew_ns);
 }
 
+static const struct rb_option staple_options[] = {
+    { "mode", LIVE, CALL(set_mode), OF(mode) },
+    { "url urls", LIVE, CALL(set_urls), OF(urls), AND(url_count) },
+    { "allowed_clockskew", LIVE, CALL(set_skew), OF(skew_ns), AND(has_skew) },
+    { NULL },
+};
+
 void rb_load_ocsp(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option staple_options[] = {
-        { "mode", CALL(set_mode) },
-        { "url urls", CALL(set_urls) },
-        { "allowed_clockskew", CALL(set_skew) },
-        { NULL },
-    };
     struct rb_config_ocsp *ocsp = &load->lists->ocsp;
     if (!read_block(load, entry, "error parsing ocsp config", staple_options, ocsp)) {
         ocsp->mode = is_true(entry) ? RB_OCSP_AUTO : RB_OCSP_NEVER;
@@ -156,15 +152,16 @@ static void set_save_interval(struct rb_load *load, const struct rb_conf_entry *
         ns < (int64_t)RB_SECOND_NS ? (int64_t)RB_SECOND_NS : ns;
 }
 
+static const struct rb_option cache_options[] = {
+    { "type", LIVE, CALL(set_type), OF(no_cache) },
+    { "local_store", LIVE, FIELD(STRING, cache_dir) },
+    { "preserve_revoked", LIVE, FIELD(BOOL, preserve_revoked) },
+    { "save_interval", LIVE, CALL(set_save_interval), OF(save_interval_ns) },
+    { NULL },
+};
+
 void rb_load_ocsp_cache(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option cache_options[] = {
-        { "type", CALL(set_type) },
-        { "local_store", FIELD(STRING, cache_dir) },
-        { "preserve_revoked", FIELD(BOOL, preserve_revoked) },
-        { "save_interval", CALL(set_save_interval) },
-        { NULL },
-    };
     struct rb_config_ocsp *ocsp = &load->lists->ocsp;
     if (!read_block(load, entry, CACHE_WORDS, cache_options, ocsp)) {
         ocsp->no_cache = !is_true(entry);
@@ -173,15 +170,14 @@ void rb_load_ocsp_cache(struct rb_load *load, const struct rb_conf_entry *entry,
 
 /* ------------------------------------------------------------------ reload */
 
-void rb_diff_note_ocsp(const struct rb_config_ocsp *a, const struct rb_config_ocsp *b,
-                       struct rb_config_changes *changes)
+void rb_diff_ocsp(const struct rb_diff *diff)
 {
-    if (a->mode != b->mode || a->has_skew != b->has_skew || a->skew_ns != b->skew_ns ||
-        !same_strings(a->urls, a->url_count, b->urls, b->url_count)) {
-        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded: OCSP");
-    }
-    if (a->no_cache != b->no_cache || a->preserve_revoked != b->preserve_revoked ||
-        a->save_interval_ns != b->save_interval_ns || !same_string(a->cache_dir, b->cache_dir)) {
-        rb_diff_note(changes, RB_CHANGE_TLS, "Reloaded OCSP peer cache");
-    }
+    rb_diff_block(diff, staple_options, &diff->running->lists->ocsp, &diff->wanted->lists->ocsp,
+                  (struct rb_diff_words){ .line = "Reloaded: OCSP" });
+}
+
+void rb_diff_ocsp_cache(const struct rb_diff *diff)
+{
+    rb_diff_block(diff, cache_options, &diff->running->lists->ocsp, &diff->wanted->lists->ocsp,
+                  (struct rb_diff_words){ .line = "Reloaded OCSP peer cache" });
 }

@@ -292,3 +292,42 @@ void rb_load_operator_accounts(struct rb_load *load)
         add_leaf_placeholders(load, &leaf->options, accounts);
     }
 }
+
+static bool has_operator(const struct rb_trust *trust, struct rb_slice key)
+{
+    for (uint32_t i = 0; i < trust->operator_count; i++) {
+        if (rb_slice_equal(trust->operators[i].jwt.subject, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Their JWTs may differ. */
+static bool same_operators(const struct rb_trust *a, const struct rb_trust *b)
+{
+    if (a == NULL || b == NULL) {
+        return a == b;
+    }
+    bool same = a->operator_count == b->operator_count && rb_same_keys(&a->keys, &b->keys);
+    for (uint32_t i = 0; same && i < a->operator_count; i++) {
+        same = has_operator(b, a->operators[i].jwt.subject) &&
+               has_operator(a, b->operators[i].jwt.subject);
+    }
+    return same;
+}
+
+void rb_diff_operator(const struct rb_diff *diff)
+{
+    const struct rb_trust *const a = diff->running->policy->trust, *const b =
+                                                                       diff->wanted->policy->trust;
+    if (!same_operators(a, b)) {
+        rb_diff_refuse(diff, "TrustedOperators and TrustedKeys");
+        return;
+    }
+    for (uint32_t i = 0; b != NULL && i < b->operator_count; i++) {
+        if (!rb_slice_equal(a->operators[i].jwt.text, b->operators[i].jwt.text)) {
+            rb_diff_note(diff, "Reloaded: operator");
+        }
+    }
+}

@@ -106,24 +106,40 @@ static void check_directory(struct rb_load *load, const struct rb_conf_entry *en
     }
 }
 
+static const struct rb_option resolver_options[] = {
+    { "type", RESTART, READ(STRING, type), OF(resolver.type), .unshown = true },
+    { "dir", RESTART, FIELD(STRING, resolver.dir) },
+    { "limit", LIVE, FIELD(INT, resolver.limit) },
+    { "ttl", LIVE, FIELD(DURATION, resolver.ttl_ns) },
+    { "interval", LIVE, FIELD(DURATION, resolver.interval_ns) },
+    { "timeout", LIVE, FIELD(DURATION, resolver.timeout_ns), .preset = TIMEOUT_NS },
+    { "allow_delete", LIVE, FIELD(BOOL, resolver.allow_delete) },
+    { "hard_delete", LIVE, FIELD(BOOL, resolver.hard_delete) },
+    { NULL },
+};
+
+/* Both configurations have the same operators, so both have a resolver or neither has. */
+void rb_diff_resolver(const struct rb_diff *diff)
+{
+    const struct rb_config_resolver *const a = diff->running->lists->resolver,
+                                           *const b = diff->wanted->lists->resolver;
+    if (a == NULL) {
+        return;
+    }
+    rb_diff_block(diff, resolver_options, a, b,
+                  (struct rb_diff_words){ .prefix = "AccountResolver: " });
+    if (!rb_same_string(a->url, b->url)) {
+        rb_diff_note(diff, "Reloaded: AccountResolver: URL");
+    }
+}
+
 static void read_block(struct rb_load *load, const struct rb_conf_entry *entry,
                        struct rb_config_resolver *resolver)
 {
-    static const struct rb_option options[] = {
-        { "type", FIELD(STRING, type) },
-        { "dir", FIELD(STRING, resolver.dir) },
-        { "limit", FIELD(INT, resolver.limit) },
-        { "ttl", FIELD(DURATION, resolver.ttl_ns) },
-        { "interval", FIELD(DURATION, resolver.interval_ns) },
-        { "timeout", FIELD(DURATION, resolver.timeout_ns), .unset = TIMEOUT_NS },
-        { "allow_delete", FIELD(BOOL, resolver.allow_delete) },
-        { "hard_delete", FIELD(BOOL, resolver.hard_delete) },
-        { NULL },
-    };
     struct resolver_block block = { .resolver = *resolver, .type = "" };
     RB_CONF_EACH (e, entry->value) {
         /* nats-server passes over other keys here, so files in use have some. */
-        if (!rb_load_option(load, e, options, &block) && !e->is_variable) {
+        if (!rb_load_option(load, e, resolver_options, &block) && !e->is_variable) {
             rb_load_warning(load, e, "unknown field \"%.*s\" of the resolver has no effect",
                             RB_KEY(e));
         }

@@ -292,28 +292,92 @@ static void read_certs(struct rb_load *load, const struct rb_conf_entry *entry, 
 
 #define BLOCK struct tls_block
 
+static void note_timeout(const struct rb_diff *diff)
+{
+    const struct rb_tls_config *const a = diff->before, *const b = diff->after;
+    if (a->set && b->set) {
+        rb_diff_note(diff, "Reloaded: tls timeout = %g", (double)b->timeout_ns / 1e9);
+    }
+}
+
+static void note_pins(const struct rb_diff *diff)
+{
+    rb_diff_note(diff, "Reloaded: %u pinned_certs", diff->wanted->lists->tls.pinned_count);
+}
+
+static void note_handshake_first(const struct rb_diff *diff)
+{
+    const struct rb_tls_config *const a = diff->before, *const b = diff->after;
+    char text[RB_DURATION_TEXT_MAX];
+    if (a->handshake_first != b->handshake_first) {
+        rb_diff_note(diff, "Reloaded: Client TLS handshake first: %s",
+                     b->handshake_first ? "true" : "false");
+    }
+    if (a->handshake_first_fallback_ns != b->handshake_first_fallback_ns) {
+        rb_diff_note(diff, "Reloaded: Client TLS handshake first fallback delay: %s",
+                     rb_config_show_duration(b->handshake_first_fallback_ns, text));
+    }
+}
+
+static bool same_ocsp_peer(const struct rb_diff *diff)
+{
+    const struct rb_tls_config *const a = diff->before, *const b = diff->after;
+    return rb_same_ocsp_peer(&a->ocsp_peer, &b->ocsp_peer);
+}
+
+/* The rules for a reload are those of the clients' block. Each reload reads the files again. */
 static const struct rb_option tls_options[] = {
-    { "cert_file", FIELD(STRING, tls.cert_file) },
-    { "key_file", FIELD(STRING, tls.key_file) },
-    { "ca_file", FIELD(STRING, tls.ca_file) },
-    { "certs certificates", CALL(read_certs) },
-    { "verify", CALL(read_verify) },
-    { "verify_and_map", CALL(read_verify_and_map) },
-    { "verify_cert_and_check_known_urls", CALL(read_known_urls) },
-    { "insecure", CALL_ON(set_switch, tls.insecure) }, /* no effect on a listener */
-    { "timeout", CALL(read_tls_timeout) },
-    { "cipher_suites", CALL(read_ciphers) },
-    { "curve_preferences", CALL(read_curves) },
-    { "allow_insecure_cipher_suites", CALL_ON(set_switch, allow_insecure) },
-    { "min_version", CALL(read_min_version) },
-    { "pinned_certs", CALL(read_pins) },
-    { "connection_rate_limit", CALL(read_rate_limit) },
-    { "handshake_first first immediate", CALL(read_handshake_first) },
-    { "ocsp_peer", CALL_ON(rb_load_ocsp_peer, tls.ocsp_peer) },
-    { "cert_store cert_match_by cert_match ca_certs_match cert_match_skip_invalid",
+    { "cert_file", LIVE, FIELD(STRING, tls.cert_file) },
+    { "key_file", LIVE, FIELD(STRING, tls.key_file) },
+    { "ca_file", LIVE, FIELD(STRING, tls.ca_file) },
+    { "certs certificates", LIVE, CALL(read_certs), OF(tls.certs), AND(tls.cert_count) },
+    { "verify", LIVE, CALL(read_verify), OF(tls.verify), AND(tls.verify_optional) },
+    { "verify_and_map", RESTART_AS("TLSMap"), CALL(read_verify_and_map), OF(tls.map) },
+    { "verify_cert_and_check_known_urls", LIVE, CALL(read_known_urls), OF(tls.known_urls) },
+    { "insecure", LIVE, CALL_ON(set_switch, tls.insecure) }, /* no effect on a listener */
+    { "timeout", COMPARED(note_timeout), CALL(read_tls_timeout), OF(tls.timeout_ns) },
+    { "cipher_suites", LIVE, CALL(read_ciphers), OF(tls.ciphers), AND(tls.cipher_count) },
+    { "curve_preferences", LIVE, CALL(read_curves), OF(tls.curves), AND(tls.curve_count) },
+    { "allow_insecure_cipher_suites", ELSEWHERE, CALL_ON(set_switch, allow_insecure) },
+    { "min_version", LIVE, CALL(read_min_version), OF(tls.min_version) },
+    { "pinned_certs", COMPARED(note_pins), CALL(read_pins), OF(tls.pinned), AND(tls.pinned_count) },
+    { "connection_rate_limit", RESTART_AS("TLSRateLimit"), CALL(read_rate_limit),
+      OF(tls.connection_rate_limit) },
+    { "handshake_first first immediate", COMPARED(note_handshake_first), CALL(read_handshake_first),
+      OF(tls.handshake_first), AND(tls.handshake_first_fallback_ns) },
+    { "ocsp_peer", LIVE, READ(CALL, tls.ocsp_peer), .set = rb_load_ocsp_peer,
+      .same = same_ocsp_peer },
+    { "cert_store cert_match_by cert_match ca_certs_match cert_match_skip_invalid", NO_EFFECT,
       RB_OPTION_REFUSED },
     { NULL },
 };
+
+bool rb_same_tls(const struct rb_tls_config *a, const struct rb_tls_config *b)
+{
+    return a->set == b->set && rb_diff_same_block(tls_options, a, b);
+}
+
+void rb_diff_client_tls(const struct rb_diff *diff)
+{
+    const struct rb_tls_config *const a = &diff->running->lists->tls, *const b =
+                                                                          &diff->wanted->lists->tls;
+    const char *const line = b->set ? "Reloaded: tls = enabled" : "Reloaded: tls = disabled";
+    if (a->set != b->set) {
+        rb_diff_note(diff, "%s", line);
+    }
+    rb_diff_block(diff, tls_options, a, b, (struct rb_diff_words){ .line = line });
+}
+
+void rb_diff_listener_tls(const struct rb_diff *diff, const struct rb_tls_config *a,
+                          const struct rb_tls_config *b)
+{
+    if (a->set != b->set || a->map != b->map) {
+        rb_diff_refuse(diff, "%stls%s", diff->words.prefix,
+                       a->set == b->set ? ": verify_and_map" : "");
+    } else if (!rb_same_tls(a, b)) {
+        rb_diff_note(diff, "Reloaded: %stls", diff->words.prefix);
+    }
+}
 
 static bool is_tls_key(const struct rb_conf_entry *entry)
 {

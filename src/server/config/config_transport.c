@@ -149,22 +149,23 @@ static void set_idle_max(struct rb_load *load, const struct rb_conf_entry *entry
 #define BLOCK struct rb_config_dpdk
 
 static const struct rb_option dpdk_options[] = {
-    { "eal", CALL(set_eal) },
-    { "port", FIELD(STRING, port) },
-    { "address", CALL(set_address) },
-    { "gateway", CALL(set_gateway) },
-    { "queues", FIELD(RANGE, queues), .min = 1, .max = RB_SHARDS_MAX },
-    { "offloads", FIELD(BOOL, offloads) },
-    { "mtu", FIELD(RANGE, mtu), .min = MTU_MIN, .max = MTU_MAX },
-    { "rx_descriptors", FIELD(RANGE, rx_descriptors), .min = DESCRIPTORS_MIN,
+    { "eal", RESTART, CALL(set_eal), OF(eal), AND(eal_count) },
+    { "port", RESTART, FIELD(STRING, port) },
+    { "address", RESTART, CALL(set_address), OF(address.ip), AND(prefix), .unshown = true },
+    { "gateway", RESTART, CALL(set_gateway), OF(gateway.ip) },
+    { "queues", RESTART, FIELD(RANGE, queues), .min = 1, .max = RB_SHARDS_MAX },
+    { "offloads", RESTART, FIELD(BOOL, offloads), .preset = true },
+    { "mtu", RESTART, FIELD(RANGE, mtu), .min = MTU_MIN, .max = MTU_MAX },
+    { "rx_descriptors", RESTART, FIELD(RANGE, rx_descriptors), .min = DESCRIPTORS_MIN,
       .max = DESCRIPTORS_MAX },
-    { "tx_descriptors", FIELD(RANGE, tx_descriptors), .min = DESCRIPTORS_MIN,
+    { "tx_descriptors", RESTART, FIELD(RANGE, tx_descriptors), .min = DESCRIPTORS_MIN,
       .max = DESCRIPTORS_MAX },
-    { "mbufs", FIELD(RANGE, mbufs), .min = MBUFS_MIN, .max = MBUFS_MAX },
-    { "window", FIELD(RANGE, window_bytes), .min = WINDOW_MIN, .max = WINDOW_MAX },
-    { "max_connections max_conn", FIELD(RANGE, conns_max), .min = 1, .max = CONNECTIONS_MAX },
-    { "idle", CALL(set_idle) },
-    { "idle_max", CALL(set_idle_max) },
+    { "mbufs", RESTART, FIELD(RANGE, mbufs), .min = MBUFS_MIN, .max = MBUFS_MAX },
+    { "window", RESTART, FIELD(RANGE, window_bytes), .min = WINDOW_MIN, .max = WINDOW_MAX },
+    { "max_connections max_conn", RESTART, FIELD(RANGE, conns_max), .min = 1,
+      .max = CONNECTIONS_MAX },
+    { "idle", RESTART, CALL(set_idle), OF(busy), .unshown = true },
+    { "idle_max", RESTART, CALL(set_idle_max), OF(idle_max_ns) },
     { NULL },
 };
 
@@ -203,7 +204,7 @@ static void set_dpdk(struct rb_load *load, const struct rb_conf_entry *entry, vo
         return;
     }
     uint32_t errors = load->errors.count;
-    dpdk->offloads = true;
+    rb_load_presets(dpdk_options, dpdk);
     rb_load_options(load, entry->value, dpdk_options, dpdk);
     if (load->errors.count == errors) {
         check_dpdk(load, entry, dpdk);
@@ -212,7 +213,7 @@ static void set_dpdk(struct rb_load *load, const struct rb_conf_entry *entry, vo
     snprintf(config->transport, sizeof(config->transport), "dpdk");
 }
 
-static const struct rb_option block_options[] = { { "dpdk", CALL(set_dpdk) }, { NULL } };
+static const struct rb_option block_options[] = { { "dpdk", ELSEWHERE, CALL(set_dpdk) }, { NULL } };
 
 void rb_load_transport(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -240,6 +241,17 @@ void rb_load_transport(struct rb_load *load, const struct rb_conf_entry *entry, 
         return;
     }
     snprintf(config->transport, sizeof(config->transport), "%.15s", name);
+}
+
+void rb_diff_transport(const struct rb_diff *diff)
+{
+    const struct rb_config *const a = diff->running, *const b = diff->wanted;
+    if (strcmp(a->transport, b->transport) != 0) {
+        rb_diff_refuse(diff, "transport: old=%s, new=%s", a->transport, b->transport);
+    } else if (a->lists->dpdk != NULL && b->lists->dpdk != NULL) {
+        rb_diff_block(diff, dpdk_options, a->lists->dpdk, b->lists->dpdk,
+                      (struct rb_diff_words){ .prefix = "transport dpdk: " });
+    }
 }
 
 bool rb_config_has_dpdk(void)

@@ -151,8 +151,8 @@ static void read_responses_ttl(struct rb_load *load, const struct rb_conf_entry 
 static void read_responses(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const struct rb_option options[] = {
-        { "max max_msgs max_messages max_responses", CALL(read_responses_max) },
-        { "expires expiration ttl", CALL(read_responses_ttl) },
+        { "max max_msgs max_messages max_responses", POLICY, CALL(read_responses_max) },
+        { "expires expiration ttl", POLICY, CALL(read_responses_ttl) },
         { NULL },
     };
     struct rb_permissions *permissions = base;
@@ -172,9 +172,9 @@ const struct rb_permissions *rb_load_permissions(struct rb_load *load,
                                                  const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
-        { "publish pub import", CALL(read_publish) },
-        { "subscribe sub export", CALL(read_subscribe) },
-        { "allow_responses publish_allow_responses", CALL(read_responses) },
+        { "publish pub import", POLICY, CALL(read_publish) },
+        { "subscribe sub export", POLICY, CALL(read_subscribe) },
+        { "allow_responses publish_allow_responses", POLICY, CALL(read_responses) },
         { NULL },
     };
     if (!rb_load_expect_shown(load, entry, RB_CONF_MAP,
@@ -279,12 +279,13 @@ static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
                       const struct rb_conf_entry *entry)
 {
     static const struct rb_option options[] = {
-        { "user username", FIELD(SLICE, name) },
-        { "pass password", FIELD(SLICE, pass) },
-        { "nkey", CALL(read_nkey) },
-        { "permissions permission authorization", CALL_ON(rb_load_set_permissions, permissions) },
-        { "allowed_connection_types connection_types clients", CALL(read_types) },
-        { "proxy_required", FIELD(BOOL, proxy_required) },
+        { "user username", POLICY, FIELD(SLICE, name) },
+        { "pass password", POLICY, FIELD(SLICE, pass) },
+        { "nkey", POLICY, CALL(read_nkey) },
+        { "permissions permission authorization", POLICY,
+          CALL_ON(rb_load_set_permissions, permissions) },
+        { "allowed_connection_types connection_types clients", POLICY, CALL(read_types) },
+        { "proxy_required", POLICY, FIELD(BOOL, proxy_required) },
         { NULL },
     };
     struct rb_policy_user user = { .account = load->account, .types = RB_TYPE_ALL };

@@ -598,155 +598,54 @@ bool rb_load_listen(struct rb_load *load, const struct rb_conf_entry *entry, cha
                         host_cap);
 }
 
-/* ------------------------------------------------------------------ tables */
+/* ------------------------------------------------------------------ sizes */
 
-bool rb_load_is_key(const struct rb_conf_entry *entry, const char *names)
+/** Reads "5G", "100M": powers of 1024. Returns NULL, or the error in Go's words. */
+static const char *read_suffixed(struct rb_slice text, int64_t *ret_bytes, char problem[160])
 {
-    while (*names != 0) {
-        size_t len = strcspn(names, " ");
-        if (rb_slice_equal_fold(rb_slice_of(names, len), entry->key)) {
-            return true;
-        }
-        names += len + (names[len] == ' ');
+    static const char suffixes[] = "KMGT";
+    char digits[32], *end = digits;
+    int64_t number = 0;
+    bool fits = text.len - 1 < sizeof(digits);
+    if (fits) {
+        memcpy(digits, text.ptr, text.len - 1);
+        digits[text.len - 1] = 0;
+        number = strtoll(digits, &end, 10);
     }
-    return false;
+    if (!fits || end == digits || *end != 0 || strchr(" \t", digits[0]) != NULL) {
+        snprintf(problem, 160, "strconv.ParseInt: parsing \"%.*s\": invalid syntax",
+                 (int)(text.len - 1 < 64 ? text.len - 1 : 64), (const char *)text.ptr);
+        return problem;
+    }
+    const char *suffix = strchr(suffixes, text.ptr[text.len - 1]);
+    if (suffix == NULL || *suffix == 0) {
+        return "sizes defined as strings must end in K, M, G, T";
+    }
+    if (__builtin_mul_overflow(number, INT64_C(1) << (10 * (suffix - suffixes + 1)), ret_bytes)) {
+        return "is too big";
+    }
+    return NULL;
 }
 
-bool rb_load_is_nothing(const struct rb_conf_value *value)
+bool rb_load_storage(struct rb_load *load, const struct rb_conf_entry *entry, const char *name,
+                     int64_t *ret_bytes)
 {
-    bool nothing = true;
-    switch (value->kind) {
-    case RB_CONF_BOOL:
-        return !value->boolean;
-    case RB_CONF_INT:
-        return value->integer == 0;
-    case RB_CONF_TEXT:
-        return value->text.len == 0;
-    case RB_CONF_ARRAY:
-        for (const struct rb_conf_item *i = value->array.first; i != NULL && nothing; i = i->next) {
-            nothing = rb_load_is_nothing(i->value);
-        }
-        return nothing;
-    case RB_CONF_MAP:
-        for (const struct rb_conf_entry *e = value->map.first; e != NULL && nothing; e = e->next) {
-            nothing = rb_load_is_nothing(e->value);
-        }
-        return nothing;
-    default:
-        return false;
-    }
-}
-
-static void read_range(struct rb_load *load, const struct rb_conf_entry *entry,
-                       const struct rb_option *option, uint32_t *field)
-{
-    int64_t count = 0;
-    if (!rb_load_int(load, entry, &count)) {
-        return;
-    }
-    if (count != 0 && (count < option->min || count > option->max)) {
-        rb_load_error(load, entry, "%.*s %" PRId64 " is not between %" PRId64 " and %" PRId64,
-                      RB_KEY(entry), count, option->min, option->max);
-        return;
-    }
-    *field = (uint32_t)count;
-}
-
-static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
-                        const struct rb_option *option, void *base)
-{
-    void *field = (char *)base + option->offset;
-    int64_t count = 0;
     const struct rb_conf_value *value = entry->value;
-    struct rb_slice text;
-    switch (option->kind) {
-    case RB_OPTION_CALL:
-        option->set(load, entry, field);
-        break;
-    case RB_OPTION_BOOL:
-        (void)rb_load_bool(load, entry, field);
-        break;
-    case RB_OPTION_TEXT:
-        (void)rb_load_text(load, entry, field, option->cap);
-        break;
-    case RB_OPTION_STRING:
-        if (rb_load_slice(load, entry, &text)) {
-            *(const char **)field = (const char *)text.ptr;
-        }
-        break;
-    case RB_OPTION_SLICE:
-        (void)rb_load_slice(load, entry, field);
-        break;
-    case RB_OPTION_INT:
-        (void)rb_load_int(load, entry, field);
-        break;
-    case RB_OPTION_PORT:
-        (void)rb_load_port(load, entry, field);
-        break;
-    case RB_OPTION_COUNT:
-        if (rb_load_size(load, entry, INT32_MAX, &count)) {
-            *(uint32_t *)field = (uint32_t)(count == 0 ? option->unset : (uint64_t)count);
-        }
-        break;
-    case RB_OPTION_RANGE:
-        read_range(load, entry, option, field);
-        break;
-    case RB_OPTION_DURATION:
-        (void)rb_load_duration(load, entry, option->unset, field);
-        break;
-    case RB_OPTION_ENTRY:
-        *(const struct rb_conf_entry **)((char *)&load->blocks + option->offset) = entry;
-        break;
-    case RB_OPTION_TUNING:
-        if (rb_load_kind(load, entry, option->takes) && !rb_load_is_nothing(value)) {
-            rb_load_tuning(load, entry);
-        }
-        break;
-    case RB_OPTION_OFF:
-        if (value->kind != option->takes || !rb_load_is_nothing(value)) {
-            rb_load_refuse(load, entry);
-        }
-        break;
-    case RB_OPTION_OFF_EMPTY:
-        if ((value->kind != RB_CONF_MAP && value->kind != RB_CONF_ARRAY) ||
-            !rb_load_is_nothing(value)) {
-            rb_load_refuse(load, entry);
-        }
-        break;
-    case RB_OPTION_REFUSED:
-        rb_load_refuse(load, entry);
-        break;
+    char problem[160];
+    if (value->kind == RB_CONF_INT) {
+        *ret_bytes = value->integer;
+        return true;
     }
-}
-
-bool rb_load_option(struct rb_load *load, const struct rb_conf_entry *entry,
-                    const struct rb_option *options, void *base)
-{
-    for (const struct rb_option *option = options; option->names != NULL; option++) {
-        if (rb_load_is_key(entry, option->names)) {
-            read_option(load, entry, option, base);
-            return true;
-        }
+    if (value->kind != RB_CONF_TEXT) {
+        return rb_load_error(load, entry, "%s must be int64 or string", name);
     }
-    return false;
-}
-
-void rb_load_fields(struct rb_load *load, const struct rb_conf_value *map,
-                    const struct rb_option *options, void *base, const char *words)
-{
-    RB_CONF_EACH (e, map) {
-        if (!rb_load_option(load, e, options, base) && !e->is_variable) {
-            rb_load_error(load, e, "Unknown field \"%.*s\" %s", RB_KEY(e), words);
-        }
+    if (value->text.len == 0) {
+        *ret_bytes = 0;
+        return true;
     }
-}
-
-void rb_load_options(struct rb_load *load, const struct rb_conf_value *map,
-                     const struct rb_option *options, void *base)
-{
-    RB_CONF_EACH (entry, map) {
-        if (!rb_load_option(load, entry, options, base)) {
-            rb_load_unknown(load, entry);
-        }
+    const char *wrong = read_suffixed(value->text, ret_bytes, problem);
+    if (wrong != NULL) {
+        rb_load_error(load, entry, "%s %s", name, wrong);
     }
+    return wrong == NULL;
 }

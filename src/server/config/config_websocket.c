@@ -28,7 +28,7 @@ static void set_ws_origins(struct rb_load *load, const struct rb_conf_entry *ent
 static void set_ws_handshake_timeout(struct rb_load *load, const struct rb_conf_entry *entry,
                                      void *base)
 {
-    struct rb_config *config = base;
+    struct rb_config *config = load->config;
 
     int64_t ns = 0;
     if (entry->value->kind == RB_CONF_INT) { /* seconds, here without a warning */
@@ -57,10 +57,10 @@ void rb_load_listener_login(struct rb_load *load, const struct rb_conf_entry *en
                             rb_load_setter *timeout, struct rb_policy_login *login)
 {
     const struct rb_option options[] = {
-        { "user username", RB_OPTION_SLICE, offsetof(struct rb_policy_login, user) },
-        { "pass password", RB_OPTION_SLICE, offsetof(struct rb_policy_login, pass) },
-        { "token", RB_OPTION_SLICE, offsetof(struct rb_policy_login, token) },
-        { "timeout", CALL(timeout) },
+        { "user username", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, user) },
+        { "pass password", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, pass) },
+        { "token", ELSEWHERE, RB_OPTION_SLICE, offsetof(struct rb_policy_login, token) },
+        { "timeout", ELSEWHERE, CALL(timeout) },
         { NULL },
     };
     if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
@@ -153,32 +153,55 @@ static void set_ws_cookie(struct rb_load *load, const struct rb_conf_entry *entr
     }
 }
 
+static void compare_tls(const struct rb_diff *diff)
+{
+    rb_diff_listener_tls(diff, &diff->running->lists->websocket_tls,
+                         &diff->wanted->lists->websocket_tls);
+}
+
+static bool same_login(const struct rb_diff *diff)
+{
+    return rb_same_login(&diff->running->policy->websocket_login,
+                         &diff->wanted->policy->websocket_login);
+}
+
+static bool same_no_auth_user(const struct rb_diff *diff)
+{
+    return rb_same_no_auth_user(diff, &diff->running->policy->websocket_login,
+                                &diff->wanted->policy->websocket_login);
+}
+
+const struct rb_option rb_websocket_options[] = {
+    { "listen", ELSEWHERE, CALL(set_ws_listen) },
+    { "port", RESTART, FIELD(PORT, ws_port), AND(ws_set) },
+    { "host net", RESTART, FIELD(TEXT, ws_host) },
+    { "advertise", RESTART, FIELD(TEXT, ws_advertise) },
+    { "no_tls", RESTART, FIELD(BOOL, ws_no_tls) },
+    { "tls", COMPARED(compare_tls), CALL(set_ws_tls) },
+    { "same_origin", RESTART, FIELD(BOOL, ws_same_origin) },
+    { "allowed_origins allowed_origin allow_origins allow_origin origins origin", RESTART,
+      CALL(set_ws_origins), OF_LISTS(ws_origins), AND_LISTS(ws_origin_count) },
+    { "handshake_timeout", RESTART, CALL_ON(set_ws_handshake_timeout, ws_handshake_timeout_ns),
+      .preset = 2 * RB_SECOND_NS },
+    { "compression compress", RESTART, FIELD(BOOL, ws_compression) },
+    { "authorization authentication", RESTART, CALL(set_ws_authorization), .same = same_login },
+    { "no_auth_user", RESTART, CALL(set_ws_no_auth_user), .same = same_no_auth_user },
+    { "jwt_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_jwt_cookie) },
+    { "user_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_user_cookie) },
+    { "pass_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_pass_cookie) },
+    { "token_cookie", RESTART, CALL(set_ws_cookie), OF_LISTS(ws_token_cookie) },
+    { "headers", RESTART, CALL(set_ws_headers), OF_LISTS(ws_headers), AND_LISTS(ws_header_count) },
+    { "ping_interval", RESTART, FIELD(DURATION, ws_ping_interval_ns) },
+    { NULL },
+};
+
 void rb_load_websocket(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    static const struct rb_option options[] = {
-        { "listen", CALL(set_ws_listen) },
-        { "port", FIELD(PORT, ws_port) },
-        { "host net", FIELD(TEXT, ws_host) },
-        { "advertise", FIELD(TEXT, ws_advertise) },
-        { "no_tls", FIELD(BOOL, ws_no_tls) },
-        { "tls", CALL(set_ws_tls) },
-        { "same_origin", FIELD(BOOL, ws_same_origin) },
-        { "allowed_origins allowed_origin allow_origins allow_origin origins origin",
-          CALL(set_ws_origins) },
-        { "handshake_timeout", CALL(set_ws_handshake_timeout) },
-        { "compression compress", FIELD(BOOL, ws_compression) },
-        { "authorization authentication", CALL(set_ws_authorization) },
-        { "no_auth_user", CALL(set_ws_no_auth_user) },
-        { "jwt_cookie user_cookie pass_cookie token_cookie", CALL(set_ws_cookie) },
-        { "headers", CALL(set_ws_headers) },
-        { "ping_interval", FIELD(DURATION, ws_ping_interval_ns) },
-        { NULL },
-    };
     if (!rb_load_expect(load, entry, RB_CONF_MAP, "Expected websocket to be a map, got")) {
         return;
     }
     load->config->ws_set = true;
-    rb_load_options(load, entry->value, options, load->config);
+    rb_load_options(load, entry->value, rb_websocket_options, load->config);
     struct rb_config *config = load->config;
     if (load->blocks.websocket_tls_without_cert != NULL && config->ws_port != 0) {
         rb_load_error(load, load->blocks.websocket_tls_without_cert,
@@ -187,4 +210,10 @@ void rb_load_websocket(struct rb_load *load, const struct rb_conf_entry *entry, 
     if (config->ws_host[0] == 0) {
         snprintf(config->ws_host, sizeof(config->ws_host), "0.0.0.0");
     }
+}
+
+void rb_diff_websocket(const struct rb_diff *diff)
+{
+    rb_diff_block(diff, rb_websocket_options, diff->running, diff->wanted,
+                  (struct rb_diff_words){ .prefix = "Websocket: " });
 }

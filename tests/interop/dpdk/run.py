@@ -233,7 +233,7 @@ def reload(f):
     path = f.server.process.args[-1]
     with open(path, encoding="utf-8") as file:
         text = file.read()
-    for changed, line in ((text.replace("/24", "/25"), "transport dpdk: address: old={...}, new={...}"),
+    for changed, line in ((text.replace("/24", "/25"), "transport dpdk: address"),
                           (text + "\nping_max: 5\n", "Reloaded: ping_max = 5")):
         with open(path, "w", encoding="utf-8") as file:
             file.write(changed)

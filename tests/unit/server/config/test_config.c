@@ -284,8 +284,7 @@ static void own_options_have_ranges(void **state)
     (void)state;
     expect_error("shards: 0", "t.conf:1:0: shards 0 is not between 1 and 64");
     expect_error("shards: 65", "t.conf:1:0: shards 65 is not between 1 and 64");
-    expect_error("memory_budget: 1023KB",
-                 "t.conf:1:0: memory_budget must be at least 1048576 bytes");
+    expect_error("memory_budget: 1023KB", "t.conf:1:0: memory_budget must be at least 1048576");
     assert_int_equal(load("shards: 64").shards, RB_SHARDS_MAX);
 }
 

@@ -9,7 +9,6 @@
 
 #include <cmocka.h>
 
-#include "cluster/members/options.h"
 #include "server/config/config_diff.h"
 
 static struct rb_config_changes changes;
@@ -51,20 +50,17 @@ static void expect_changes(const char *old, const char *new, const char *wanted,
     if (strcmp(lines, wanted) != 0) {
         fail_msg("'%s' -> '%s' gives '%s', not '%s'", old, new, lines, wanted);
     }
-    assert_int_equal(changes.what & ~(uint32_t)RB_CHANGE_AUTH, what);
-    assert_true((changes.what & RB_CHANGE_AUTH) != 0);
+    assert_int_equal(changes.what, what);
 }
 
 static void expect_refusal(const char *old, const char *new, const char *wanted)
 {
     char error[RB_CONFIG_ERROR_MAX], text[512];
-    memset(&changes, 0x5a, sizeof(changes));
     snprintf(text, sizeof(text), "config reload not supported for %s", wanted);
     enum rb_err err = diff(old, new, error);
     if (err != RB_ERR_UNSUPPORTED || strcmp(error, text) != 0) {
         fail_msg("'%s' -> '%s' gives '%s', not '%s'", old, new, error, text);
     }
-    assert_int_equal(changes.count, 0x5a5a5a5a);
 }
 
 static void nothing_changed(void **state)
@@ -93,27 +89,26 @@ static void what_may_change(void **state)
         { "syslog: true", "Reloaded: syslog = true", RB_CHANGE_LOG },
         { "remote_syslog: \"udp://h:1\"", "Reloaded: remote_syslog = udp://h:1", RB_CHANGE_LOG },
         { "max_traced_msg_len: 5", "Reloaded: max_traced_msg_len = 5", RB_CHANGE_LOG },
-        { "pid_file: \"/p\"", "Reloaded: pid_file = /p", RB_CHANGE_FILES },
-        { "ports_file_dir: \"/d\"", "Reloaded: ports_file_dir = /d", RB_CHANGE_FILES },
+        { "pid_file: \"/p\"", "Reloaded: pid_file = /p", 0 },
+        { "ports_file_dir: \"/d\"", "Reloaded: ports_file_dir = /d", 0 },
         { "max_connections: 10", "Reloaded: max_connections = 10", RB_CHANGE_CONNECTIONS },
         { "max_connections: 0", "Reloaded: max_connections = -1", RB_CHANGE_CONNECTIONS },
-        { "max_control_line: 2048", "Reloaded: max_control_line = 2048", RB_CHANGE_LIMITS },
-        { "max_payload: 2048", "Reloaded: max_payload = 2048", RB_CHANGE_LIMITS },
-        { "ping_interval: \"5s\"", "Reloaded: ping_interval = 5s", RB_CHANGE_LIMITS },
-        { "ping_interval: \"90s\"", "Reloaded: ping_interval = 1m30s", RB_CHANGE_LIMITS },
-        { "ping_max: 7", "Reloaded: ping_max = 7", RB_CHANGE_LIMITS },
-        { "write_deadline: \"1500ms\"", "Reloaded: write_deadline = 1.5s", RB_CHANGE_LIMITS },
+        { "max_control_line: 2048", "Reloaded: max_control_line = 2048", 0 },
+        { "max_payload: 2048", "Reloaded: max_payload = 2048", 0 },
+        { "ping_interval: \"5s\"", "Reloaded: ping_interval = 5s", 0 },
+        { "ping_interval: \"90s\"", "Reloaded: ping_interval = 1m30s", 0 },
+        { "ping_max: 7", "Reloaded: ping_max = 7", 0 },
+        { "write_deadline: \"1500ms\"", "Reloaded: write_deadline = 1.5s", 0 },
         { "client_advertise: \"a:5\"", "Reload: client_advertise = a:5", RB_CHANGE_INFO },
-        { "server_tags: [a]", "Reloaded: tags", RB_CHANGE_TAGS },
-        { "server_metadata: {a: b}", "Reloaded: metadata", RB_CHANGE_TAGS },
-        { "no_fast_producer_stall: true", "Reloaded: fast producers will not be stalled",
-          RB_CHANGE_LIMITS },
+        { "server_tags: [a]", "Reloaded: tags", 0 },
+        { "server_metadata: {a: b}", "Reloaded: metadata", 0 },
+        { "no_fast_producer_stall: true", "Reloaded: fast producers will not be stalled", 0 },
         { "proxies {trusted: [{key: UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}]}",
-          "Reloaded: proxies", RB_CHANGE_PROXIES },
+          "Reloaded: proxies", 0 },
         { "authorization {user: a, pass: b}",
           "Reloaded: authorization username|Reloaded: authorization password", 0 },
         { "authorization {token: b}", "Reloaded: authorization token", 0 },
-        { "authorization {timeout: 5}", "Reloaded: authorization timeout = 5", RB_CHANGE_LIMITS },
+        { "authorization {timeout: 5}", "Reloaded: authorization timeout = 5", 0 },
         { "authorization {users: [{nkey: "
           "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}]}",
           "Reloaded: authorization nkey users", 0 },
@@ -130,24 +125,21 @@ static void what_may_change(void **state)
 static void tls_may_change(void **state)
 {
     (void)state;
-    expect_changes("", TLS(""), "Reloaded: tls = enabled|Reloaded: authorization timeout = 3",
-                   RB_CHANGE_TLS | RB_CHANGE_LIMITS);
-    expect_changes(TLS(""), "", "Reloaded: tls = disabled|Reloaded: authorization timeout = 2",
-                   RB_CHANGE_TLS | RB_CHANGE_LIMITS);
-    expect_changes(TLS(""), TLS(""), "", RB_CHANGE_TLS); /* the files may have changed */
+    expect_changes("", TLS(""), "Reloaded: tls = enabled|Reloaded: authorization timeout = 3", 0);
+    expect_changes(TLS(""), "", "Reloaded: tls = disabled|Reloaded: authorization timeout = 2", 0);
+    expect_changes(TLS(""), TLS(""), "", 0); /* the files may have changed */
     expect_changes(TLS(""), TLS(", timeout: 3"),
-                   "Reloaded: tls timeout = 3|Reloaded: authorization timeout = 4",
-                   RB_CHANGE_TLS | RB_CHANGE_LIMITS);
-    expect_changes(TLS(""), TLS(", verify: true"), "Reloaded: tls = enabled", RB_CHANGE_TLS);
+                   "Reloaded: tls timeout = 3|Reloaded: authorization timeout = 4", 0);
+    expect_changes(TLS(""), TLS(", verify: true"), "Reloaded: tls = enabled", 0);
     expect_changes(
         TLS(""), TLS(", handshake_first: auto"),
         "Reloaded: Client TLS handshake first: true|Reloaded: Client TLS handshake first "
         "fallback delay: 50ms",
-        RB_CHANGE_TLS);
+        0);
     expect_changes(TLS(""),
                    TLS(", pinned_certs: "
                        "[\"aabb00112233445566778899aabb00112233445566778899aabb001122334455\"]"),
-                   "Reloaded: 1 pinned_certs", RB_CHANGE_TLS);
+                   "Reloaded: 1 pinned_certs", 0);
     expect_refusal(TLS(""), TLS(", verify_and_map: true"), "TLSMap: old=false, new=true");
     expect_refusal(TLS(""), TLS(", connection_rate_limit: 5"), "TLSRateLimit: old=0, new=5");
 }
@@ -163,7 +155,7 @@ static void what_may_not_change(void **state)
         { "host: localhost", "Host: old=0.0.0.0, new=localhost" },
         { "http_port: -1", "HTTPPort: old=0, new=-1" },
         { "https_port: 5555", "HTTPSPort: old=0, new=5555" },
-        { "http_base_path: \"/x\"", "HTTPBasePath: old=, new=/x" },
+        { "http_base_path: \"/x\"", "HTTPBasePath: old=/, new=/x" },
         { "max_pending: 100MB", "MaxPending: old=67108864, new=104857600" },
         { "max_subs: 5", "MaxSubs: old=0, new=5" },
         { "max_sub_tokens: 5", "MaxSubTokens: old=0, new=5" },
@@ -183,7 +175,7 @@ static void what_may_not_change(void **state)
         { "transport: epoll", "transport: old=uring, new=epoll" },
         { "memory_budget: 2MB", "memory_budget: old=0, new=2097152" },
         { "unix_socket: \"/s\"", "unix_socket: old=, new=/s" },
-        { "websocket {port: -1, no_tls: true}", "Websocket: port: old={...}, new={...}" },
+        { "websocket {port: -1, no_tls: true}", "Websocket: port: old=0, new=-1" },
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         expect_refusal("", rows[i].new, rows[i].wanted);
@@ -198,25 +190,25 @@ static void websocket_parts(void **state)
     static const struct {
         const char *part, *more;
     } rows[] = {
-        { "compression", "compression: true" },
-        { "same_origin", "same_origin: true" },
-        { "advertise", "advertise: \"a:1\"" },
+        { "compression: old=false, new=true", "compression: true" },
+        { "same_origin: old=false, new=true", "same_origin: true" },
+        { "advertise: old=, new=a:1", "advertise: \"a:1\"" },
         { "allowed_origins", "origin: \"http://a\"" },
         { "headers", "headers {a: b}" },
-        { "cookies", "user_cookie: u" },
-        { "ping_interval", "ping_interval: \"3s\"" },
-        { "handshake_timeout", "handshake_timeout: \"3s\"" },
+        { "user_cookie: old=, new=u", "user_cookie: u" },
+        { "ping_interval: old=0s, new=3s", "ping_interval: \"3s\"" },
+        { "handshake_timeout: old=2s, new=3s", "handshake_timeout: \"3s\"" },
     };
     char text[256], wanted[128];
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         snprintf(text, sizeof(text), "websocket {port: -1, no_tls: true, %s}", rows[i].more);
-        snprintf(wanted, sizeof(wanted), "Websocket: %s: old={...}, new={...}", rows[i].part);
+        snprintf(wanted, sizeof(wanted), "Websocket: %s", rows[i].part);
         expect_refusal("websocket {port: -1, no_tls: true}", text, wanted);
         expect_changes(text, text, "", 0);
     }
     expect_refusal("websocket {port: -1, no_tls: true}",
                    "websocket {port: -1, no_tls: true, authorization {user: a, pass: hush}}",
-                   "Websocket: authorization: old=[REDACTED], new=[REDACTED]");
+                   "Websocket: authorization");
 }
 
 #define USERS "authorization {users: [{user: a, pass: b}]}\n"
@@ -269,8 +261,8 @@ static void jetstream_sizes_may_grow(void **state)
     expect_changes(same, "jetstream {store_dir: \"/s\", max_mem: 1536, max_file: 4096}",
                    "Reloaded: JetStream max_mem_store = 1.50 KB|"
                    "Reloaded: JetStream max_file_store = 4.00 KB",
-                   RB_CHANGE_JETSTREAM);
-    expect_changes(same, limits, "Reloaded: JetStream limits", RB_CHANGE_JETSTREAM);
+                   0);
+    expect_changes(same, limits, "Reloaded: JetStream limits", 0);
     expect_changes("", "jetstream {enabled: false, max_mem: 5}", "", 0);
     expect_refusal("", same, "JetStream: old=false, new=true");
     expect_refusal(same, "", "JetStream: old=true, new=false");
@@ -288,11 +280,12 @@ static void jetstream_sizes_may_grow(void **state)
     expect_refusal("jetstream {key: a}", "jetstream {key: b}", "JetStreamKey");
     expect_refusal("jetstream {key: a, prev_key: b}", "jetstream {key: a}", "JetStreamOldKey");
     expect_refusal("jetstream {cipher: aes}", "jetstream {cipher: chacha}", "JetStreamCipher");
+    expect_refusal("jetstream {}", "jetstream {unique_tag: az}",
+                   "JetStreamUniqueTag: old=, new=az");
     expect_refusal("jetstream {}", "jetstream {domain: d}", "JetStreamDomain: old=, new=d");
     expect_refusal("jetstream {}", "jetstream {strict: false}",
                    "NoJetStreamStrict: old=false, new=true");
-    expect_refusal("jetstream {}", "jetstream {sync: \"1m\"}",
-                   "sync_interval: old=false, new=true");
+    expect_refusal("jetstream {}", "jetstream {sync: \"1m\"}", "SyncInterval: old=0s, new=1m0s");
 }
 
 static void the_cluster_changes_by_parts(void **state)
@@ -300,61 +293,45 @@ static void the_cluster_changes_by_parts(void **state)
 #define BASE "cluster {port: 5, name: c"
     static const struct {
         const char *old, *new;
-        uint32_t cluster;
+        bool logged;
     } rows[] = {
-        { BASE "}", BASE "}", 0 },
-        { BASE "}", BASE ", authorization {user: a, pass: b}}", RB_CLUSTER_LOGIN },
+        { BASE "}", BASE "}", false },
+        { BASE "}", BASE ", authorization {user: a, pass: b}}", true },
         { BASE ", authorization {user: a, pass: b}}", BASE ", authorization {user: a, pass: c}}",
-          RB_CLUSTER_LOGIN },
-        { BASE "}", BASE ", authorization {timeout: 7}}", RB_CLUSTER_TIMES },
-        { BASE "}", BASE ", permissions {import: a}}", RB_CLUSTER_PERMISSIONS },
+          true },
+        { BASE "}", BASE ", authorization {timeout: 7}}", true },
+        { BASE "}", BASE ", permissions {import: a}}", true },
         { BASE ", permissions {export: {deny: a}}}", BASE ", permissions {export: {deny: b}}}",
-          RB_CLUSTER_PERMISSIONS },
-        { BASE "}", BASE ", pool_size: -1}", RB_CLUSTER_POOL },
-        { BASE "}", BASE ", accounts: [A]}", RB_CLUSTER_POOL },
-        { BASE "}", BASE ", compression: fast}", RB_CLUSTER_COMPRESSION },
-        { BASE "}", BASE ", compression: {mode: accept, rtt: [\"5ms\"]}}", 0 },
-        { BASE "}", BASE ", no_advertise: true}", RB_CLUSTER_ADVERTISE },
-        { BASE "}", BASE ", advertise: \"h:5\"}", RB_CLUSTER_ADVERTISE },
-        { BASE "}", BASE ", ping_interval: \"5s\", connect_retries: 2}", RB_CLUSTER_TIMES },
-        { BASE "}", BASE ", write_timeout: close}", RB_CLUSTER_TIMES },
-        { BASE "}", BASE ", tls {cert_file: c, key_file: k}}", RB_CLUSTER_TLS | RB_CLUSTER_TIMES },
-        { "cluster {name: c}", "cluster {name: c, pool_size: 5}", 0 },
+          true },
+        { BASE "}", BASE ", pool_size: -1}", true },
+        { BASE "}", BASE ", accounts: [A]}", true },
+        { BASE "}", BASE ", compression: fast}", true },
+        { BASE "}", BASE ", compression: {mode: accept, rtt: [\"5ms\"]}}", false },
+        { BASE "}", BASE ", no_advertise: true}", true },
+        { BASE "}", BASE ", advertise: \"h:5\"}", true },
+        { BASE "}", BASE ", ping_interval: \"5s\", connect_retries: 2}", true },
+        { BASE "}", BASE ", write_timeout: close}", true },
+        { BASE "}", BASE ", tls {cert_file: c, key_file: k}}", true },
+        { "cluster {name: c}", "cluster {name: c, pool_size: 5}", false },
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         char old[256], new[256];
         snprintf(old, sizeof(old), "accounts {A: {}}\n%s", rows[i].old);
         snprintf(new, sizeof(new), "accounts {A: {}}\n%s", rows[i].new);
-        expect_changes(old, new, rows[i].cluster == 0 ? "" : "Reloaded: cluster",
-                       rows[i].cluster == 0 ? 0 : RB_CHANGE_CLUSTER);
-        assert_int_equal(changes.cluster, rows[i].cluster);
+        expect_changes(old, new, rows[i].logged ? "Reloaded: cluster" : "", 0);
     }
-    /* The files may hold new certificates. */
     static const char secure[] = BASE ", tls {cert_file: c, key_file: k}}";
-    expect_changes(secure, secure, "", RB_CHANGE_CLUSTER);
-    assert_int_equal(changes.cluster, RB_CLUSTER_TLS);
+    expect_changes(secure, secure, "", 0);
 }
 
 static void routes_come_and_go(void **state)
 {
     static const char old[] = BASE ", routes: [\"nats://a:1\", \"nats://u:p@b:2\"]}";
-    static const char new[] = BASE ", routes: [\"nats://c:3\", \"nats://u:q@b:2\", \"tls://A:1\"]\n"
-                                   "tls {cert_file: c, key_file: k}}";
+    static const char new[] = BASE ", routes: [\"nats://a:1\", \"nats://u:q@b:2\"]}";
     expect_changes(BASE ", routes: [\"nats://a:1\", \"nats://b:2\"]}",
                    BASE ", routes: [\"nats://b:2\", \"nats://a:1\"]}", "", 0);
-    expect_changes(BASE "}", old, "Reloaded: cluster routes", RB_CHANGE_CLUSTER);
-    assert_int_equal(changes.cluster, RB_CLUSTER_ROUTES);
-    const struct rb_cluster_route *routes[RB_PEERS_MAX];
-    struct rb_config running, wanted;
-    load(&running, old);
-    load(&wanted, new);
-    assert_int_equal(rb_config_routes_beyond(&wanted, &running, routes), 2);
-    assert_string_equal(routes[0]->host, "c");
-    assert_string_equal(routes[1]->pass, "q");
-    assert_int_equal(rb_config_routes_beyond(&running, &wanted, routes), 1);
-    assert_string_equal(routes[0]->pass, "p");
-    rb_config_deinit(&running);
-    rb_config_deinit(&wanted);
+    expect_changes(BASE "}", old, "Reloaded: cluster routes", 0);
+    expect_changes(old, new, "Reloaded: cluster routes", 0);
 }
 
 static void what_a_cluster_must_be_restarted_for(void **state)

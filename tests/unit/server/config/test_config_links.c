@@ -181,7 +181,7 @@ static void options_without_effect_are_named(void **state)
     }
 }
 
-/** Returns the error of a reload, or its last line. */
+/** Returns the error of a reload, or its last line before the two that always come. */
 static const char *reload(const char *before, const char *after)
 {
     static char error[RB_CONFIG_ERROR_MAX];
@@ -189,7 +189,7 @@ static const char *reload(const char *before, const char *after)
     struct rb_config a = load(before), b = load(after);
     enum rb_err err = rb_config_diff(&a, &b, &changes, error);
     (void)give_back(NULL);
-    return err == RB_OK ? changes.lines[changes.count - 1]
+    return err == RB_OK ? changes.lines[changes.count - 3]
                         : error + strlen("config reload not supported ");
 }
 
@@ -214,7 +214,7 @@ static void a_reload_changes_logins_and_remotes(void **state)
           "Reloaded: gateways" },
         /* The blocks inherit this option, and have no line for it. */
         { REMOTE("") "\n" GATEWAY(""), REMOTE("") "\n" GATEWAY("") "\nping_max: 9",
-          "Reloaded: authorization users" },
+          "Reloaded: ping_max = 9" },
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         assert_string_equal(reload(cases[i][0], cases[i][1]), cases[i][2]);
@@ -225,13 +225,14 @@ static void a_reload_names_the_field_that_it_refuses(void **state)
 {
     static const char *const cases[][3] = {
         { "", LEAF(""), "for LeafNode: field \"port\": old=0, new=1" },
-        { LEAF(""), LEAF("isolate: true"), "for LeafNode: field \"isolate_leafnode_interest\"" },
+        { LEAF(""), LEAF("isolate: true"),
+          "for LeafNode: field \"isolate_leafnode_interest\": old=false, new=true" },
         { REMOTE(""), REMOTE("deny_imports: a"),
           "for LeafNode: remote " REMOTE_NAME ": field \"deny_imports\"" },
         { REMOTE(""), REMOTE("proxy {url: \"http://p\"}"),
           "for LeafNode: remote " REMOTE_NAME ": field \"proxy\"" },
         { GATEWAY(""), "", "for Gateway: field \"port\": old=1, new=0" },
-        { GATEWAY(""), "gateway {name: B, port: 1}", "for Gateway: field \"name\"" },
+        { GATEWAY(""), "gateway {name: B, port: 1}", "for Gateway: field \"name\": old=A, new=B" },
         { "default_js_domain {\"$G\": a}", "default_js_domain {\"$G\": b}",
           "for default_js_domain" },
     };
@@ -248,7 +249,7 @@ static void a_reload_of_many_remotes_has_a_bounded_log(void **state)
         len += snprintf(text + len, sizeof(text) - (size_t)len, "{url: \"nats://h:%d\"}\n", port);
     }
     snprintf(text + len, sizeof(text) - (size_t)len, "]}");
-    assert_string_equal(reload("", text), "Reloaded: further LeafNode Remotes");
+    assert_string_equal(reload("", text), "Reloaded: further options");
 }
 
 int main(void)
