@@ -58,7 +58,7 @@ dep_m = cc.find_library('m', required: false)
 
 # An include path per folder: build/inc/<folder>/<folder> is a link to the folder, so that "<folder>/x.h"
 # is found only by the libraries that name inc_<folder>. A wrong dependency does not compile.
-foreach folder : ['base', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'mqtt', 'server']
+foreach folder : ['base', 'json', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'mqtt', 'server']
   run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3/src/$2" "$1/inc/$2/$2"', 'sh',
     meson.current_build_dir(), folder, meson.current_source_dir(), check: true)
 endforeach
@@ -69,6 +69,7 @@ endforeach
 
 inc_public = include_directories('include')
 inc_base = include_directories('inc/base')
+inc_json = include_directories('inc/json')
 inc_proto = include_directories('inc/proto')
 inc_raft = include_directories('inc/raft')
 inc_auth = include_directories('inc/auth')
@@ -83,6 +84,7 @@ inc_transport = include_directories('inc/transport')
 inc_storage = include_directories('inc/storage')
 
 subdir('src/base')
+subdir('src/json')
 subdir('src/proto')
 subdir('src/raft')
 subdir('src/auth')
@@ -105,6 +107,7 @@ endif
 # The binary and the libraries are made of the same objects.
 all_objects = [
   lib_base_static,
+  lib_json_static,
   lib_proto_static,
   lib_raft_static,
   lib_auth_static,

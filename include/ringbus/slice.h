@@ -81,6 +81,12 @@ uint64_t rb_read_u64(struct rb_reader *reader);
 /** Borrows `len` bytes of the reader's slice. */
 struct rb_slice rb_read_slice(struct rb_reader *reader, size_t len);
 
+/** What has not been read. */
+static inline struct rb_slice rb_reader_rest(const struct rb_reader *reader)
+{
+    return rb_slice_of(reader->at, (size_t)(reader->end - reader->at));
+}
+
 static inline bool rb_reader_ok(const struct rb_reader *reader)
 {
     return reader->ok;

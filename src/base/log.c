@@ -20,6 +20,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/utf8.h"
 #include "ringbus/slice.h"
 
 #define SHORT_LINE_BYTES 2048
@@ -84,10 +85,7 @@ static size_t cut_text(char *text, size_t len)
     if (len < sizeof(mark) - 1) {
         return 0;
     }
-    len -= sizeof(mark) - 1;
-    for (int back = 0; back < 3 && len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80; back++) {
-        len--;
-    }
+    len = rb_utf8_boundary(text, len - (sizeof(mark) - 1));
     memcpy(text + len, mark, sizeof(mark));
     return len + sizeof(mark) - 1;
 }

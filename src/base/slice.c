@@ -12,6 +12,8 @@
 
 #include <xxhash.h>
 
+#include "base/utf8.h"
+
 static uint8_t fold(uint8_t c)
 {
     return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
@@ -208,35 +210,6 @@ size_t rb_format_decimal(uint8_t *out, uint64_t value)
     return sizeof(digits) - at;
 }
 
-/* Length of the well-formed UTF-8 character at the start of `s` with its code point; 0 when there
- * is none (bad or missing continuation, overlong, surrogate, above U+10FFFF). Source: RFC 3629,
- * section 4. */
-static size_t decode_utf8(struct rb_slice s, uint32_t *ret_code)
-{
-    uint8_t first = s.ptr[0];
-    if (first < 0x80) {
-        *ret_code = first;
-        return 1;
-    }
-    size_t len = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : 2;
-    if (first < 0xc2 || first > 0xf4 || s.len < len) {
-        return 0;
-    }
-    uint32_t code = first & (0x7fu >> len);
-    for (size_t i = 1; i < len; i++) {
-        if ((s.ptr[i] & 0xc0) != 0x80) {
-            return 0;
-        }
-        code = code << 6 | (s.ptr[i] & 0x3f);
-    }
-    static const uint32_t smallest[] = { 0, 0, 0x80, 0x800, 0x10000 };
-    if (code < smallest[len] || code > 0x10ffff || (code >= 0xd800 && code <= 0xdfff)) {
-        return 0;
-    }
-    *ret_code = code;
-    return len;
-}
-
 /* Code points that would hide in a log, or rearrange it: controls, blanks other than ' ',
  * formatting, private use, non-characters. Code points that Unicode has not assigned pass. */
 static bool is_hidden(uint32_t code)
@@ -278,7 +251,7 @@ static size_t quote_one(uint8_t unit[10], struct rb_slice s, bool quotes, size_t
     static const char short_codes[] = "\a\b\f\n\r\t\v\\\"";
     static const char short_letters[] = "abfnrtv\\\"";
     uint32_t code;
-    size_t len = decode_utf8(s, &code);
+    size_t len = rb_utf8_decode(s.ptr, s.len, &code);
     if (len == 0) {
         *ret_taken = 1;
         return put_escape(unit, 'x', 2, s.ptr[0]);

@@ -23,10 +23,9 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "base/duration.h"
 #include "ringbus/check.h"
 #include "base/thread.h"
-
-#define NS_PER_S 1000000000u
 
 struct job_list {
     struct rb_job *first, *last;
@@ -96,8 +95,8 @@ static bool wait_for_job(struct rb_work *work)
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
     const uint64_t ns = (uint64_t)until.tv_nsec + work->options.idle_ns;
-    until.tv_sec += (time_t)(ns / NS_PER_S);
-    until.tv_nsec = (long)(ns % NS_PER_S);
+    until.tv_sec += (time_t)(ns / RB_SECOND_NS);
+    until.tv_nsec = (long)(ns % RB_SECOND_NS);
     return pthread_cond_timedwait(&work->filled, &work->lock, &until) == 0;
 }
 

@@ -29,8 +29,8 @@ struct rb_trace_document {
     enum rb_encoding encoding;
     uint32_t hops;           /* other servers that it was sent to */
     struct rb_slice request; /* an object */
-    struct rb_slice ingress; /* an object, not closed */
-    struct rb_slice error;   /* of ingress, a string; empty: none */
+    struct rb_slice ingress; /* the members of an object */
+    struct rb_slice error;   /* of ingress, as plain text; empty: none */
     struct rb_slice events;  /* further objects with commas between; empty: none */
 };
 

@@ -1,6 +1,5 @@
 lib_js_static = static_library('rbjs',
-  'doc/cron.c', 'doc/decimal.c', 'doc/doc.c', 'doc/doc_read.c', 'doc/doc_walk.c', 'doc/doc_write.c', 'doc/duration.c',
-  'doc/errors.c', 'doc/msg_headers.c', 'doc/short_hash.c', 'doc/stream_config.c',
+  'doc/cron.c', 'doc/decimal.c', 'doc/errors.c', 'doc/msg_headers.c', 'doc/short_hash.c', 'doc/stream_config.c',
   'archive/archive.c', 'archive/archive_index.c', 'archive/archive_old.c', 'archive/archive_state.c', 'archive/highway.c',
   'archive/record.c', 'archive/tar.c',
   'group/command.c', 'group/group.c', 'group/local.c', 'group/pace.c', 'group/pools.c', 'group/stage.c',

@@ -51,19 +51,13 @@ static void advise(struct rb_js *js, struct rb_account *account, struct rb_slice
     struct rb_out out;
     rb_out_init(&out, js->budget);
     rb_nuid(js->env, id);
-    rb_out_put(&out, RB_S("{\"type\":\""));
-    rb_out_put(&out, type);
-    rb_out_put(&out, RB_S("\",\"id\":\""));
-    rb_out_put(&out, rb_slice_of(id, sizeof(id)));
-    rb_out_put(&out, RB_S("\",\"timestamp\":"));
-    rb_out_time(&out, (int64_t)js->wall_ns);
-    rb_out_put(&out, RB_S(","));
-    rb_out_put(&out, members);
-    if (js->settings->domain.len > 0) {
-        rb_out_put(&out, RB_S(",\"domain\":"));
-        rb_out_string(&out, js->settings->domain);
-    }
-    rb_out_put(&out, RB_S("}"));
+    rb_json_object(&out);
+    rb_json_set_string(&out, "type", type);
+    rb_json_set_string(&out, "id", rb_slice_of(id, sizeof(id)));
+    rb_json_set_time(&out, "timestamp", js->wall_ns);
+    rb_json_raw(&out, members);
+    rb_json_opt_string(&out, "domain", js->settings->domain);
+    rb_json_object_end(&out);
     if (!out.failed) {
         (void)rb_account_deliver(account, subject, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0), 0,
                                  rb_out_slice(&out));

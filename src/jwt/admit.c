@@ -8,7 +8,8 @@
 #include <string.h>
 #include <time.h>
 
-#define SECOND_NS UINT64_C(1000000000)
+#include "base/duration.h"
+
 #define DAY_S 86400
 #define LIFETIME_MAX_S (INT64_C(100) * 365 * DAY_S) /* keeps nanoseconds in range */
 
@@ -122,7 +123,7 @@ static bool check_hours(const struct rb_jwt_rules *rules, const struct rb_jwt_lo
     if (rules->hours_count == 0) {
         return true;
     }
-    int64_t hours_s = hours_left(rules, zone, utc, (int64_t)(login->wall_ns / SECOND_NS));
+    int64_t hours_s = hours_left(rules, zone, utc, (int64_t)(login->wall_ns / RB_SECOND_NS));
     *left_s = *left_s == 0 || hours_s < *left_s ? hours_s : *left_s;
     return hours_s > 0 || rb_jwt_refuse(why, "Outside connect times");
 }
@@ -161,7 +162,7 @@ enum rb_jwt_admission rb_jwt_admit(struct rb_jwt_user *user, const struct rb_jwt
                                    const struct rb_jwt_login *login, uint64_t *ret_lifetime_ns,
                                    char why[RB_JWT_WHY_MAX])
 {
-    int64_t now_s = (int64_t)(login->wall_ns / SECOND_NS);
+    int64_t now_s = (int64_t)(login->wall_ns / RB_SECOND_NS);
     const char *reason = rb_jwt_why_untimely(&user->jwt, now_s);
     if (reason != NULL) {
         (void)rb_jwt_refuse(why, "User JWT no longer valid: %s", reason);
@@ -186,7 +187,7 @@ enum rb_jwt_admission rb_jwt_admit(struct rb_jwt_user *user, const struct rb_jwt
     }
     *ret_lifetime_ns = left_s == 0 || left_s > LIFETIME_MAX_S
                            ? 0
-                           : (uint64_t)left_s * SECOND_NS - login->wall_ns % SECOND_NS;
+                           : (uint64_t)left_s * RB_SECOND_NS - login->wall_ns % RB_SECOND_NS;
     return RB_JWT_ADMITTED;
 }
 

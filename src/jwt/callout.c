@@ -11,8 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "jwt/jwt_inside.h"
-#include "proto/json.h"
+#include "json/write.h"
 
 #define CLAIMS_BYTES 2048 /* of a usual request */
 #define PEM_LINE_BYTES 48
@@ -20,101 +21,112 @@
 
 /* The request */
 
-static void write_certificate(struct rb_writer *out, struct rb_slice der)
+static void write_certificate(struct rb_out *out, struct rb_slice der)
 {
-    rb_write_slice(out, RB_S("\"-----BEGIN CERTIFICATE-----\\n"));
+    struct rb_out pem = { 0 };
+    rb_out_puts(&pem, "-----BEGIN CERTIFICATE-----\n");
     for (size_t at = 0; at < der.len; at += PEM_LINE_BYTES) {
-        char line[PEM_LINE_BYTES / 3 * 4 + 1];
-        size_t len = der.len - at < PEM_LINE_BYTES ? der.len - at : PEM_LINE_BYTES;
-        (void)sodium_bin2base64(line, sizeof(line), der.ptr + at, len,
-                                sodium_base64_VARIANT_ORIGINAL);
-        rb_write_slice(out, rb_slice_text(line));
-        rb_write_slice(out, RB_S("\\n"));
+        rb_out_base64(&pem, rb_slice_of(der.ptr + at, rb_min(der.len - at, PEM_LINE_BYTES)));
+        rb_out_puts(&pem, "\n");
     }
-    rb_write_slice(out, RB_S("-----END CERTIFICATE-----\\n\""));
+    rb_out_puts(&pem, "-----END CERTIFICATE-----\n");
+    rb_json_string(out, rb_out_slice(&pem));
+    out->failed |= pem.failed;
+    rb_out_deinit(&pem);
 }
 
-static void write_tls(struct rb_writer *out, const struct rb_callout_facts *facts)
+static void write_tls(struct rb_out *out, const struct rb_callout_facts *facts)
 {
     const struct rb_jwt_texts *certificates = &facts->certificates;
-    rb_json_text(out, RB_S(",\"client_tls\":{\"version\":"), rb_slice_text(facts->tls_version));
-    rb_json_text(out, RB_S(",\"cipher\":"), rb_slice_text(facts->tls_cipher));
-    for (uint32_t i = 0; i < certificates->count; i++) {
-        rb_write_slice(out, i > 0             ? RB_S(",")
-                            : facts->verified ? RB_S(",\"verified_chains\":[[")
-                                              : RB_S(",\"certs\":["));
-        write_certificate(out, certificates->items[i]);
+    rb_json_set_object(out, "client_tls");
+    rb_json_set_text(out, "version", facts->tls_version);
+    rb_json_set_text(out, "cipher", facts->tls_cipher);
+    if (certificates->count > 0) {
+        rb_json_set_array(out, facts->verified ? "verified_chains" : "certs");
+        rb_out_puts(out, facts->verified ? "[" : ""); /* the one chain */
+        for (uint32_t i = 0; i < certificates->count; i++) {
+            write_certificate(out, certificates->items[i]);
+        }
+        rb_out_puts(out, facts->verified ? "]" : "");
+        rb_json_array_end(out);
     }
-    rb_write_slice(out, certificates->count == 0 ? RB_S("}")
-                        : facts->verified        ? RB_S("]]}")
-                                                 : RB_S("]}"));
+    rb_json_object_end(out);
 }
 
-static void write_client(struct rb_writer *out, const struct rb_callout_facts *facts)
+static void write_client(struct rb_out *out, const struct rb_callout_facts *facts)
 {
     const struct rb_auth_request *login = facts->login;
     const struct rb_jwt *sentinel = facts->sentinel;
     bool leaf = (login->type & RB_TYPE_LEAF) != 0;
     char ip[RB_ADDR_TEXT_MAX];
-    rb_json_number(out, RB_S(",\"client_info\":{\"id\":"), login->cid);
+    rb_json_set_object(out, "client_info");
+    rb_json_set_uint(out, "id", login->cid);
     if (login->peer.family != 0) {
-        rb_json_text(out, RB_S(",\"host\":"), rb_slice_text(rb_addr_format_ip(&login->peer, ip)));
+        rb_json_set_text(out, "host", rb_addr_format_ip(&login->peer, ip));
     }
-    rb_json_optional(out, RB_S(",\"user\":"),
-                     login->nkey.len > 0    ? login->nkey
-                     : login->user.len > 0  ? login->user
-                     : sentinel != NULL     ? sentinel->subject
-                     : login->token.len > 0 ? RB_S("[REDACTED]")
-                                            : RB_S(""));
-    rb_json_optional(out, RB_S(",\"name\":"), login->name);
+    rb_json_opt_string(out, "user",
+                       login->nkey.len > 0    ? login->nkey
+                       : login->user.len > 0  ? login->user
+                       : sentinel != NULL     ? sentinel->subject
+                       : login->token.len > 0 ? RB_S("[REDACTED]")
+                                              : RB_S(""));
+    rb_json_opt_string(out, "name", login->name);
     if (sentinel != NULL) {
-        rb_json_list(out, RB_S(",\"tags\":["), sentinel->tags.items, sentinel->tags.count);
-        rb_json_optional(out, RB_S(",\"name_tag\":"), sentinel->name);
+        rb_json_opt_strings(out, "tags", sentinel->tags.items, sentinel->tags.count);
+        rb_json_opt_string(out, "name_tag", sentinel->name);
     }
-    rb_json_text(out, RB_S(",\"kind\":"), leaf ? RB_S("Leafnode") : RB_S("Client"));
-    rb_json_optional(out, RB_S(",\"type\":"),
-                     leaf ? RB_S("") : rb_slice_text(rb_client_type_name(login->type)));
-    rb_json_optional(out, RB_S(",\"mqtt_id\":"), facts->mqtt_id);
-    rb_json_optional(out, RB_S(",\"nonce\":"), login->sig.len > 0 ? login->nonce : RB_S(""));
-    rb_json_number(out, RB_S("},\"connect_opts\":{\"protocol\":"), facts->protocol == 1);
-    rb_json_optional(out, RB_S(",\"jwt\":"), sentinel != NULL ? sentinel->text : RB_S(""));
-    rb_json_optional(out, RB_S(",\"nkey\":"), login->nkey);
-    rb_json_optional(out, RB_S(",\"sig\":"), login->sig);
-    rb_json_optional(out, RB_S(",\"auth_token\":"), login->token);
-    rb_json_optional(out, RB_S(",\"user\":"), login->user);
-    rb_json_optional(out, RB_S(",\"pass\":"), login->pass);
-    rb_json_optional(out, RB_S(",\"name\":"), login->name);
-    rb_json_optional(out, RB_S(",\"lang\":"), login->lang);
-    rb_json_optional(out, RB_S(",\"version\":"), login->version);
-    rb_write_u8(out, '}');
+    rb_json_set_string(out, "kind", leaf ? RB_S("Leafnode") : RB_S("Client"));
+    rb_json_opt_string(out, "type",
+                       leaf ? RB_S("") : rb_slice_text(rb_client_type_name(login->type)));
+    rb_json_opt_string(out, "mqtt_id", facts->mqtt_id);
+    rb_json_opt_string(out, "nonce", login->sig.len > 0 ? login->nonce : RB_S(""));
+    rb_json_object_end(out);
+    rb_json_set_object(out, "connect_opts");
+    rb_json_set_uint(out, "protocol", facts->protocol == 1);
+    rb_json_opt_string(out, "jwt", sentinel != NULL ? sentinel->text : RB_S(""));
+    rb_json_opt_string(out, "nkey", login->nkey);
+    rb_json_opt_string(out, "sig", login->sig);
+    rb_json_opt_string(out, "auth_token", login->token);
+    rb_json_opt_string(out, "user", login->user);
+    rb_json_opt_string(out, "pass", login->pass);
+    rb_json_opt_string(out, "name", login->name);
+    rb_json_opt_string(out, "lang", login->lang);
+    rb_json_opt_string(out, "version", login->version);
+    rb_json_object_end(out);
 }
 
-static void write_claims(struct rb_writer *out, const struct rb_callout_case *login,
+static void write_claims(struct rb_out *out, const struct rb_callout_case *login,
                          const struct rb_callout_facts *facts)
 {
     const struct rb_callout *callout = login->callout;
     struct rb_slice id = rb_slice_text(login->keys->id);
-    rb_json_number(out, RB_S("{\"aud\":\"nats-authorization-request\",\"exp\":"),
-                   (uint64_t)facts->expires_s);
-    rb_json_text(out, RB_S(",\"jti\":"), login->user_key); /* it is unique */
-    rb_json_number(out, RB_S(",\"iat\":"), (uint64_t)login->now_s);
-    rb_json_text(out, RB_S(",\"iss\":"), id);
-    rb_json_text(out, RB_S(",\"sub\":"),
-                 callout->issuers.count > 0 ? callout->issuers.items[0] : callout->account);
-    rb_json_text(out, RB_S(",\"nats\":{\"server_id\":{\"name\":"), facts->server_name);
-    rb_json_text(out, RB_S(",\"host\":"), facts->server_host);
-    rb_json_text(out, RB_S(",\"id\":"), id);
-    rb_json_text(out, RB_S(",\"version\":"), facts->server_version);
-    rb_json_optional(out, RB_S(",\"cluster\":"), facts->cluster);
-    rb_json_list(out, RB_S(",\"tags\":["), facts->server_tags.items, facts->server_tags.count);
-    rb_json_optional(out, RB_S(",\"xkey\":"),
-                     rb_slice_text(callout->xkey.len > 0 ? login->keys->xkey : ""));
-    rb_json_text(out, RB_S("},\"user_nkey\":"), login->user_key);
+    rb_json_object(out);
+    rb_json_set_text(out, "aud", "nats-authorization-request");
+    rb_json_set_int(out, "exp", facts->expires_s);
+    rb_json_set_string(out, "jti", login->user_key); /* it is unique */
+    rb_json_set_uint(out, "iat", (uint64_t)login->now_s);
+    rb_json_set_string(out, "iss", id);
+    rb_json_set_string(out, "sub",
+                       callout->issuers.count > 0 ? callout->issuers.items[0] : callout->account);
+    rb_json_set_object(out, "nats");
+    rb_json_set_object(out, "server_id");
+    rb_json_set_string(out, "name", facts->server_name);
+    rb_json_set_string(out, "host", facts->server_host);
+    rb_json_set_string(out, "id", id);
+    rb_json_set_string(out, "version", facts->server_version);
+    rb_json_opt_string(out, "cluster", facts->cluster);
+    rb_json_opt_strings(out, "tags", facts->server_tags.items, facts->server_tags.count);
+    rb_json_opt_text(out, "xkey", callout->xkey.len > 0 ? login->keys->xkey : "");
+    rb_json_object_end(out);
+    rb_json_set_string(out, "user_nkey", login->user_key);
     write_client(out, facts);
     if (facts->tls_version != NULL) {
         write_tls(out, facts);
     }
-    rb_write_slice(out, RB_S(",\"type\":\"authorization_request\",\"version\":2}}"));
+    rb_json_set_text(out, "type", "authorization_request");
+    rb_json_set_uint(out, "version", 2);
+    rb_json_object_end(out);
+    rb_json_object_end(out);
 }
 
 static struct rb_slice make_token(struct rb_arena *arena, const struct rb_callout_case *login,
@@ -127,12 +139,11 @@ static struct rb_slice make_token(struct rb_arena *arena, const struct rb_callou
         if (claims == NULL) {
             break;
         }
-        struct rb_writer out = rb_writer_over(claims, cap);
+        struct rb_out out = rb_out_over(claims, cap);
         write_claims(&out, login, facts);
-        fits = out.ok;
+        fits = !out.failed;
         if (fits) {
-            token = rb_jwt_sign(arena, &login->keys->identity,
-                                rb_slice_of(claims, rb_writer_len(&out)));
+            token = rb_jwt_sign(arena, &login->keys->identity, rb_out_slice(&out));
         }
         sodium_memzero(claims, cap);
         free(claims);

@@ -1,7 +1,7 @@
 /* user.c - reads a user's JWT. */
 #include "jwt/jwt_inside.h"
 
-#include "proto/json.h"
+#include "json/write.h"
 
 #define ARENA_BYTES 1024 /* beside the token */
 
@@ -12,9 +12,9 @@ static struct rb_slice write_tags(struct rb_jwt_reader *reader, const struct rb_
         cap += RB_JSON_CHAR_MAX * tags->items[i].len + 3;
     }
     uint8_t *text = tags->count == 0 ? NULL : rb_jwt_take(reader, cap, 1);
-    struct rb_writer out = rb_writer_over(text, text == NULL ? 0 : cap);
-    rb_json_list(&out, RB_S("["), tags->items, tags->count);
-    return rb_slice_of(text, text == NULL ? 0 : rb_writer_len(&out));
+    struct rb_out out = rb_out_over(text, text == NULL ? 0 : cap);
+    rb_json_strings(&out, tags->items, tags->count);
+    return rb_slice_of(text, text == NULL ? 0 : out.len);
 }
 
 struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_MAX])

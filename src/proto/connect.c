@@ -1,119 +1,171 @@
-/* connect.c - CONNECT is read with json_read.h, INFO is written by hand.
- *
- * 1. *connect changes only when the whole document is right; null never changes a field.
- * 2. INFO escapes what the reference server escapes, so that both print the same bytes.
- */
+/* connect.c - see connect.h. The fields have the order of nats-server's. */
 #include "proto/connect.h"
 
-#include "proto/json.h"
-#include "proto/json_read.h"
+static struct rb_arena *parse(const struct rb_doc_type *type, struct rb_slice json, void *doc)
+{
+    return json.len > RB_CONNECT_BYTES_MAX ? NULL : rb_doc_parse(type, json, doc);
+}
 
-/* ---- reading CONNECT ------------------------------------------------------------------------ */
+static size_t format(uint8_t *out, size_t cap, const struct rb_doc_type *type, const void *doc)
+{
+    struct rb_out line = rb_out_over(out, cap);
+    rb_out_puts(&line, "CONNECT ");
+    rb_doc_write(&line, type, doc);
+    rb_out_puts(&line, "\r\n");
+    return line.failed ? 0 : line.len;
+}
+
+/* Clients */
+
+/* With the members of which only the type is checked. */
+struct client_connect {
+    struct rb_connect kept;
+    struct rb_slice account, remote_account;
+    bool new_account;
+    uint8_t permissions;
+};
+
+static const struct rb_doc_type any_type = { "SubjectPermission" };
+
+#define DOC struct client_connect
+static const struct rb_doc_field client_fields[] = {
+    RB_DOC_FIELD("verbose", BOOL, 0, kept.verbose),
+    RB_DOC_FIELD("pedantic", BOOL, 0, kept.pedantic),
+    RB_DOC_FIELD("echo", BOOL, 0, kept.echo),
+    RB_DOC_FIELD("headers", BOOL, 0, kept.headers),
+    RB_DOC_FIELD("no_responders", BOOL, 0, kept.no_responders),
+    RB_DOC_FIELD("tls_required", BOOL, 0, kept.tls_required),
+    RB_DOC_FIELD("protocol", I64, 0, kept.protocol),
+    RB_DOC_FIELD("name", STRING, RB_DOC_SHORT, kept.name),
+    RB_DOC_FIELD("lang", STRING, RB_DOC_SHORT, kept.lang),
+    RB_DOC_FIELD("version", STRING, RB_DOC_SHORT, kept.version),
+    RB_DOC_FIELD("auth_token", STRING, 0, kept.auth_token),
+    RB_DOC_FIELD("user", STRING, 0, kept.user),
+    RB_DOC_FIELD("pass", STRING, 0, kept.pass),
+    RB_DOC_FIELD("nkey", STRING, 0, kept.nkey),
+    RB_DOC_FIELD("sig", STRING, 0, kept.sig),
+    RB_DOC_FIELD("jwt", STRING, 0, kept.jwt),
+    RB_DOC_FIELD("proxy_sig", STRING, 0, kept.proxy_sig),
+    RB_DOC_FIELD("account", STRING, 0, account),
+    RB_DOC_FIELD("new_account", BOOL, 0, new_account),
+    RB_DOC_FIELD("remote_account", STRING, 0, remote_account),
+    RB_DOC_FIELD("import", INLINE, 0, permissions, .type = &any_type),
+    RB_DOC_FIELD("export", INLINE, 0, permissions, .type = &any_type),
+};
+static const struct rb_doc_type client_type = RB_DOC_TYPE("ClientOpts", DOC, client_fields);
+#undef DOC
 
 void rb_connect_defaults(struct rb_connect *connect)
 {
     *connect = (struct rb_connect){ .verbose = true, .pedantic = true, .echo = true };
 }
 
-static bool decode(json_t *root, struct rb_connect *connect)
+struct rb_arena *rb_connect_parse(struct rb_slice json, struct rb_connect *connect)
 {
-    struct rb_slice account = { NULL, 0 };
-    bool new_account = false;
-    const struct rb_json_field fields[] = {
-        { "verbose", RB_JSON_BOOL, &connect->verbose },
-        { "pedantic", RB_JSON_BOOL, &connect->pedantic },
-        { "echo", RB_JSON_BOOL, &connect->echo },
-        { "headers", RB_JSON_BOOL, &connect->headers },
-        { "no_responders", RB_JSON_BOOL, &connect->no_responders },
-        { "tls_required", RB_JSON_BOOL, &connect->tls_required },
-        { "protocol", RB_JSON_INT, &connect->protocol },
-        { "name", RB_JSON_SHORT, &connect->name },
-        { "lang", RB_JSON_SHORT, &connect->lang },
-        { "version", RB_JSON_SHORT, &connect->version },
-        { "auth_token", RB_JSON_TEXT, &connect->auth_token },
-        { "user", RB_JSON_TEXT, &connect->user },
-        { "pass", RB_JSON_TEXT, &connect->pass },
-        { "nkey", RB_JSON_TEXT, &connect->nkey },
-        { "sig", RB_JSON_TEXT, &connect->sig },
-        { "jwt", RB_JSON_TEXT, &connect->jwt },
-        { "proxy_sig", RB_JSON_TEXT, &connect->proxy_sig },
-        { "account", RB_JSON_TEXT, &account },
-        { "new_account", RB_JSON_BOOL, &new_account },
-        { "remote_account", RB_JSON_TEXT, NULL },
-        { "import", RB_JSON_OBJECT, NULL },
-        { "export", RB_JSON_OBJECT, NULL },
-    };
-    if (!json_is_object(root)) {
-        return json_is_null(root); /* says nothing, changes nothing */
+    struct client_connect read = { .kept = *connect };
+    struct rb_arena *const arena = parse(&client_type, json, &read);
+    if (arena != NULL) {
+        *connect = read.kept;
+        connect->has_account |= read.account.len != 0 || read.new_account;
     }
-    if (!rb_json_read_fields(root, fields, sizeof(fields) / sizeof(fields[0]))) {
-        return false;
-    }
-    connect->has_account = connect->has_account || account.len != 0 || new_account;
-    return true;
+    return arena;
 }
 
-enum rb_err rb_connect_parse(struct rb_slice json, struct rb_connect *connect,
-                             struct rb_connect_doc **ret_doc)
+/* Routes and gateways */
+
+#define DOC struct rb_lane_hello
+static const struct rb_doc_field hello_fields[] = {
+    RB_DOC_FIELD("version", U32, 0, version),
+    RB_DOC_FIELD("home", U32, 0, home),
+    RB_DOC_FIELD("lane", U32, 0, lane),
+    RB_DOC_FIELD("serial", U64, 0, serial),
+};
+static const struct rb_doc_type hello_type = RB_DOC_TYPE("LaneHello", DOC, hello_fields);
+#undef DOC
+
+#define DOC struct rb_route_connect
+static const struct rb_doc_field route_fields[] = {
+    RB_DOC_FIELD("echo", BOOL, 0, echo),
+    RB_DOC_FIELD("verbose", BOOL, 0, verbose),
+    RB_DOC_FIELD("pedantic", BOOL, 0, pedantic),
+    RB_DOC_FIELD("user", STRING, RB_DOC_OMIT, user),
+    RB_DOC_FIELD("pass", STRING, RB_DOC_OMIT, pass),
+    RB_DOC_FIELD("tls_required", BOOL, 0, tls_required),
+    RB_DOC_FIELD("headers", BOOL, 0, headers),
+    RB_DOC_FIELD("name", STRING, 0, name),
+    RB_DOC_FIELD("cluster", STRING, 0, cluster),
+    RB_DOC_FIELD("cluster_dynamic", BOOL, RB_DOC_OMIT, cluster_dynamic),
+    RB_DOC_FIELD("lnoc", BOOL, RB_DOC_OMIT, leaf_origin),
+    RB_DOC_FIELD("lnocu", BOOL, RB_DOC_OMIT, leaf_origin_unsub),
+    RB_DOC_FIELD("ln", BOOL, RB_DOC_OMIT, leaf_no_cluster),
+    RB_DOC_FIELD("gateway", STRING, RB_DOC_OMIT, gateway),
+    RB_DOC_FIELD("lang", STRING, RB_DOC_NO_WRITE, lang),
+    RB_DOC_FIELD("version", STRING, RB_DOC_NO_WRITE, version),
+    RB_DOC_FIELD("ringbus_lane", INLINE, RB_DOC_OMIT, hello, .type = &hello_type),
+};
+static const struct rb_doc_type route_type = RB_DOC_TYPE("connectInfo", DOC, route_fields);
+#undef DOC
+
+size_t rb_route_connect_format(uint8_t *out, size_t cap, const struct rb_route_connect *connect)
 {
-    json_t *root = rb_json_load(json);
-    if (root == NULL) {
-        return RB_ERR_INVALID;
-    }
-    struct rb_connect decoded = *connect;
-    if (!decode(root, &decoded)) {
-        json_decref(root);
-        return RB_ERR_INVALID;
-    }
-    *connect = decoded;
-    *ret_doc = (struct rb_connect_doc *)root; /* the document is jansson's tree */
-    return RB_OK;
+    return format(out, cap, &route_type, connect);
 }
 
-void rb_connect_doc_free(struct rb_connect_doc *doc)
+struct rb_arena *rb_route_connect_parse(struct rb_slice json, struct rb_route_connect *ret_connect)
 {
-    json_decref((json_t *)doc);
+    struct rb_lane_hello *const hello = &ret_connect->hello;
+    *ret_connect = (struct rb_route_connect){ .hello = { 0, UINT32_MAX, UINT32_MAX, UINT64_MAX } };
+    struct rb_arena *const arena = parse(&route_type, json, ret_connect);
+    const int given = (hello->version != 0) + (hello->home != UINT32_MAX) +
+                      (hello->lane != UINT32_MAX) + (hello->serial != UINT64_MAX);
+    if (given == 0) {
+        *hello = (struct rb_lane_hello){ 0 };
+    } else if (given < 4) {
+        rb_arena_destroy(arena);
+        return NULL;
+    }
+    return arena;
 }
 
-/* ---- writing INFO --------------------------------------------------------------------------- */
+/* Leaf nodes */
 
-size_t rb_info_format(uint8_t *out, size_t cap, const struct rb_info *info)
+#define DOC struct rb_leaf_connect
+static const struct rb_doc_field leaf_fields[] = {
+    RB_DOC_FIELD("version", STRING, RB_DOC_SHORT, login.version),
+    RB_DOC_FIELD("lang", STRING, RB_DOC_SHORT | RB_DOC_NO_WRITE, login.lang),
+    RB_DOC_FIELD("nkey", STRING, RB_DOC_OMIT, login.nkey),
+    RB_DOC_FIELD("jwt", STRING, RB_DOC_OMIT, login.jwt),
+    RB_DOC_FIELD("sig", STRING, RB_DOC_OMIT, login.sig),
+    RB_DOC_FIELD("proxy_sig", STRING, RB_DOC_NO_WRITE, login.proxy_sig),
+    RB_DOC_FIELD("user", STRING, RB_DOC_OMIT, login.user),
+    RB_DOC_FIELD("pass", STRING, RB_DOC_OMIT, login.pass),
+    RB_DOC_FIELD("auth_token", STRING, RB_DOC_OMIT, login.auth_token),
+    RB_DOC_FIELD("server_id", STRING, RB_DOC_OMIT, server_id),
+    RB_DOC_FIELD("domain", STRING, RB_DOC_OMIT | RB_DOC_SHORT, domain),
+    RB_DOC_FIELD("name", STRING, RB_DOC_OMIT | RB_DOC_SHORT, login.name),
+    RB_DOC_FIELD("is_hub", BOOL, RB_DOC_OMIT, is_hub),
+    RB_DOC_FIELD("cluster", STRING, RB_DOC_OMIT, cluster),
+    RB_DOC_FIELD("headers", BOOL, RB_DOC_OMIT, login.headers),
+    RB_DOC_FIELD("jetstream", BOOL, RB_DOC_OMIT, jetstream),
+    RB_DOC_FIELD("deny_pub", STRINGS, RB_DOC_OMIT, deny_pub),
+    RB_DOC_FIELD("isolate", BOOL, RB_DOC_OMIT, isolate),
+    RB_DOC_FIELD("compress_mode", STRING, RB_DOC_OMIT | RB_DOC_SHORT, compression),
+    RB_DOC_FIELD("gateway", STRING, RB_DOC_SHORT | RB_DOC_NO_WRITE, gateway),
+    RB_DOC_FIELD("remote_account", STRING, RB_DOC_OMIT | RB_DOC_SHORT, remote_account),
+    RB_DOC_FIELD("protocol", I64, 0, proto),
+    RB_DOC_FIELD("ringbus", BOOL, RB_DOC_OMIT, ringbus),
+    RB_DOC_FIELD("ringbus_system", BOOL, RB_DOC_OMIT, ringbus_system),
+};
+static const struct rb_doc_type leaf_type = RB_DOC_TYPE("leafConnectInfo", DOC, leaf_fields);
+#undef DOC
+
+size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect)
 {
-    struct rb_writer w = rb_writer_over(out, cap);
-    rb_json_text(&w, RB_S("INFO {\"server_id\":"), info->server_id);
-    rb_json_text(&w, RB_S(",\"server_name\":"), info->server_name);
-    rb_json_text(&w, RB_S(",\"version\":"), info->version);
-    rb_json_number(&w, RB_S(",\"proto\":"), 1);
-    rb_json_optional(&w, RB_S(",\"git_commit\":"), info->git_commit);
-    rb_json_text(&w, RB_S(",\"go\":"), info->runtime);
-    rb_json_text(&w, RB_S(",\"host\":"), info->host);
-    rb_json_number(&w, RB_S(",\"port\":"), info->port);
-    rb_write_slice(&w, info->headers ? RB_S(",\"headers\":true") : RB_S(",\"headers\":false"));
-    rb_json_true(&w, RB_S(",\"auth_required\":"), info->auth_required);
-    rb_json_true(&w, RB_S(",\"tls_required\":"), info->tls_required);
-    rb_json_true(&w, RB_S(",\"tls_verify\":"), info->tls_verify);
-    rb_json_true(&w, RB_S(",\"tls_available\":"), info->tls_available);
-    rb_json_number(&w, RB_S(",\"max_payload\":"), info->max_payload);
-    rb_json_true(&w, RB_S(",\"jetstream\":"), info->jetstream);
-    if (info->client_id != 0) {
-        rb_json_number(&w, RB_S(",\"client_id\":"), info->client_id);
-    }
-    rb_json_optional(&w, RB_S(",\"client_ip\":"), info->client_ip);
-    rb_json_optional(&w, RB_S(",\"nonce\":"), info->nonce);
-    rb_json_optional(&w, RB_S(",\"cluster\":"), info->cluster);
-    rb_json_optional(&w, RB_S(",\"domain\":"), info->domain);
-    rb_json_list(&w, RB_S(",\"connect_urls\":["), info->connect_urls, info->connect_url_count);
-    rb_json_true(&w, RB_S(",\"ldm\":"), info->ldm);
-    rb_json_true(&w, RB_S(",\"connect_info\":"), info->connect_info);
-    if (info->connect_info) {
-        rb_json_optional(&w, RB_S(",\"remote_account\":"), info->remote_account);
-        rb_json_true(&w, RB_S(",\"acc_is_sys\":"), info->acc_is_sys);
-    }
-    if (info->api_lvl != 0) {
-        rb_json_number(&w, RB_S(",\"api_lvl\":"), info->api_lvl);
-    }
-    rb_json_optional(&w, RB_S(",\"xkey\":"), info->xkey);
-    rb_json_optional(&w, RB_S(",\"ringbus\":"), info->ringbus_version);
-    rb_write_slice(&w, RB_S("} \r\n"));
-    return w.ok ? rb_writer_len(&w) : 0;
+    return format(out, cap, &leaf_type, connect);
+}
+
+struct rb_arena *rb_leaf_connect_parse(struct rb_slice json, struct rb_leaf_connect *ret_connect)
+{
+    *ret_connect = (struct rb_leaf_connect){ 0 };
+    return parse(&leaf_type, json, ret_connect);
 }

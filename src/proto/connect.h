@@ -1,18 +1,16 @@
-/* connect.h - the CONNECT and INFO documents. */
+/* connect.h - the CONNECT documents of clients, routes and leaf nodes.
+ *
+ * A function that parses one returns the arena in which its texts lie, or NULL (rb_doc_parse). One that
+ * formats one writes "CONNECT {...}\r\n" and returns the length, or 0 if `cap` is too small.
+ */
 #pragma once
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "proto/info.h"
 
-#include "ringbus/errors.h"
-#include "ringbus/slice.h"
-
-#define RB_CONNECT_TEXT_MAX 256  /* longest kept name, lang, version; longer ones are cut */
-#define RB_CONNECT_DEPTH_MAX 128 /* nested objects and arrays */
+#define RB_CONNECT_TEXT_MAX RB_DOC_SHORT_MAX /* of a name, lang or version; longer ones are cut */
 #define RB_CONNECT_BYTES_MAX (1024 * 1024)
 
-/** The settings of a CONNECT. Slices lie in memory owned by the rb_connect_doc. */
+/** CONNECT of a client. */
 struct rb_connect {
     bool verbose, pedantic, echo, headers, no_responders, tls_required;
     bool has_account; /* an account, or new_account true, was given: obsolete, refused */
@@ -23,19 +21,8 @@ struct rb_connect {
 
 /** The values before CONNECT: verbose, pedantic and echo on, the rest off. */
 void rb_connect_defaults(struct rb_connect *connect);
-
-struct rb_connect_doc; /* the parsed JSON that the slices point into */
-/**
- * Decodes over the values already in *connect. Keys match case-insensitively, unknown ones are
- * ignored, the last duplicate wins; null, for a field or as the whole document, keeps the value.
- * RB_ERR_INVALID: not an object, bad JSON, a field of the wrong type, or beyond the limits above;
- * then *connect is unchanged. The same when the allocator refuses.
- * Ownership: release *ret_doc with rb_connect_doc_free when the slices are no longer needed.
- */
-RB_MUST_CHECK enum rb_err rb_connect_parse(struct rb_slice json, struct rb_connect *connect,
-                                           struct rb_connect_doc **ret_doc);
-/** `doc` may be NULL. */
-void rb_connect_doc_free(struct rb_connect_doc *doc);
+/** Reads over the values in *connect, which changes only if the whole document is right. */
+struct rb_arena *rb_connect_parse(struct rb_slice json, struct rb_connect *connect);
 
 /** Room that rb_connect_redact needs for a text of `len` bytes. */
 #define RB_REDACTED_BYTES(len) (6 * (len) + 16)
@@ -46,21 +33,32 @@ void rb_connect_doc_free(struct rb_connect_doc *doc);
  */
 size_t rb_connect_redact(struct rb_slice text, uint8_t *out, size_t cap);
 
-/** Fields of INFO; empty slices, zeros and false are left out where nats-server leaves them out. */
-struct rb_info {
-    struct rb_slice server_id, server_name, version, git_commit, runtime, host, nonce, cluster,
-        domain, xkey;
-    struct rb_slice ringbus_version; /* extra field "ringbus" */
-    const struct rb_slice *connect_urls;
-    uint32_t connect_url_count;
-    uint16_t port;
-    bool headers, auth_required, tls_required, tls_verify, tls_available, jetstream, ldm;
-    bool connect_info, acc_is_sys;
-    struct rb_slice remote_account; /* with connect_info */
-    uint64_t client_id;
-    struct rb_slice client_ip;
-    uint32_t max_payload;
-    uint32_t api_lvl;
+/** Extra field of ringbus in CONNECT: the connection is to carry frames, no messages. */
+struct rb_lane_hello {
+    uint32_t version; /* of the frames; 0: the field is absent */
+    uint32_t home, lane;
+    uint64_t serial; /* a greater one replaces the home's earlier connections for this lane */
 };
-/** "INFO {...} \r\n" in nats-server's field order. Returns the length, 0 if `cap` is too small. */
-size_t rb_info_format(uint8_t *out, size_t cap, const struct rb_info *info);
+
+/** CONNECT on a route. */
+struct rb_route_connect {
+    struct rb_lane_hello hello;
+    struct rb_slice user, pass, name, cluster, lang, gateway, version;
+    bool verbose, pedantic, echo, tls_required, headers, cluster_dynamic;
+    bool leaf_origin, leaf_origin_unsub, leaf_no_cluster;
+};
+size_t rb_route_connect_format(uint8_t *out, size_t cap, const struct rb_route_connect *connect);
+struct rb_arena *rb_route_connect_parse(struct rb_slice json, struct rb_route_connect *ret_connect);
+
+/** CONNECT of a leaf node. */
+struct rb_leaf_connect {
+    struct rb_connect login; /* name, lang, version, headers and the credentials */
+    struct rb_slice server_id, cluster, domain, compression, remote_account, gateway;
+    struct rb_doc_strings deny_pub;
+    int64_t proto;
+    bool is_hub, isolate, jetstream;
+    bool ringbus;        /* extra field: the sender is a ringbus server */
+    bool ringbus_system; /* extra field: its account is its system account, and it has JetStream */
+};
+size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect);
+struct rb_arena *rb_leaf_connect_parse(struct rb_slice json, struct rb_leaf_connect *ret_connect);

@@ -20,6 +20,7 @@
 #include <openssl/evp.h>
 
 #include "base/ascii.h"
+#include "base/base64.h"
 
 #define LENGTH_DIGITS_MAX 18 /* of Content-Length: what a uint64_t surely holds */
 
@@ -463,14 +464,14 @@ static void write_basic(struct rb_writer *out, struct rb_slice user, struct rb_s
 {
     size_t len = user.len + 1 + pass.len;
     for (size_t at = 0; at < len;) {
-        uint8_t group[3], digits[5];
-        int count = 0;
+        uint8_t group[3], digits[4];
+        size_t count = 0;
         for (; count < 3 && at < len; at++) {
             group[count++] = at < user.len    ? user.ptr[at]
                              : at == user.len ? ':'
                                               : pass.ptr[at - user.len - 1];
         }
-        rb_write_slice(out, rb_slice_of(digits, (size_t)EVP_EncodeBlock(digits, group, count)));
+        rb_write_slice(out, rb_base64_encode(rb_slice_of(group, count), digits));
     }
 }
 

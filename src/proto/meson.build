@@ -1,20 +1,14 @@
 lib_proto_static = static_library('rbproto',
   'connect.c',
   'encode.c',
-  'gojson.c',
-  'gotime.c',
   'header.c',
   'http.c',
-  'json.c',
-  'json_read.c',
-  'leaf.c',
+  'info.c',
   'node_hash.c',
-  'out.c',
   'parse.c',
   'proxy.c',
   'redact.c',
   'route_encode.c',
-  'route_info.c',
   'route_parse.c',
   's2.c',
   's2_pack.c',
@@ -28,9 +22,9 @@ lib_proto_static = static_library('rbproto',
   'transform_apply.c',
   'transform_reverse.c',
   include_directories: [inc_public, inc_base, inc_proto],
-  dependencies: [lib_base, dep_jansson, dep_crypto, dep_zlib])
+  dependencies: [lib_json, dep_crypto, dep_zlib])
 
 lib_proto = declare_dependency(
   link_with: lib_proto_static,
   include_directories: [inc_public, inc_proto],
-  dependencies: lib_base)
+  dependencies: lib_json)

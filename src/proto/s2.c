@@ -12,6 +12,8 @@
 #include <string.h>
 
 #include "base/crc32c.h"
+#include "base/number.h"
+#include "base/varint.h"
 #include "ringbus/check.h"
 
 #define CHUNK_COMPRESSED 0x00
@@ -39,15 +41,8 @@ struct decode {
 
 bool rb_s2_decoded_len(struct rb_slice block, uint64_t *ret_len)
 {
-    uint64_t value = 0;
-    for (size_t i = 0; i < block.len && i < 5; i++) {
-        value |= (uint64_t)(block.ptr[i] & 0x7f) << (7 * i);
-        if ((block.ptr[i] & 0x80) == 0) {
-            *ret_len = value;
-            return value <= UINT32_MAX;
-        }
-    }
-    return false;
+    block.len = rb_min(block.len, 5); /* enough for 32 bits */
+    return rb_varint_take(&block, ret_len) == 1 && *ret_len <= UINT32_MAX;
 }
 
 /* A little-endian number of `bytes`; false: cut. */

@@ -17,6 +17,7 @@
 
 #include <endian.h>
 
+#include "base/varint.h"
 #include "ringbus/check.h"
 
 #include "proto/line.h"
@@ -418,11 +419,8 @@ size_t rb_s2_pack(struct rb_s2_packer *packer, enum rb_s2_level level,
     rb_assert(data.len > 0 && data.len <= RB_S2_WRITE_MAX);
     struct pack pack = { .src = data.ptr, .len = data.len };
     uint8_t *body = out + RB_S2_WRITE_EXTRA;
-    pack.out = body;
+    pack.out = rb_varint_put(body, data.len);
     pack.end = body + data.len - data.len / 32; /* invariant 2 */
-    for (size_t left = data.len; left != 0; left >>= 7) {
-        *pack.out++ = (uint8_t)((left & 0x7f) | (left > 0x7f ? 0x80 : 0));
-    }
     bool packed = data.len >= PACK_MIN && pack_level(packer, &pack, level);
     packer->base += (uint32_t)data.len;
     if (packer->base > POSITIONS_MAX) {

@@ -12,7 +12,7 @@
 #include <string.h>
 
 #include "base/ascii.h"
-#include "proto/json.h"
+#include "json/write.h"
 #include "ringbus/check.h"
 
 enum {
@@ -188,7 +188,7 @@ static int compare_fields(const void *left, const void *right)
     return a->key.ptr < b->key.ptr ? -1 : a->key.ptr > b->key.ptr; /* values in their order */
 }
 
-void rb_trace_write_headers(struct rb_writer *out, struct rb_slice header,
+void rb_trace_write_headers(struct rb_out *out, struct rb_slice header,
                             struct rb_trace_field *fields, uint32_t count)
 {
     struct rb_slice rest = header_lines(header);
@@ -197,15 +197,16 @@ void rb_trace_write_headers(struct rb_writer *out, struct rb_slice header,
         rb_assert(found);
     }
     qsort(fields, count, sizeof(*fields), compare_fields);
-    rb_write_u8(out, '{');
+    rb_json_object(out);
     for (uint32_t i = 0; i < count; i++) {
-        bool again = i > 0 && rb_slice_equal(fields[i].key, fields[i - 1].key);
-        if (!again) {
-            rb_write_slice(out, i > 0 ? RB_S("],") : RB_S(""));
-            rb_json_string(out, fields[i].key);
+        if (i == 0 || !rb_slice_equal(fields[i].key, fields[i - 1].key)) {
+            rb_json_key_slice(out, fields[i].key);
+            rb_json_array(out);
         }
-        rb_write_slice(out, again ? RB_S(",") : RB_S(":["));
         rb_json_string(out, fields[i].value);
+        if (i + 1 == count || !rb_slice_equal(fields[i].key, fields[i + 1].key)) {
+            rb_json_array_end(out);
+        }
     }
-    rb_write_slice(out, count > 0 ? RB_S("]}") : RB_S("}"));
+    rb_json_object_end(out);
 }

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/out.h"
 #include "ringbus/slice.h"
 
 /** Shorter header blocks ask for none: "NATS/1.0\r\nNats-Trace-Dest:x\r\n", the end missing. */
@@ -31,5 +32,5 @@ struct rb_trace_field {
  * The block's fields as a JSON object of arrays, sorted by name: at most 6 bytes per byte of the
  * block and 8 per field. `fields` has room for the `count` that rb_trace_wish gave.
  */
-void rb_trace_write_headers(struct rb_writer *out, struct rb_slice header,
+void rb_trace_write_headers(struct rb_out *out, struct rb_slice header,
                             struct rb_trace_field *fields, uint32_t count);

@@ -9,6 +9,8 @@
  *    when its result is always one token; a split may give any number of tokens, so there is no
  *    result.
  */
+#include "base/number.h"
+#include "base/utf8.h"
 #include "proto/subject.h"
 #include "proto/transform_inside.h"
 
@@ -106,17 +108,7 @@ static void step_random(struct run *run, const struct rb_transform_step *step)
 /* Bytes of the UTF-8 character that `s` begins with; 1 for a byte that begins none. */
 static size_t char_len(struct rb_slice s)
 {
-    uint8_t first = s.ptr[0];
-    size_t len = first >= 0xf0 ? 4 : first >= 0xe0 ? 3 : first >= 0xc2 ? 2 : 1;
-    if (first > 0xf4 || len > s.len) {
-        return 1;
-    }
-    for (size_t i = 1; i < len; i++) {
-        if ((s.ptr[i] & 0xc0) != 0x80) {
-            return 1;
-        }
-    }
-    return len;
+    return rb_or_default(rb_utf8_len(s.ptr, s.len), 1);
 }
 
 /* Place of `part` in `s`, or s.len. */

@@ -23,6 +23,8 @@
 
 #include <stdio.h>
 
+#include "base/number.h"
+#include "base/utf8.h"
 #include "proto/ws_inflate.h"
 
 enum { HEAD, PLAIN, DEFLATED, TAIL, CONTROL, CLOSED, BROKEN };
@@ -271,11 +273,6 @@ static void untake_payload(struct rb_ws_reader *reader, uint8_t **in, size_t *in
     }
 }
 
-static size_t smaller(uint64_t a, size_t b)
-{
-    return a < b ? (size_t)a : b;
-}
-
 static void end_frame(struct rb_ws_reader *reader)
 {
     reader->in_message = !reader->fin;
@@ -298,7 +295,7 @@ static int inflate_failed(struct rb_ws_reader *reader, enum rb_ws_inflate result
 static int read_deflated(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len,
                          struct rb_slice *ret_data)
 {
-    size_t len = smaller(reader->payload_left, *in_len);
+    size_t len = rb_min(reader->payload_left, *in_len);
     len = len < INFLATE_STEP ? len : INFLATE_STEP;
     bool pending = reader->inflater != NULL && rb_ws_inflate_pending(reader->inflater);
     if (len == 0 && !pending) {
@@ -353,29 +350,6 @@ static int read_tail(struct rb_ws_reader *reader, struct rb_slice *ret_data)
     return GO_ON;
 }
 
-/* RFC 3629: no overlong forms, no surrogates, nothing above U+10FFFF. */
-static bool utf8_valid(const uint8_t *p, size_t len)
-{
-    for (size_t i = 0; i < len;) {
-        uint8_t c = p[i];
-        size_t count = c < 0x80 ? 1 : c < 0xc2 ? 0 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : c < 0xf5 ? 4 : 0;
-        if (count == 0 || count > len - i) {
-            return false;
-        }
-        for (size_t k = 1; k < count; k++) {
-            if ((p[i + k] & 0xc0) != 0x80) {
-                return false;
-            }
-        }
-        if ((c == 0xe0 && p[i + 1] < 0xa0) || (c == 0xed && p[i + 1] > 0x9f) ||
-            (c == 0xf0 && p[i + 1] < 0x90) || (c == 0xf4 && p[i + 1] > 0x8f)) {
-            return false;
-        }
-        i += count;
-    }
-    return true;
-}
-
 /* RFC 6455 7.4.2 and the registry of close codes. */
 static bool close_code_valid(uint16_t code)
 {
@@ -395,7 +369,7 @@ static int take_close(struct rb_ws_reader *reader, struct rb_slice *ret_data, ui
         if (!close_code_valid(code)) {
             return fail_number(reader, "invalid close status code", code);
         }
-        if (!utf8_valid(body + 2, reader->control_len - 2u)) {
+        if (!rb_utf8_valid(rb_slice_of(body + 2, reader->control_len - 2u))) {
             return fail(reader, RB_WS_BAD_DATA, "invalid utf8 body in close frame");
         }
         *ret_data = rb_slice_of(body + 2, reader->control_len - 2u);
@@ -409,7 +383,7 @@ static int take_close(struct rb_ws_reader *reader, struct rb_slice *ret_data, ui
 static int read_control(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len,
                         struct rb_slice *ret_data, uint16_t *ret_code)
 {
-    size_t len = smaller(reader->payload_left, *in_len);
+    size_t len = rb_min(reader->payload_left, *in_len);
     if (len > 0) {
         memcpy(reader->control + reader->control_len, take_payload(reader, in, in_len, len), len);
         reader->control_len = (uint8_t)(reader->control_len + len);
@@ -435,7 +409,7 @@ static int read_plain(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len,
     if (*in_len == 0) {
         return RB_WS_MORE;
     }
-    size_t len = smaller(reader->payload_left, *in_len);
+    size_t len = rb_min(reader->payload_left, *in_len);
     *ret_data = rb_slice_of(take_payload(reader, in, in_len, len), len); /* invariant 2 */
     return RB_WS_DATA;
 }
@@ -507,10 +481,7 @@ size_t rb_ws_control(uint8_t out[RB_WS_HEADER_MAX + 125], uint8_t opcode, uint16
         len = 0;
     } else if (len > room) {
         dots = code == 0 ? 0 : 3;
-        len = room - dots;
-        while (dots > 0 && len > 0 && (body.ptr[len] & 0xc0) == 0x80) {
-            len--;
-        }
+        len = dots == 0 ? room : rb_utf8_boundary(body.ptr, room - dots);
     }
     size_t at = rb_ws_header(out, opcode, true, true, false, code_len + len + dots, NULL);
     if (code != 0) {

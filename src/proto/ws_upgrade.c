@@ -12,6 +12,7 @@
 
 #include <openssl/evp.h>
 
+#include "base/base64.h"
 #include "proto/ws.h"
 #include "ringbus/check.h"
 
@@ -317,7 +318,8 @@ static bool accept_key(struct rb_slice key, char out[ACCEPT_BYTES + 1])
         digest_len != 20) {
         return false;
     }
-    return EVP_EncodeBlock((unsigned char *)out, digest, (int)digest_len) == ACCEPT_BYTES;
+    out[rb_base64_encode(rb_slice_of(digest, digest_len), out).len] = '\0';
+    return true;
 }
 
 static size_t write_accept(const struct rb_ws_options *options, const struct rb_ws_accept *accept,
@@ -375,7 +377,7 @@ size_t rb_ws_upgrade(const struct rb_http_request *request, const struct rb_ws_o
 
 static struct rb_slice key_of(const struct rb_ws_offer *offer, uint8_t out[KEY_BYTES + 1])
 {
-    return rb_slice_of(out, (size_t)EVP_EncodeBlock(out, offer->nonce, sizeof(offer->nonce)));
+    return rb_base64_encode(rb_slice_of(offer->nonce, sizeof(offer->nonce)), out);
 }
 
 /* Writes the URL's path without a final '/', and escapes what a request line cannot hold. */

@@ -4,7 +4,7 @@ dashboard_html = custom_target('dashboard_html',
   command: [find_program('python3'), '@INPUT0@', '@INPUT1@', '@OUTPUT@', 'rb_dashboard_html'])
 
 lib_server_static = static_library('rbserver',
-  'text/json_out.c', 'text/text.c',
+  'text/text.c',
   'config/args.c', 'config/args_lay.c', 'grammar/conf.c', 'grammar/conf_chars.c', 'grammar/conf_digest.c', 'grammar/conf_errors.c',
   'grammar/conf_number.c', 'grammar/conf_outside.c', 'grammar/conf_scan.c', 'grammar/conf_text.c', 'grammar/conf_tree.c',
   'config/config.c', 'config/config_accounts.c', 'config/config_auth.c', 'config/config_check.c', 'config/config_cluster.c',

@@ -17,7 +17,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "base/folders.h"
+#include "base/files.h"
 #include "ringbus/check.h"
 
 #define ZERO_BYTES (128u << 10) /* a commit may have to wait for one such write */

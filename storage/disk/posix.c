@@ -13,11 +13,11 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "base/duration.h"
 #include "ringbus/check.h"
 #include "storage/disk/file.h"
 
 #define THREADS_DEFAULT 4
-#define NS_PER_S 1000000000
 
 struct posix_disk {
     struct disk_base base;
@@ -56,7 +56,8 @@ static void posix_close_file(struct rb_disk *disk, struct rb_disk_file *file)
 static void sleep_for(struct posix_disk *d, int64_t timeout_ns)
 {
     struct pollfd wanted = { .fd = d->wake_fd, .events = POLLIN };
-    struct timespec limit = { .tv_sec = timeout_ns / NS_PER_S, .tv_nsec = timeout_ns % NS_PER_S };
+    struct timespec limit = { .tv_sec = timeout_ns / RB_SECOND_NS,
+                              .tv_nsec = timeout_ns % RB_SECOND_NS };
     eventfd_t ignored;
     if (ppoll(&wanted, 1, timeout_ns < 0 ? NULL : &limit, NULL) > 0) {
         (void)eventfd_read(d->wake_fd, &ignored);

@@ -10,8 +10,9 @@
  */
 #include "storage/store/store_inside.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define FRESH_NS (4 * SECOND_NS)
+#include "base/duration.h"
+
+#define FRESH_NS (4 * RB_SECOND_NS)
 #define KEEP_MAX (UINT64_C(8) << 20)
 #define KEEP_PARTS 8u /* of the shard's floor */
 #define NEW_TURNS 3u
@@ -23,7 +24,7 @@
 #define INDEX_PAGES 16u
 
 static const uint64_t bonus_ns[QUEUE_COUNT] = {
-    [QUEUE_USED] = 300 * SECOND_NS, [QUEUE_HOT] = 600 * SECOND_NS
+    [QUEUE_USED] = 300 * RB_SECOND_NS, [QUEUE_HOT] = 600 * RB_SECOND_NS
 };
 
 static bool has_pool(const struct rb_msgstore_home *home)

@@ -35,11 +35,12 @@ static void redact(struct rb_slice text)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct rb_connect connect;
-    struct rb_connect_doc *doc = NULL;
+    struct rb_arena *doc = NULL;
     print_name(rb_slice_of(data, size));
     redact(rb_slice_of(data, size));
     rb_connect_defaults(&connect);
-    if (rb_connect_parse(rb_slice_of(data, size), &connect, &doc) != RB_OK) {
+    doc = rb_connect_parse(rb_slice_of(data, size), &connect);
+    if (doc == NULL) {
         rb_assert(doc == NULL && connect.verbose && connect.user.ptr == NULL);
         return 0;
     }
@@ -48,6 +49,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     rb_assert(connect.version.len <= RB_CONNECT_TEXT_MAX);
     print_name(connect.name);
     print_name(connect.pass);
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
     return 0;
 }

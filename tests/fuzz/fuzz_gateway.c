@@ -13,7 +13,7 @@ static void wake(void *ctx, uint32_t shard)
 }
 
 static void take(struct rb_gateway_table *table, struct rb_members *members, uint8_t way,
-                 const struct rb_route_info *info)
+                 const struct rb_info *info)
 {
     struct rb_gateway_ref ref;
     if (way % 4 == 0) {
@@ -21,7 +21,7 @@ static void take(struct rb_gateway_table *table, struct rb_members *members, uin
     } else if (rb_gateway_table_arrive(table, info, &ref)) {
         rb_gateway_table_set_outbound(table, ref, &(struct rb_gateway_outbound){ .cid = way % 2 });
         rb_gateway_table_set_urls(table, ref, info);
-        rb_members_set_distant(members, ref.number, info->roster, info->roster_count, "");
+        rb_members_set_distant(members, ref.number, info->roster.items, info->roster.count, "");
         if (way % 4 == 3) {
             rb_gateway_table_depart(table, ref);
             (void)rb_gateway_table_forget(table, ref);
@@ -33,12 +33,12 @@ static void take(struct rb_gateway_table *table, struct rb_members *members, uin
 static void check(struct rb_gateway_table *table, struct rb_members *members)
 {
     static struct rb_gateway_urls urls;
-    struct rb_route_info gossip = { 0 };
+    struct rb_info gossip = { 0 };
     struct rb_endpoint endpoint;
     for (uint64_t after = 0; rb_gateway_table_gossip(table, &after, &urls, &gossip);) {
         rb_assert(gossip.gateway.len > 0 && !rb_is_text("own", gossip.gateway));
-        for (uint32_t i = 0; i < gossip.gateway_url_count; i++) {
-            rb_assert(rb_gateway_endpoint(gossip.gateway_urls[i], &endpoint));
+        for (uint32_t i = 0; i < gossip.gateway_urls.count; i++) {
+            rb_assert(rb_gateway_endpoint(gossip.gateway_urls.items[i], &endpoint));
         }
     }
     for (uint32_t peer = RB_PEERS_MAX; peer < RB_MEMBERS_MAX; peer++) {
@@ -61,12 +61,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     rb_assert(rb_members_create(&server, &members) == RB_OK);
     for (size_t at = 0, len; at + 1 < size; at += len + 2) {
         const uint8_t *json = data + at + 1, *end = memchr(json, '\n', size - at - 1);
-        struct rb_route_info info;
-        struct rb_route_doc *doc;
+        struct rb_info info;
+        struct rb_arena *doc;
         len = (size_t)((end == NULL ? data + size : end) - json);
-        if (rb_route_info_parse(rb_slice_of(json, len), &info, &doc) == RB_OK) {
+        doc = rb_info_parse(rb_slice_of(json, len), &info);
+        if (doc != NULL) {
             take(table, members, data[at], &info);
-            rb_route_doc_free(doc);
+            rb_arena_destroy(doc);
         }
     }
     check(table, members);

@@ -2,7 +2,7 @@
 #include <jansson.h>
 
 #include "ringbus/check.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

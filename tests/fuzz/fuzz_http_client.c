@@ -2,6 +2,7 @@
  *
  * Pieces do not matter. A redirect adds no line to the next request, and takes no login to another host.
  */
+#include "base/out.h"
 #include "ringbus/check.h"
 #include "server/http/http_inside.h"
 
@@ -12,7 +13,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 struct reading {
     struct rb_slice rest;
     size_t piece;
-    struct rb_text location, body;
+    struct rb_out location, body;
 };
 
 static struct rb_slice receive(void *ctx)
@@ -24,18 +25,18 @@ static struct rb_slice receive(void *ctx)
     return rb_slice_of(all.ptr, len);
 }
 
-static struct rb_slice slice_of(const struct rb_text *text)
+static struct rb_slice slice_of(const struct rb_out *text)
 {
-    return rb_slice_of(text->ptr, text->len);
+    return rb_out_slice(text);
 }
 
 static void follow(struct rb_slice location)
 {
     struct rb_http_url base, url;
-    struct rb_text next, request;
+    struct rb_out next, request;
     char shown[RB_HTTP_WHY_MAX];
-    rb_text_init(&next, TEXT_BYTES_MAX);
-    rb_text_init(&request, 4 * TEXT_BYTES_MAX);
+    next = (struct rb_out){ .max = TEXT_BYTES_MAX };
+    request = (struct rb_out){ .max = 4 * TEXT_BYTES_MAX };
     rb_assert(rb_http_url_parse(RB_S("https://joe@home/a/b?c"), &base));
     rb_http_url_follow(&base, location, &next);
     (void)rb_http_url_text(location, shown);
@@ -45,12 +46,12 @@ static void follow(struct rb_slice location)
         rb_http_url_request(&url, "GET", &request);
         size_t control_count = 0;
         for (size_t i = 0; i < request.len; i++) {
-            control_count += (uint8_t)request.ptr[i] < ' ';
+            control_count += request.bytes[i] < ' ';
         }
         rb_assert(!request.failed && control_count == (url.login.len > 0 ? 6 : 4));
     }
-    rb_text_deinit(&next);
-    rb_text_deinit(&request);
+    rb_out_deinit(&next);
+    rb_out_deinit(&request);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -59,8 +60,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     enum rb_http_outcome outcomes[2];
     for (size_t i = 0; i < 2; i++) {
         struct rb_http_reply reply = { receive, &ways[i], &ways[i].location, &ways[i].body };
-        rb_text_init(reply.location, TEXT_BYTES_MAX);
-        rb_text_init(reply.body, TEXT_BYTES_MAX);
+        *reply.location = (struct rb_out){ .max = TEXT_BYTES_MAX };
+        *reply.body = (struct rb_out){ .max = TEXT_BYTES_MAX };
         outcomes[i] = rb_http_reply_read(&reply);
         rb_assert(outcomes[i] != RB_HTTP_STARVED && (reply.status == 200 || reply.body->len == 0));
     }
@@ -72,8 +73,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         follow(slice_of(&ways[0].location));
     }
     for (size_t i = 0; i < 2; i++) {
-        rb_text_deinit(&ways[i].location);
-        rb_text_deinit(&ways[i].body);
+        rb_out_deinit(&ways[i].location);
+        rb_out_deinit(&ways[i].body);
     }
     return 0;
 }

@@ -4,7 +4,7 @@
 
 #include "js/api/message_get.h"
 #include "js/doc/config.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 #include "ringbus/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

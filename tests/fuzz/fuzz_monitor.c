@@ -15,8 +15,7 @@ static void build(struct fake_view *fake, enum rb_monitor_doc kind,
     struct rb_monitor_view view;
     struct rb_report_request request;
     struct rb_doc_error error;
-    struct rb_text text;
-    struct rb_json_out json;
+    struct rb_out text;
     if (source.open(source.ctx, &view) != RB_OK) {
         abort();
     }
@@ -24,16 +23,16 @@ static void build(struct fake_view *fake, enum rb_monitor_doc kind,
         source.collect(source.ctx, &request, &view.report) != RB_OK) {
         abort();
     }
-    rb_text_init(&text, 1 << 20);
-    rb_json_out_init(&json, &text, system ? 0 : 2);
-    if (rb_doc_build(kind, &view, options, system, &json, &error)) {
-        json_t *parsed = json_loadb(text.ptr, text.len, 0, NULL);
+    text = (struct rb_out){ .max = 1 << 20 };
+    text.indent = system ? 0 : 2;
+    if (rb_doc_build(kind, &view, options, system, &text, &error)) {
+        json_t *parsed = json_loadb(rb_out_text(&text), text.len, 0, NULL);
         if (parsed == NULL) {
             abort();
         }
         json_decref(parsed);
     }
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
     source.close(source.ctx, &view);
 }
 

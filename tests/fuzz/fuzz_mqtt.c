@@ -1,5 +1,6 @@
 /* fuzz_mqtt.c - the input as MQTT packets of both versions, as a topic, a subject, a block of headers
  * and a Sparkplug message. What is converted must be valid, and come back as it was. */
+#include "base/varint.h"
 #include "ringbus/check.h"
 #include "mqtt/wire/message.h"
 #include "mqtt/wire/sparkplug.h"
@@ -49,9 +50,8 @@ static void check_header(struct rb_slice header, bool stored)
     uint8_t head[16] = { RB_MQTT_PUBLISH << 4 };
     rb_assert(rb_mqtt_read_facts(header).qos <= 2);
     rb_mqtt_write_properties(&properties, header, stored);
-    uint8_t *at =
-        rb_mqtt_put_varint(head + 1, 3 + rb_mqtt_varint_len(properties.len) + properties.len);
-    at = rb_mqtt_put_varint(mempcpy(at, "\0\1t", 3), properties.len);
+    uint8_t *at = rb_varint_put(head + 1, 3 + rb_mqtt_varint_len(properties.len) + properties.len);
+    at = rb_varint_put(mempcpy(at, "\0\1t", 3), properties.len);
     rb_out_put(&bytes, rb_slice_of(head, (size_t)(at - head)));
     rb_out_put(&bytes, rb_out_slice(&properties));
     rb_assert(rb_mqtt_read_packet(rb_out_slice(&bytes), RB_MQTT_V5, &packet).why == NULL);

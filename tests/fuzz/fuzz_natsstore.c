@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/folders.h"
+#include "base/files.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "ringbus/check.h"
 

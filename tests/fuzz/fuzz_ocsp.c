@@ -2,11 +2,12 @@
  *
  * The issuer and its delegate get the same verdict, and nobody else's response holds.
  */
+#include "base/duration.h"
 #include "cert_rig.h"
 #include "ringbus/check.h"
 #include "server/ocsp/ocsp_inside.h"
 
-#define WALL_NS (1700000000 * RB_OCSP_SECOND_NS)
+#define WALL_NS (1700000000 * RB_SECOND_NS)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -21,7 +22,7 @@ static enum rb_ocsp_fault verify(struct rb_slice der)
     const enum rb_ocsp_fault fault = rb_ocsp_verify(&question, der, WALL_NS, &answer);
     rb_assert(fault != RB_OCSP_UNREACHABLE && (fault == RB_OCSP_FINE) == (answer.error[0] == '\0'));
     rb_assert(fault != RB_OCSP_FINE || answer.next_update_s == 0 ||
-              answer.next_update_s * RB_OCSP_SECOND_NS >= WALL_NS - question.times.skew_ns);
+              answer.next_update_s * RB_SECOND_NS >= WALL_NS - question.times.skew_ns);
     return fault;
 }
 

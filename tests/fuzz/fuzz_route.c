@@ -5,10 +5,11 @@
  */
 #include <stdlib.h>
 
+#include "proto/route.h"
 #include "ringbus/buf.h"
 #include "ringbus/check.h"
 #include "ringbus/mem.h"
-#include "proto/leaf.h"
+#include "proto/connect.h"
 
 #include "pieces.h"
 
@@ -51,32 +52,35 @@ static void see_op(struct seen *seen, const struct rb_route_op *op)
 
 static void read_info(struct rb_slice json)
 {
-    struct rb_route_info info, same;
-    struct rb_route_doc *doc, *same_doc;
-    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+    struct rb_info info, same;
+    struct rb_arena *doc, *same_doc;
+    doc = rb_info_parse(json, &info);
+    if (doc == NULL) {
         return;
     }
     size_t cap = 6 * json.len + 1024;
     uint8_t *out = malloc(cap);
     rb_assert(out != NULL);
-    size_t len = rb_route_info_format(out, cap, &info);
+    size_t len = rb_info_format(out, cap, &info);
     rb_assert(len > 8);
     struct rb_slice again = rb_slice_of(out + 5, len - 8);
-    rb_assert(rb_route_info_parse(again, &same, &same_doc) == RB_OK);
+    same_doc = rb_info_parse(again, &same);
+    rb_assert(same_doc != NULL);
     rb_assert(rb_slice_equal(info.server_name, same.server_name) && info.port == same.port);
-    rb_assert(info.import.deny_count == same.import.deny_count);
+    rb_assert(info.import.deny.count == same.import.deny.count);
     rb_assert(rb_slice_equal(info.gateway, same.gateway) && info.gateway_cmd == same.gateway_cmd);
-    rb_assert(info.gateway_url_count == same.gateway_url_count);
-    rb_route_doc_free(same_doc);
-    rb_route_doc_free(doc);
+    rb_assert(info.gateway_urls.count == same.gateway_urls.count);
+    rb_arena_destroy(same_doc);
+    rb_arena_destroy(doc);
     free(out);
 }
 
 static void read_connect(struct rb_slice json)
 {
     struct rb_route_connect connect, same;
-    struct rb_route_doc *doc, *same_doc;
-    if (rb_route_connect_parse(json, &connect, &doc) != RB_OK) {
+    struct rb_arena *doc, *same_doc;
+    doc = rb_route_connect_parse(json, &connect);
+    if (doc == NULL) {
         return;
     }
     size_t cap = 6 * json.len + 1024;
@@ -84,42 +88,32 @@ static void read_connect(struct rb_slice json)
     rb_assert(out != NULL);
     size_t len = rb_route_connect_format(out, cap, &connect);
     rb_assert(len > 10);
-    rb_assert(rb_route_connect_parse(rb_slice_of(out + 8, len - 10), &same, &same_doc) == RB_OK);
+    same_doc = rb_route_connect_parse(rb_slice_of(out + 8, len - 10), &same);
+    rb_assert(same_doc != NULL);
     rb_assert(rb_slice_equal(connect.pass, same.pass));
-    rb_route_doc_free(same_doc);
-    rb_route_doc_free(doc);
+    rb_arena_destroy(same_doc);
+    rb_arena_destroy(doc);
     free(out);
 }
 
-/* Writes what was read of a leaf node's INFO or CONNECT, and reads that again. */
-static void read_leaf(struct rb_slice json, bool is_info)
+static void read_leaf_connect(struct rb_slice json)
 {
-    const struct rb_leaf_info *info[2];
-    const struct rb_leaf_connect *connect[2];
-    struct rb_leaf_doc *same,
-        *doc = is_info ? rb_leaf_info_parse(json, info) : rb_leaf_connect_parse(json, connect);
+    struct rb_leaf_connect connect, same;
+    struct rb_arena *doc = rb_leaf_connect_parse(json, &connect);
     if (doc == NULL) {
         return;
     }
     size_t cap = 6 * json.len + 1024;
-    uint8_t *line = malloc(cap);
-    rb_assert(line != NULL);
-    struct rb_writer out = rb_writer_over(line, cap);
-    if (is_info) {
-        rb_leaf_info_format(&out, info[0]);
-        same = rb_leaf_info_parse(rb_slice_of(line + 5, rb_writer_len(&out) - 7), info + 1);
-        rb_assert(out.ok && same != NULL && rb_slice_equal(info[0]->domain, info[1]->domain));
-        rb_assert(info[0]->export.deny_count == info[1]->export.deny_count);
-    } else {
-        rb_leaf_connect_format(&out, connect[0]);
-        same = rb_leaf_connect_parse(rb_slice_of(line + 8, rb_writer_len(&out) - 10), connect + 1);
-        rb_assert(out.ok && same != NULL &&
-                  rb_slice_equal(connect[0]->login.pass, connect[1]->login.pass));
-        rb_assert(connect[0]->deny_pub_count == connect[1]->deny_pub_count);
-    }
-    rb_leaf_doc_free(same);
-    rb_leaf_doc_free(doc);
-    free(line);
+    uint8_t *out = malloc(cap);
+    rb_assert(out != NULL);
+    size_t len = rb_leaf_connect_format(out, cap, &connect);
+    rb_assert(len > 10);
+    struct rb_arena *same_doc = rb_leaf_connect_parse(rb_slice_of(out + 8, len - 10), &same);
+    rb_assert(same_doc != NULL && rb_slice_equal(connect.login.pass, same.login.pass));
+    rb_assert(connect.deny_pub.count == same.deny_pub.count);
+    rb_arena_destroy(same_doc);
+    rb_arena_destroy(doc);
+    free(out);
 }
 
 /* One receive: a block of its own size, so that a read beyond it is found. False after a failure. */
@@ -137,10 +131,9 @@ static bool feed(struct rb_route_parser *parser, struct seen *seen, const uint8_
         see_op(seen, &op);
         if (op.kind == RB_ROUTE_INFO) {
             read_info(op.text);
-            read_leaf(op.text, true);
         } else if (op.kind == RB_ROUTE_CONNECT) {
             read_connect(op.text);
-            read_leaf(op.text, false);
+            read_leaf_connect(op.text);
             parser->require_connect = false;
         }
     }

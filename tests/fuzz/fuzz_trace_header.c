@@ -33,9 +33,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         uint8_t *text = malloc(cap);
         struct rb_trace_field *fields = malloc(wish.field_count * sizeof(*fields));
         rb_assert(text != NULL && fields != NULL);
-        struct rb_writer out = rb_writer_over(text, cap);
+        struct rb_out out = rb_out_over(text, cap);
         rb_trace_write_headers(&out, block, fields, wish.field_count);
-        rb_assert(out.ok);
+        rb_assert(!out.failed);
         free(fields);
         free(text);
     }

@@ -25,7 +25,7 @@ int tear_down(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(f->fake.open_count, 0);
-    rb_text_deinit(&f->text);
+    rb_out_deinit(&f->text);
     fake_deinit(&f->fake);
     free(f);
     return 0;
@@ -36,7 +36,6 @@ const char *build(struct fixture *f, enum rb_monitor_doc kind, const struct rb_d
 {
     struct rb_monitor_view view;
     struct rb_report_request request;
-    struct rb_json_out json;
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     view.cpu_percent = 1.5;
     view.rss_bytes = 8 << 20;
@@ -46,14 +45,14 @@ const char *build(struct fixture *f, enum rb_monitor_doc kind, const struct rb_d
     if (rb_doc_plan(kind, &view, options, &request)) {
         assert_int_equal(f->source.collect(f->source.ctx, &request, &view.report), RB_OK);
     }
-    rb_text_deinit(&f->text);
-    rb_text_init(&f->text, 1 << 20);
-    rb_text_puts(&f->text, "");
-    rb_json_out_init(&json, &f->text, system ? 0 : 2);
-    f->built = rb_doc_build(kind, &view, options, system, &json, &f->error);
+    rb_out_deinit(&f->text);
+    f->text = (struct rb_out){ .max = 1 << 20 };
+    rb_out_puts(&f->text, "");
+    f->text.indent = system ? 0 : 2;
+    f->built = rb_doc_build(kind, &view, options, system, &f->text, &f->error);
     f->source.close(f->source.ctx, &view);
     assert_false(f->text.failed);
-    return f->built ? f->text.ptr : "";
+    return f->built ? rb_out_text(&f->text) : "";
 }
 
 const char *ask(struct fixture *f, enum rb_monitor_doc kind, const char *query)

@@ -11,7 +11,7 @@ struct fixture {
     struct fake_view fake;
     struct rb_monitor_source source;
     struct rb_doc_error error;
-    struct rb_text text;
+    struct rb_out text;
     bool built;
     uint64_t requests[RB_PAGE_COUNTED];
 };

@@ -9,7 +9,7 @@
 
 #include "base/steps.h"
 #include "js/api/api.h"
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #ifdef RB_MSGSTORE_MODEL
 #include "msgstore_model.h"
 #endif

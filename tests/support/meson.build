@@ -25,7 +25,7 @@ foreach path : [
   name = path.split('/')[-1]
   rig += {name: declare_dependency(include_directories: inc_support, link_whole: static_library('rig_' + name, path + '.c',
     c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', build_by_default: false, dependencies: dep_cmocka,
-    include_directories: [inc_public, inc_base, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_js,
+    include_directories: [inc_public, inc_base, inc_json, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_js,
                           inc_mqtt, inc_server, inc_transport, inc_storage, include_directories('../sim')]))}
 endforeach
 
@@ -37,18 +37,18 @@ lib_msgstore_model = declare_dependency(link_whole: lib_msgstore_model_static,
 
 # JetStream of one shard by hand, over the model of the message store.
 lib_js_rig_static = static_library('jsrig', 'js_rig.c', c_args: '-DRB_MSGSTORE_MODEL',
-  include_directories: [inc_public, inc_base, inc_core, inc_js, inc_storage],
+  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage],
   dependencies: [lib_msgstore_model, lib_js, lib_core, lib_storage, lib_base])
 lib_js_rig = declare_dependency(link_with: lib_js_rig_static,
-  include_directories: [inc_public, inc_base, inc_core, inc_js, inc_storage, include_directories('.')],
+  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage, include_directories('.')],
   dependencies: [lib_msgstore_model, lib_js, lib_core, lib_storage, lib_base])
 
 # The same over the real store.
 lib_js_rig_real_static = static_library('jsrigreal', 'js_rig.c',
-  include_directories: [inc_public, inc_base, inc_core, inc_js, inc_storage],
+  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage],
   dependencies: [lib_js, lib_core, lib_storage, lib_base])
 lib_js_rig_real = declare_dependency(link_with: lib_js_rig_real_static,
-  include_directories: [inc_public, inc_base, inc_core, inc_js, inc_storage, include_directories('.')],
+  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage, include_directories('.')],
   dependencies: [lib_js, lib_core, lib_storage, lib_base])
 
 # Homes of several servers with groups of several members, for their simulator and tests.

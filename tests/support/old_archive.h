@@ -2,7 +2,7 @@
  * tests. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 #define OLD_ERASED (UINT64_C(1) << 63)
 #define OLD_REMOVES (UINT64_C(1) << 62)

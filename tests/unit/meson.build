@@ -21,6 +21,11 @@ unit_tests = {
     'work': [lib_base, []],
     'machine': [lib_base, []],
     'folders': [lib_base, []],
+    'encodings': [lib_base, []],
+  },
+  'json': {
+    'gojson': [lib_json, []],
+    'json_write': [lib_server, []],
   },
   'storage': {
     'disk': [lib_storage, ['log_rig', 'disk_suite']],
@@ -73,7 +78,6 @@ unit_tests = {
     'transform': [lib_proto, []],
     'node_hash': [lib_proto, []],
     'trace_header': [lib_proto, []],
-    'gojson': [lib_proto, []],
     'route_encode': [lib_proto, []],
     'route_info': [lib_proto, []],
     'route_parse': [lib_proto, ['notes']],
@@ -231,9 +235,6 @@ unit_tests = {
     'js_erasure': [lib_js_rig_real, []],
     'js_tidy': [lib_js_rig_real, []],
     'js_damage': [lib_js_rig_real, ['disk_copy']],
-  },
-  'server/text': {
-    'json_out': [lib_server, []],
   },
   'server/config': {
     'conf': [lib_server, []],

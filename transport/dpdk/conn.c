@@ -22,6 +22,7 @@
  */
 #include "transport/dpdk/conn.h"
 
+#include "base/number.h"
 #include "lwip/priv/tcp_priv.h"
 #include "ringbus/check.h"
 
@@ -156,19 +157,14 @@ static struct rb_slice next_piece(const struct rb_outgoing *out)
     return rb_slice_of(iov->iov_base, iov->iov_len);
 }
 
-static size_t smaller(size_t a, size_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Gives lwIP one piece of the send; false when it takes nothing more now. */
 static bool write_piece(struct dpdk_conn *conn)
 {
     struct rb_slice piece = next_piece(&conn->out);
-    size_t len = smaller(smaller(piece.len, WRITE_BYTES_MAX), tcp_sndbuf(conn->pcb));
+    size_t len = rb_min(rb_min(piece.len, WRITE_BYTES_MAX), tcp_sndbuf(conn->pcb));
     size_t body = conn->out_bytes > COPIED_TAIL_BYTES ? conn->out_bytes - COPIED_TAIL_BYTES : 0;
-    bool lend = smaller(len, body) >= LENT_BYTES_MIN; /* invariant 3 */
-    len = lend ? smaller(len, body) : len;
+    bool lend = rb_min(len, body) >= LENT_BYTES_MIN; /* invariant 3 */
+    len = lend ? rb_min(len, body) : len;
     if (len == 0) {
         return false;
     }
@@ -194,7 +190,7 @@ static bool is_behind(const struct tcp_seg *first, uint32_t end)
 static void write_some(struct dpdk_transport *t, struct dpdk_conn *conn)
 {
     /* lwIP walks its queue for each write: few large ones, then. */
-    size_t worth = smaller(conn->out_bytes, t->view->window_bytes / 8);
+    size_t worth = rb_min(conn->out_bytes, t->view->window_bytes / 8);
     if (conn->out_bytes > 0 && tcp_sndbuf(conn->pcb) >= worth) {
         while (write_piece(conn)) {
         }

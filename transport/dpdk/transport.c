@@ -15,12 +15,12 @@
 #include <sys/prctl.h>
 #include <time.h>
 
+#include "base/duration.h"
 #include "ringbus/check.h"
 #include "transport/dpdk/conn.h"
 
 #define BURSTS_MAX 8
 #define IDLE_FIRST_NS 1000
-#define NS_PER_S 1000000000
 
 _Thread_local struct dpdk_transport *rb_dpdk_transport;
 
@@ -100,8 +100,8 @@ static uint64_t next_idle(struct dpdk_transport *t)
 static void pause_ns(uint64_t ns)
 {
     if (ns > 0) {
-        struct timespec time = { .tv_sec = (time_t)(ns / NS_PER_S),
-                                 .tv_nsec = (long)(ns % NS_PER_S) };
+        struct timespec time = { .tv_sec = (time_t)(ns / RB_SECOND_NS),
+                                 .tv_nsec = (long)(ns % RB_SECOND_NS) };
         clock_nanosleep(CLOCK_MONOTONIC, 0, &time, NULL);
     }
 }

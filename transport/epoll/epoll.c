@@ -22,16 +22,15 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/duration.h"
 #include "ringbus/check.h"
 #include "transport/epoll/inside.h"
-
-#define NS_PER_S 1000000000L
 
 uint64_t rb_epoll_now_ns(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+    return (uint64_t)now.tv_sec * RB_SECOND_NS + (uint64_t)now.tv_nsec;
 }
 
 /* ---- the group ---- */
@@ -163,8 +162,8 @@ static int wait_ready(struct epoll_transport *t, int64_t timeout_ns)
 {
     int max = (int)epoll_room(t);
     if (!t->no_pwait2 && timeout_ns > 0) {
-        struct timespec limit = { .tv_sec = timeout_ns / NS_PER_S,
-                                  .tv_nsec = timeout_ns % NS_PER_S };
+        struct timespec limit = { .tv_sec = timeout_ns / RB_SECOND_NS,
+                                  .tv_nsec = timeout_ns % RB_SECOND_NS };
         /* musl, and glibc before 2.35, have no function for this call. */
         int count = (int)syscall(SYS_epoll_pwait2, t->epoll_fd, t->ready, max, &limit, NULL, 0L);
         if (count >= 0 || (errno != ENOSYS && errno != EPERM && errno != EACCES)) {

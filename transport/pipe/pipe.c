@@ -10,12 +10,12 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/duration.h"
 #include "ringbus/check.h"
 #include "transport/pipe/inside.h"
 
 #define RING_BYTES_MIN 4096
 #define RING_BYTES_MAX (1U << 30)
-#define NS_PER_S 1000000000L
 
 /* ---- counts ---- */
 
@@ -231,11 +231,11 @@ static struct timespec deadline_of(int64_t timeout_ns)
 {
     struct timespec at;
     clock_gettime(CLOCK_MONOTONIC, &at);
-    at.tv_sec += timeout_ns / NS_PER_S;
-    at.tv_nsec += timeout_ns % NS_PER_S;
-    if (at.tv_nsec >= NS_PER_S) {
+    at.tv_sec += timeout_ns / RB_SECOND_NS;
+    at.tv_nsec += timeout_ns % RB_SECOND_NS;
+    if (at.tv_nsec >= RB_SECOND_NS) {
         at.tv_sec++;
-        at.tv_nsec -= NS_PER_S;
+        at.tv_nsec -= RB_SECOND_NS;
     }
     return at;
 }

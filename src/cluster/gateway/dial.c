@@ -5,6 +5,8 @@
  */
 #include "cluster/gateway/gateway_inside.h"
 
+#include "base/duration.h"
+
 #define PAUSE_NS RB_SECOND_NS
 #define PAUSE_MAX_NS (30 * RB_SECOND_NS)
 #define JITTER_NS UINT32_C(100000000)

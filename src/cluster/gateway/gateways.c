@@ -2,6 +2,7 @@
  * and the report. */
 #include "cluster/gateway/gateway_inside.h"
 
+#include "base/duration.h"
 #include "cluster/gateway/report.h"
 
 #define LOG_INTERVAL_NS (30 * RB_SECOND_NS)

@@ -7,6 +7,8 @@
  */
 #include "cluster/gateway/gateway_inside.h"
 
+#include "base/duration.h"
+
 #define PROTO_TRACES 3
 #define FIRST_TICK_NS RB_SECOND_NS
 
@@ -14,7 +16,7 @@
 
 /* INFO about this server, and the texts that it points to. */
 struct own_info {
-    struct rb_route_info info;
+    struct rb_info info;
     struct rb_endpoint endpoint;
     struct rb_gateway_urls urls; /* this server's first */
     struct rb_roster roster;
@@ -40,17 +42,16 @@ static uint64_t describe(const struct rb_gateways *gateways, bool trusted, struc
     }
     own->endpoint = (struct rb_endpoint){ 0 };
     (void)rb_gateway_endpoint(url, &own->endpoint);
-    own->info =
-        (struct rb_route_info){ .host = rb_slice_text(own->endpoint.host),
-                                .port = own->endpoint.port,
-                                .proto = PROTO_TRACES,
-                                .gateway = rb_slice_text(rb_gateways_options(gateways)->name),
-                                .gateway_url = rb_slice_of(urls->text, url.len),
-                                .gateway_urls = urls->items,
-                                .gateway_url_count = urls->count,
-                                .leaf_origin = true,
-                                .gateway_nrp = true,
-                                .gateway_iom = true };
+    own->info = (struct rb_info){ .host = rb_slice_text(own->endpoint.host),
+                                  .port = own->endpoint.port,
+                                  .proto = PROTO_TRACES,
+                                  .gateway = rb_slice_text(rb_gateways_options(gateways)->name),
+                                  .gateway_url = rb_slice_of(urls->text, url.len),
+                                  .gateway_urls.items = urls->items,
+                                  .gateway_urls.count = urls->count,
+                                  .leaf_origin = true,
+                                  .gateway_nrp = true,
+                                  .gateway_iom = true };
     return rb_slice_hash(rb_slice_of(urls->text, len)) +
            rb_gateways_describe_jetstream(gateways, trusted ? &own->roster : NULL, &own->info);
 }
@@ -65,7 +66,7 @@ static void send_info(const struct rb_gateways *gateways, struct rb_link *link, 
 static void send_gossip(struct rb_gateway *gateway)
 {
     struct rb_gateway_urls urls;
-    struct rb_route_info info = { .server_id = gateway->link.conn.core->options.info.server_id };
+    struct rb_info info = { .server_id = gateway->link.conn.core->options.info.server_id };
     while (rb_gateway_table_gossip(gateway->gateways->table, &gateway->gossiped, &urls, &info)) {
         if (!rb_is_text(gateway->link.peer_cluster, info.gateway)) {
             info.nonce = rb_slice_text(gateway->about.ringbus ? urls.mark.text : "");
@@ -123,7 +124,7 @@ static void copy_line(char out[RB_LINK_TEXT_MAX], struct rb_slice text)
 }
 
 /* Checks the first INFO. False: the connection is refused. */
-static bool identify(struct rb_gateway *gateway, const struct rb_route_info *info)
+static bool identify(struct rb_gateway *gateway, const struct rb_info *info)
 {
     struct rb_link *link = &gateway->link;
     char name[RB_LINK_TEXT_MAX];
@@ -158,7 +159,7 @@ static void wake_routes(const struct rb_gateways *gateways)
     }
 }
 
-static void log_in(struct rb_gateway *gateway, const struct rb_route_info *info)
+static void log_in(struct rb_gateway *gateway, const struct rb_info *info)
 {
     struct rb_link *link = &gateway->link;
     const struct rb_gateway_options *options = rb_gateways_options(gateway->gateways);
@@ -191,7 +192,7 @@ void rb_gateway_confirm(struct rb_gateway *gateway)
     rb_link_arm(link, ping_ns < FIRST_TICK_NS ? ping_ns : FIRST_TICK_NS);
 }
 
-static void read_outbound(struct rb_gateway *gateway, const struct rb_route_info *info)
+static void read_outbound(struct rb_gateway *gateway, const struct rb_info *info)
 {
     struct rb_gateways *gateways = gateway->gateways;
     if (gateway->state == RB_GATEWAY_AWAITS_INFO) {
@@ -253,7 +254,7 @@ static void admit(struct rb_link *link)
     }
 }
 
-static void register_inbound(struct rb_gateway *gateway, const struct rb_route_info *info)
+static void register_inbound(struct rb_gateway *gateway, const struct rb_info *info)
 {
     struct rb_gateways *gateways = gateway->gateways;
     struct rb_link *link = &gateway->link;
@@ -284,9 +285,9 @@ void rb_gateways_hook_port(struct rb_link_port *port)
 
 void rb_gateway_read_info(struct rb_gateway *gateway, struct rb_slice json)
 {
-    struct rb_route_info info;
-    struct rb_route_doc *doc;
-    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+    struct rb_info info;
+    struct rb_arena *const doc = rb_info_parse(json, &info);
+    if (doc == NULL) {
         rb_conn_log(&gateway->link.conn, RB_LOG_ERR, "Error unmarshalling INFO from gateway");
         rb_link_refuse(&gateway->link, RB_CLOSE_PROTOCOL, NULL);
         return;
@@ -299,5 +300,5 @@ void rb_gateway_read_info(struct rb_gateway *gateway, struct rb_slice json)
         gateway->gossiped = 0; /* a new login has made it forget what it was told */
         send_gossip(gateway);
     }
-    rb_route_doc_free(doc);
+    rb_arena_destroy(doc);
 }

@@ -10,8 +10,7 @@
  */
 #include "cluster/gateway/gateway_inside.h"
 
-#include <openssl/evp.h>
-
+#include "base/base64.h"
 #include "cluster/link/message.h"
 #include "core/account/leaf_interest.h"
 #include "proto/subject.h"
@@ -44,17 +43,16 @@ static struct rb_gateway_account *entry_of(struct rb_gateway *gateway,
 static void switch_account(struct rb_gateway *gateway, struct rb_slice name)
 {
     struct rb_budget *budget = gateway->link.conn.core->budget;
-    size_t cap = name.len / 3 * 4 + 5;
+    const size_t cap = RB_BASE64_LEN(name.len);
     uint8_t *text = rb_alloc(budget, cap);
     if (text == NULL) {
         rb_conn_want_end(&gateway->link.conn, RB_CLOSE_MEMORY, true);
         return;
     }
-    struct rb_route_info info = {
+    struct rb_info info = {
         .gateway = rb_slice_text(rb_gateways_options(gateway->gateways)->name),
         .gateway_cmd = RB_GATEWAY_INTEREST_BEGINS,
-        .gateway_cmd_payload =
-            rb_slice_of(text, (size_t)EVP_EncodeBlock(text, name.ptr, (int)name.len)),
+        .gateway_cmd_payload = rb_base64_encode(name, text),
     };
     rb_link_write_info(&gateway->link, &info);
     info.gateway_cmd = RB_GATEWAY_INTEREST_ONLY;

@@ -24,7 +24,7 @@ static struct rb_slice own_domain(const struct rb_gateways *gateways)
 }
 
 uint64_t rb_gateways_describe_jetstream(const struct rb_gateways *gateways,
-                                        struct rb_roster *roster, struct rb_route_info *info)
+                                        struct rb_roster *roster, struct rb_info *info)
 {
     bool replicates = gateways->replicator != NULL && gateways->replicator->used;
     size_t len = 0;
@@ -35,8 +35,8 @@ uint64_t rb_gateways_describe_jetstream(const struct rb_gateways *gateways,
         len = rb_members_roster(gateways->members,
                                 replicates ? gateways->core->options.shard_count : 0,
                                 info->gateway_url, roster);
-        info->roster = roster->items;
-        info->roster_count = roster->count;
+        info->roster.items = roster->items;
+        info->roster.count = roster->count;
     }
     return info->jetstream + (len == 0 ? 0 : rb_slice_hash(rb_slice_of(roster->text, len)));
 }
@@ -54,7 +54,7 @@ bool rb_gateways_is_apart(const struct rb_gateways *gateways, const struct rb_ga
     return theirs->jetstream && !shared;
 }
 
-void rb_gateway_note_jetstream(struct rb_gateway *gateway, const struct rb_route_info *info)
+void rb_gateway_note_jetstream(struct rb_gateway *gateway, const struct rb_info *info)
 {
     const struct rb_gateways *gateways = gateway->gateways;
     const struct rb_info *own = &gateways->core->options.info;
@@ -62,15 +62,15 @@ void rb_gateway_note_jetstream(struct rb_gateway *gateway, const struct rb_route
     bool same = own->jetstream && info->jetstream && rb_slice_equal(own->domain, info->domain);
     if (about->ringbus) {
         about->jetstream = info->jetstream;
-        about->clustered = info->roster_count > 0;
+        about->clustered = info->roster.count > 0;
         rb_copy_text(about->domain, info->domain);
     }
     if (gateway->state != RB_GATEWAY_ESTABLISHED) {
         return; /* its servers are listed only after the login */
     }
     if (gateways->members != NULL) {
-        rb_members_set_distant(gateways->members, gateway->ref.number, info->roster,
-                               same ? info->roster_count : 0, gateway->link.dialer->tls_host);
+        rb_members_set_distant(gateways->members, gateway->ref.number, info->roster.items,
+                               same ? info->roster.count : 0, gateway->link.dialer->tls_host);
     }
     if (same && !about->settled && (!about->clustered || gateways->members == NULL)) {
         rb_conn_log(

@@ -7,6 +7,8 @@
  */
 #include "cluster/gateway/gateway_inside.h"
 
+#include "base/duration.h"
+
 #define RECENT_NS (2 * RB_SECOND_NS)
 #define TICK_SHIFT 24 /* the table's times count 17 ms */
 #define CLUSTER_AT 5  /* behind "_GR_." */

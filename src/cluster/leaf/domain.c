@@ -10,7 +10,8 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
-#include "proto/json_read.h"
+#include "base/duration.h"
+#include "json/tree.h"
 
 #define NO_DOMAIN RB_S("ringbus without a domain") /* a domain has no blanks */
 
@@ -20,7 +21,7 @@ struct rb_slice rb_leaf_shown_domain(const struct rb_core *core)
     return own->jetstream && own->domain.len == 0 ? NO_DOMAIN : own->domain;
 }
 
-struct rb_slice rb_leaf_domain_of(const struct rb_leaf_info *info)
+struct rb_slice rb_leaf_domain_of(const struct rb_info *info)
 {
     return rb_slice_equal(info->domain, NO_DOMAIN) ? RB_S("") : info->domain;
 }
@@ -82,7 +83,7 @@ bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account
     if (!system || !equal) {
         return true;
     }
-    bool harms = connect == NULL ? leaf->info->jetstream && leaf->info->is_system
+    bool harms = connect == NULL ? leaf->info->jetstream && leaf->info->acc_is_sys
                  : connect->ringbus
                      ? connect->ringbus_system
                      : own->domain.len > 0 ||

@@ -10,6 +10,7 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "base/duration.h"
 #include "core/client/identity.h"
 #include "core/conn/codec.h"
 #include "proto/node_hash.h"
@@ -27,7 +28,7 @@ static void set_state(struct rb_leaf *leaf, enum rb_leaf_state state)
 
 static void drop_doc(struct rb_leaf *leaf)
 {
-    rb_leaf_doc_free(leaf->doc);
+    rb_arena_destroy(leaf->doc);
     leaf->doc = NULL;
     leaf->info = NULL;
     leaf->connect = NULL;
@@ -47,7 +48,7 @@ static uint32_t list_urls(const struct rb_leafs *leafs, struct rb_slice own,
 }
 
 /* Fills in the rest of `info`. `extra_bytes`: of its permissions. */
-static void send_info(struct rb_leaf *leaf, struct rb_leaf_info info, size_t extra_bytes)
+static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_bytes)
 {
     struct rb_conn *conn = &leaf->link.conn;
     struct rb_core *core = conn->core;
@@ -70,37 +71,34 @@ static void send_info(struct rb_leaf *leaf, struct rb_leaf_info info, size_t ext
     info.tls_required = core->settings->leaf_tls.accept != NULL;
     info.tls_verify = options->tls_verify;
     info.jetstream = own->jetstream;
-    info.api_level = own->api_lvl;
-    info.client_id = (int64_t)conn->cid;
+    info.api_lvl = own->api_lvl;
+    info.auth_required = true;
+    info.client_id = conn->cid;
     info.nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->nonce : "");
     info.cluster = rb_leafs_cluster(leaf->leafs, cluster);
     info.domain = rb_leaf_shown_domain(core);
     info.compression = rb_link_compression_offered(&leaf->link);
     info.info_on_connect = true;
-    info.leafnode_urls = urls;
-    info.leafnode_url_count = list_urls(leaf->leafs, info.ip, urls);
-    info.ws_connect_urls = core->options.ws_info.connect_urls;
-    info.ws_connect_url_count = core->options.ws_info.connect_url_count;
+    info.leafnode_urls.items = urls;
+    info.leafnode_urls.count = list_urls(leaf->leafs, info.ip, urls);
+    info.ws_connect_urls.items = core->options.ws_info.connect_urls.items;
+    info.ws_connect_urls.count = core->options.ws_info.connect_urls.count;
     struct rb_buf *buf =
         rb_buf_acquire(&core->bufs, (uint32_t)(RB_LINK_INFO_BYTES_MAX + extra_bytes));
-    struct rb_writer out =
-        rb_writer_over(buf == NULL ? NULL : buf->data, buf == NULL ? 0 : buf->cap);
-    if (buf != NULL) {
-        rb_leaf_info_format(&out, &info);
-    }
-    rb_link_write_line(&leaf->link, buf, out.ok ? rb_writer_len(&out) : 0);
+    rb_link_write_line(&leaf->link, buf,
+                       buf == NULL ? 0 : rb_info_format(buf->data, buf->cap, &info));
 }
 
 void rb_leaf_send_info(struct rb_link *link)
 {
-    send_info(rb_leaf_of(&link->conn), (struct rb_leaf_info){ 0 }, 0);
+    send_info(rb_leaf_of(&link->conn), (struct rb_info){ 0 }, 0);
 }
 
 static void answer_connect(struct rb_leaf *leaf, const struct rb_account *account)
 {
-    struct rb_leaf_info info = { .connect_info = true,
-                                 .remote_account = account->name,
-                                 .is_system = rb_account_is_system(account) };
+    struct rb_info info = { .connect_info = true,
+                            .remote_account = account->name,
+                            .acc_is_sys = rb_account_is_system(account) };
     struct rb_arena *arena = NULL;
     size_t bytes = 0;
     if (leaf->link.conn.perms != NULL) {
@@ -301,8 +299,8 @@ static void send_connect(struct rb_leaf *leaf)
         .domain = own->domain,
         .compression = rb_link_compression_used(&leaf->link),
         .remote_account = account->name,
-        .deny_pub = remote->deny_imports,
-        .deny_pub_count = remote->deny_import_count,
+        .deny_pub.items = remote->deny_imports,
+        .deny_pub.count = remote->deny_import_count,
         .proto = RB_LEAF_PROTO,
         .is_hub = remote->hub,
         .isolate = remote->request_isolation,
@@ -318,12 +316,12 @@ static void send_connect(struct rb_leaf *leaf)
 static void join_dialled(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    const struct rb_leaf_info *info = leaf->info;
+    const struct rb_info *info = leaf->info;
     const struct rb_leaf_remote *remote = rb_remote_options(leaf);
-    const struct rb_route_subjects in = { .deny = remote->deny_imports,
-                                          .deny_count = remote->deny_import_count };
-    const struct rb_route_subjects out = { .deny = remote->deny_exports,
-                                           .deny_count = remote->deny_export_count };
+    const struct rb_route_subjects in = { .deny = { remote->deny_imports,
+                                                    remote->deny_import_count } };
+    const struct rb_route_subjects out = { .deny = { remote->deny_exports,
+                                                     remote->deny_export_count } };
     struct rb_account *account = rb_account_find(conn->core, rb_slice_text(remote->account));
     leaf->end.spoke = !remote->hub;
     leaf->end.isolated = remote->isolate || rb_leafs_options(leaf->leafs)->isolate;
@@ -353,8 +351,8 @@ static void negotiate(struct rb_leaf *leaf, struct rb_slice *input)
 static void take_first_info(struct rb_leaf *leaf, struct rb_slice *input)
 {
     struct rb_link *link = &leaf->link;
-    const struct rb_leaf_info *info = leaf->info;
-    if (info->client_id == 0 || (info->leafnode_url_count == 0 && !info->info_on_connect)) {
+    const struct rb_info *info = leaf->info;
+    if (info->client_id == 0 || (info->leafnode_urls.count == 0 && !info->info_on_connect)) {
         (void)snprintf(link->why, sizeof(link->why), "attempted to connect to wrong port");
         rb_conn_want_end(&link->conn, RB_CLOSE_WRONG_PORT, true);
         return;
@@ -377,7 +375,7 @@ static void take_first_info(struct rb_leaf *leaf, struct rb_slice *input)
 
 static void read_dialled_info(struct rb_leaf *leaf, struct rb_slice *input)
 {
-    const struct rb_leaf_info *info = leaf->info;
+    const struct rb_info *info = leaf->info;
     if (leaf->state == RB_LEAF_AWAITS_INFO) {
         take_first_info(leaf, input);
     } else if (leaf->state == RB_LEAF_AWAITS_S2) {
@@ -390,12 +388,20 @@ static void read_dialled_info(struct rb_leaf *leaf, struct rb_slice *input)
     }
 }
 
+/* Copies a document to the arena of its texts. NULL: there is none, or no memory. */
+static const void *keep_with_doc(const struct rb_leaf *leaf, const void *read, size_t bytes)
+{
+    return leaf->doc == NULL ? NULL : rb_arena_copy(leaf->doc, rb_slice_of(read, bytes));
+}
+
 void rb_leaf_read_info(struct rb_leaf *leaf, struct rb_slice json, struct rb_slice *input)
 {
     struct rb_link *link = &leaf->link;
     drop_doc(leaf);
-    leaf->doc = rb_leaf_info_parse(json, &leaf->info);
-    if (leaf->doc == NULL) {
+    struct rb_info info;
+    leaf->doc = rb_info_parse(json, &info);
+    leaf->info = keep_with_doc(leaf, &info, sizeof(info));
+    if (leaf->info == NULL) {
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "invalid INFO from a leaf node");
     } else if (link->port->kind == NULL) {
         read_dialled_info(leaf, input);
@@ -458,9 +464,10 @@ void rb_leaf_read_connect(struct rb_leaf *leaf, struct rb_slice json)
 {
     struct rb_link *link = &leaf->link;
     drop_doc(leaf);
-    leaf->doc =
-        leaf->state == RB_LEAF_AWAITS_CONNECT ? rb_leaf_connect_parse(json, &leaf->connect) : NULL;
-    if (leaf->doc == NULL) {
+    struct rb_leaf_connect read;
+    leaf->doc = leaf->state == RB_LEAF_AWAITS_CONNECT ? rb_leaf_connect_parse(json, &read) : NULL;
+    leaf->connect = keep_with_doc(leaf, &read, sizeof(read));
+    if (leaf->connect == NULL) {
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "invalid or unexpected CONNECT from a leaf node");
         return;
     }
@@ -486,8 +493,7 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
     struct rb_conn *conn = &leaf->link.conn;
     const struct rb_leaf_connect *connect = leaf->connect;
     const struct rb_leaf_options *options = rb_leafs_options(leaf->leafs);
-    const struct rb_route_subjects out = { .deny = connect->deny_pub,
-                                           .deny_count = connect->deny_pub_count };
+    const struct rb_route_subjects out = { .deny = connect->deny_pub };
     if (!identify(leaf, connect->server_id, connect->login.name, connect->cluster)) {
         return;
     }

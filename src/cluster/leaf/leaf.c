@@ -7,6 +7,7 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "base/duration.h"
 #include "core/account/perms.h"
 #include "core/client/identity.h"
 #include "proto/encode.h"
@@ -209,7 +210,7 @@ static void free_leaf(struct rb_link *link)
     rb_conn_unbind(conn);
     rb_policy_release(leaf->policy);
     rb_perms_release(leaf->denied);
-    rb_leaf_doc_free(leaf->doc);
+    rb_arena_destroy(leaf->doc);
     rb_slice_free(budget, &leaf->domain);
     rb_slice_free(budget, &leaf->remote_account);
     rb_slice_free(budget, &leaf->end.shadow_origin);

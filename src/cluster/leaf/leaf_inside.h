@@ -6,7 +6,7 @@
 #include "cluster/link/dialer.h"
 #include "cluster/link/message.h"
 #include "core/account/leaf_interest.h"
-#include "proto/leaf.h"
+#include "proto/connect.h"
 
 #define RB_LEAF_HEADERS_ROOM (64u << 10) /* beyond max_payload: servers add headers on the way */
 
@@ -47,8 +47,8 @@ struct rb_leaf {
     bool probes;   /* domain.c awaits an answer */
     uint8_t keeps; /* RB_LEAF_KEEPS_* */
     /* The other side's INFO or CONNECT, until the connection is up. */
-    struct rb_leaf_doc *doc;
-    const struct rb_leaf_info *info;
+    struct rb_arena *doc;
+    const struct rb_info *info;
     const struct rb_leaf_connect *connect;
     struct rb_slice domain, remote_account; /* of the other side; allocated */
     const struct rb_policy *policy;         /* by which it has logged in; holds a count */
@@ -134,7 +134,7 @@ void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect);
 /* permissions.c */
 
 /** Sets conn.perms of a dialled connection from the hub's INFO. False: no memory. */
-bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_leaf_info *info);
+bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_info *info);
 /**
  * Sets `denied`: subjects that may not come in, and not go out. `dialler` and `acceptor` are the
  * accounts that their {{account-hash()}} functions mean. False: no memory.
@@ -144,7 +144,7 @@ bool rb_leaf_deny(struct rb_leaf *leaf, const struct rb_route_subjects *in,
                   struct rb_slice acceptor);
 /** Fills in the user's permissions for INFO; the lists lie in `arena`. Returns their bytes at most. */
 size_t rb_leaf_describe_permissions(const struct rb_leaf *leaf, struct rb_arena *arena,
-                                    struct rb_leaf_info *info);
+                                    struct rb_info *info);
 
 enum rb_leaf_permit {
     RB_LEAF_PERMITTED,
@@ -167,7 +167,7 @@ bool rb_leaf_names_queues(const struct rb_leaf *leaf);
 /** Returns the domain for the INFO of an accepted connection. */
 struct rb_slice rb_leaf_shown_domain(const struct rb_core *core);
 /** Returns the real domain of a server from its INFO. */
-struct rb_slice rb_leaf_domain_of(const struct rb_leaf_info *info);
+struct rb_slice rb_leaf_domain_of(const struct rb_info *info);
 /** Sets `keeps`. False: the domains would do harm, and the connection is refused. */
 bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account);
 /** Asks a nats-server whether it has JetStream, if `probes` is set. */
@@ -216,5 +216,5 @@ const struct rb_leaf_remote *rb_remote_options(const struct rb_leaf *leaf);
 /** Returns the configured URL whose scheme, or whose login, a dialled connection uses. */
 const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool for_login);
 /** Replaces the URLs that the other side has told of. */
-void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_leaf_info *info);
+void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info);
 void rb_remote_connected(const struct rb_leaf *leaf);

@@ -1,6 +1,7 @@
 /* leafs.c - a shard's leaf node connections as a whole: start, changes, stop. */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "base/duration.h"
 #include "cluster/leaf/report.h"
 #include "cluster/members/members.h"
 

@@ -188,11 +188,11 @@ void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect)
     connect->login.user = rb_slice_text(url->user);
     connect->login.pass = rb_slice_text(url->pass);
     connect->login.auth_token = url->pass == NULL ? connect->login.user : RB_S("");
-    for (uint32_t i = 0; i < connect->deny_pub_count; i++) {
-        bytes += connect->deny_pub[i].len + 3;
+    for (uint32_t i = 0; i < connect->deny_pub.count; i++) {
+        bytes += connect->deny_pub.items[i].len + 3;
     }
     if (bytes > DENY_BYTES_MAX) {
-        connect->deny_pub_count =
+        connect->deny_pub.count =
             0; /* the other side would refuse the line; this side denies as well */
     }
     if ((remote->credentials != NULL || remote->nkey_seed != NULL) &&
@@ -200,12 +200,8 @@ void rb_leaf_log_in(struct rb_leaf *leaf, struct rb_leaf_connect *connect)
         rb_conn_want_end(conn, RB_CLOSE_AUTH, true);
     } else {
         struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, 4 * RB_LINK_INFO_BYTES_MAX);
-        struct rb_writer out =
-            rb_writer_over(buf == NULL ? NULL : buf->data, buf == NULL ? 0 : buf->cap);
-        if (buf != NULL) {
-            rb_leaf_connect_format(&out, connect);
-        }
-        rb_link_write_line(&leaf->link, buf, out.ok ? rb_writer_len(&out) : 0);
+        rb_link_write_line(&leaf->link, buf,
+                           buf == NULL ? 0 : rb_leaf_connect_format(buf->data, buf->cap, connect));
     }
     explicit_bzero(proof.file, remote->credentials == NULL ? 0 : sizeof(proof.file));
 }

@@ -1,13 +1,14 @@
 /* messages.c - messages on a leaf node connection in both directions, and the other side's interest. */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "base/duration.h"
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/account/replies.h"
 #include "core/client/identity.h"
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/trace.h"
-#include "proto/json_read.h"
+#include "json/tree.h"
 #include "proto/subject.h"
 
 #define MAPPED_MAX 4096

@@ -67,24 +67,24 @@ static bool compile(struct rb_budget *budget, struct maker *maker,
                     const struct rb_route_subjects *in, const struct rb_route_subjects *out,
                     struct rb_perms **ret_perms)
 {
-    if (in->allow_count + in->deny_count + out->allow_count + out->deny_count == 0) {
+    if (in->allow.count + in->deny.count + out->allow.count + out->deny.count == 0) {
         return true;
     }
     if (rb_arena_create(ARENA_BYTES, &maker->arena) != RB_OK) {
         return false;
     }
     maker->ok = true;
-    struct rb_permissions lists = { .publish_allow =
-                                        make_list(maker, in->allow, in->allow_count, true, false) };
-    lists.publish_deny = make_list(maker, in->deny, in->deny_count, true, true);
-    lists.subscribe_allow = make_list(maker, out->allow, out->allow_count, false, false);
-    lists.subscribe_deny = make_list(maker, out->deny, out->deny_count, false, true);
+    struct rb_permissions lists = { .publish_allow = make_list(maker, in->allow.items,
+                                                               in->allow.count, true, false) };
+    lists.publish_deny = make_list(maker, in->deny.items, in->deny.count, true, true);
+    lists.subscribe_allow = make_list(maker, out->allow.items, out->allow.count, false, false);
+    lists.subscribe_deny = make_list(maker, out->deny.items, out->deny.count, false, true);
     bool made = maker->ok && rb_perms_create(budget, &lists, ret_perms) == RB_OK;
     rb_arena_destroy(maker->arena);
     return made;
 }
 
-bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_leaf_info *info)
+bool rb_leaf_take_permissions(struct rb_leaf *leaf, const struct rb_info *info)
 {
     struct rb_conn *conn = &leaf->link.conn;
     return compile(conn->core->budget, &(struct maker){ 0 }, &info->import, &info->export,
@@ -96,7 +96,7 @@ bool rb_leaf_deny(struct rb_leaf *leaf, const struct rb_route_subjects *in,
                   struct rb_slice acceptor)
 {
     char own[RB_NODE_HASH_LEN + 1], remote[RB_NODE_HASH_LEN + 1];
-    if (in->deny_count + out->deny_count == 0) {
+    if (in->deny.count + out->deny.count == 0) {
         return true;
     }
     rb_node_hash(dialler, own);
@@ -109,8 +109,8 @@ bool rb_leaf_deny(struct rb_leaf *leaf, const struct rb_route_subjects *in,
 /* Telling them */
 
 /* Adds the list's bytes to *bytes, or makes them SIZE_MAX. */
-static const struct rb_slice *describe(struct rb_arena *arena, const struct rb_perm_list *list,
-                                       size_t *bytes)
+static struct rb_doc_strings describe(struct rb_arena *arena, const struct rb_perm_list *list,
+                                      size_t *bytes)
 {
     struct rb_slice *texts = rb_arena_take(arena, (list->count + 1) * sizeof(*texts));
     for (uint32_t i = 0; i < list->count && *bytes != SIZE_MAX; i++) {
@@ -126,18 +126,15 @@ static const struct rb_slice *describe(struct rb_arena *arena, const struct rb_p
             *bytes += 6 * len + 3;
         }
     }
-    return texts;
+    return (struct rb_doc_strings){ texts, list->count };
 }
 
 size_t rb_leaf_describe_permissions(const struct rb_leaf *leaf, struct rb_arena *arena,
-                                    struct rb_leaf_info *info)
+                                    struct rb_info *info)
 {
     const struct rb_permissions *user = rb_perms_source(leaf->link.conn.perms);
     size_t bytes = 0;
-    info->import = (struct rb_route_subjects){ .allow_count = user->subscribe_allow.count,
-                                               .deny_count = user->subscribe_deny.count };
-    info->export = (struct rb_route_subjects){ .allow_count = user->publish_allow.count,
-                                               .deny_count = user->publish_deny.count };
+
     info->import.allow = describe(arena, &user->subscribe_allow, &bytes);
     info->import.deny = describe(arena, &user->subscribe_deny, &bytes);
     info->export.allow = describe(arena, &user->publish_allow, &bytes);

@@ -8,6 +8,8 @@
  */
 #include "cluster/leaf/leaf_inside.h"
 
+#include "base/duration.h"
+
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
 #define ADDRS_MAX 16      /* of one name that are tried in a round */
 #define DISCOVERED_MAX 64 /* URLs */
@@ -288,13 +290,14 @@ static void drop_discovered(struct remote *remote)
     remote->discovered_count = 0;
 }
 
-void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_leaf_info *info)
+void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info)
 {
     struct remote *remote = remote_of(leaf->link.port);
     const struct rb_leaf_remote *options = options_of(remote);
     bool websocket = options->urls[0].ws_path != NULL;
-    const struct rb_slice *urls = websocket ? info->ws_connect_urls : info->leafnode_urls;
-    uint32_t count = websocket ? info->ws_connect_url_count : info->leafnode_url_count;
+    const struct rb_slice *urls =
+        websocket ? info->ws_connect_urls.items : info->leafnode_urls.items;
+    uint32_t count = websocket ? info->ws_connect_urls.count : info->leafnode_urls.count;
     if (count == 0 || options->ignore_discovered_servers) {
         return;
     }

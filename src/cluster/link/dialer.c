@@ -1,6 +1,7 @@
 /* dialer.c - see dialer.h. */
 #include "cluster/link/dialer.h"
 
+#include "base/duration.h"
 #include "cluster/link/lookup.h"
 
 #define CONNECT_NS (2 * RB_SECOND_NS) /* for the TCP connection */

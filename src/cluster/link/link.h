@@ -20,7 +20,6 @@
 #include "proto/route.h"
 #include "ringbus/check.h"
 
-#define RB_SECOND_NS UINT64_C(1000000000)
 #define RB_LINK_INFO_BYTES_MAX 32768 /* without the permissions */
 
 struct rb_dialer;
@@ -186,9 +185,9 @@ extern const struct rb_link_kind rb_link_anonymous;
 /** Sends the first `len` bytes of `buf`, which may be NULL, and releases it. `len` 0: there was no room. */
 void rb_link_write_line(struct rb_link *link, struct rb_buf *buf, size_t len);
 /** Sends `info`, after filling in who this server is and what it demands of the peer. */
-void rb_link_send_info(struct rb_link *link, struct rb_route_info *info);
+void rb_link_send_info(struct rb_link *link, struct rb_info *info);
 /** Sends `info` as it is. */
-void rb_link_write_info(struct rb_link *link, const struct rb_route_info *info);
+void rb_link_write_info(struct rb_link *link, const struct rb_info *info);
 /**
  * Sends `connect`, after filling in who this server is and, if `log_in`, the credentials for the
  * dialled endpoint. No dialer keeps a password, since a reload may change it.

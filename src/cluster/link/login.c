@@ -22,15 +22,14 @@ void rb_link_write_line(struct rb_link *link, struct rb_buf *buf, size_t len)
     }
 }
 
-void rb_link_write_info(struct rb_link *link, const struct rb_route_info *info)
+void rb_link_write_info(struct rb_link *link, const struct rb_info *info)
 {
     uint32_t cap = RB_LINK_INFO_BYTES_MAX + (uint32_t)rb_link_options(link).permissions_bytes;
     struct rb_buf *buf = rb_buf_acquire(&link->conn.core->bufs, cap);
-    rb_link_write_line(link, buf,
-                       buf == NULL ? 0 : rb_route_info_format(buf->data, buf->cap, info));
+    rb_link_write_line(link, buf, buf == NULL ? 0 : rb_info_format(buf->data, buf->cap, info));
 }
 
-void rb_link_send_info(struct rb_link *link, struct rb_route_info *info)
+void rb_link_send_info(struct rb_link *link, struct rb_info *info)
 {
     const struct rb_core_options *own = &link->conn.core->options;
     struct rb_link_options options = rb_link_options(link);
@@ -231,11 +230,11 @@ static struct rb_slice read_login(struct rb_link *link, struct rb_slice input)
 {
     struct rb_route_op op;
     struct rb_route_connect connect;
-    struct rb_route_doc *doc;
     if (!rb_link_read(link, &input, &op)) {
         return input;
     }
-    if (rb_route_connect_parse(op.text, &connect, &doc) != RB_OK) {
+    struct rb_arena *const doc = rb_route_connect_parse(op.text, &connect);
+    if (doc == NULL) {
         rb_link_refuse_connect(link);
         return input;
     }
@@ -249,7 +248,7 @@ static struct rb_slice read_login(struct rb_link *link, struct rb_slice input)
             rb_link_finish_login(link, verdict == RB_VERDICT_ACCEPT);
         }
     }
-    rb_route_doc_free(doc);
+    rb_arena_destroy(doc);
     return link->state == RB_LINK_OPEN ? link->kind->input(link, input) : input;
 }
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "cluster/link/options.h"
+#include "proto/info.h"
 
 struct remote {
     struct rb_gateway_about about;
@@ -151,10 +152,10 @@ static void add_url(struct remote *remote, struct rb_slice url)
     remote->url_count++;
 }
 
-static void add_urls(struct remote *remote, const struct rb_route_info *info)
+static void add_urls(struct remote *remote, const struct rb_info *info)
 {
-    for (uint32_t i = 0; i < info->gateway_url_count && i < RB_GATEWAY_URLS_MAX; i++) {
-        add_url(remote, info->gateway_urls[i]);
+    for (uint32_t i = 0; i < info->gateway_urls.count && i < RB_GATEWAY_URLS_MAX; i++) {
+        add_url(remote, info->gateway_urls.items[i]);
     }
 }
 
@@ -290,7 +291,7 @@ uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table)
     return count - (count > 0);
 }
 
-static struct remote *learn(struct rb_gateway_table *table, const struct rb_route_info *info)
+static struct remote *learn(struct rb_gateway_table *table, const struct rb_info *info)
 {
     struct remote *remote = find(table, info->gateway, !table->options.reject_unknown);
     if (remote != NULL && remote->about.outbound.cid == 0) { /* else its server knows better */
@@ -299,7 +300,7 @@ static struct remote *learn(struct rb_gateway_table *table, const struct rb_rout
     return remote;
 }
 
-void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_route_info *info)
+void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_info *info)
 {
     pthread_mutex_lock(&table->lock);
     const bool ignored = table->demands_mark && rb_login_mark_differs(&table->mark, info->nonce);
@@ -308,7 +309,7 @@ void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_rout
 }
 
 bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
-                             struct rb_gateway_urls *urls, struct rb_route_info *info)
+                             struct rb_gateway_urls *urls, struct rb_info *info)
 {
     const struct remote *next = NULL;
     pthread_mutex_lock(&table->lock);
@@ -324,8 +325,8 @@ bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
         copy_urls(next, urls);
         urls->mark = table->mark;
         info->gateway = rb_slice_text(urls->name);
-        info->gateway_urls = urls->items;
-        info->gateway_url_count = urls->count;
+        info->gateway_urls.items = urls->items;
+        info->gateway_urls.count = urls->count;
         info->gateway_cmd = RB_GATEWAY_GOSSIP;
     }
     pthread_mutex_unlock(&table->lock);
@@ -334,7 +335,7 @@ bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
 
 /* Connections */
 
-bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_route_info *info,
+bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_info *info,
                              struct rb_gateway_ref *ret_ref)
 {
     pthread_mutex_lock(&table->lock);
@@ -379,10 +380,10 @@ void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gat
 }
 
 void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref,
-                               const struct rb_route_info *info)
+                               const struct rb_info *info)
 {
     struct remote *remote = lock(table, ref);
-    bool sets = remote != NULL && info->gateway_url_count > 0;
+    bool sets = remote != NULL && info->gateway_urls.count > 0;
     if (sets) {
         keep_urls(remote, remote->configured_count);
         add_urls(remote, info);

@@ -9,6 +9,7 @@
 
 #include "cluster/link/endpoint.h"
 #include "cluster/link/login.h"
+#include "proto/info.h"
 #include "proto/route.h"
 #include "ringbus/bounds.h"
 
@@ -107,13 +108,13 @@ void rb_gateway_table_set_login(struct rb_gateway_table *table, struct rb_login_
 /** Number of logins that were set after the first. Takes no lock. */
 uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table);
 /** Takes gossip: an INFO that names a cluster and its addresses. */
-void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_route_info *info);
+void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_info *info);
 /**
  * Fills in the gossip about the next connected cluster that has changed since *after, and advances
  * *after. `info` points into `urls`. False: there is none.
  */
 bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
-                             struct rb_gateway_urls *urls, struct rb_route_info *info);
+                             struct rb_gateway_urls *urls, struct rb_info *info);
 
 /* Connections */
 
@@ -121,14 +122,14 @@ bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
  * Counts an inbound connection, and learns of its cluster from its INFO. False: the cluster is
  * rejected, or no number is free.
  */
-bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_route_info *info,
+bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_info *info,
                              struct rb_gateway_ref *ret_ref);
 void rb_gateway_table_depart(struct rb_gateway_table *table, struct rb_gateway_ref ref);
 void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gateway_ref ref,
                                    const struct rb_gateway_outbound *outbound);
 /** Replaces the discovered addresses by those that a server of the cluster has sent. */
 void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref,
-                               const struct rb_route_info *info);
+                               const struct rb_info *info);
 /** Sets `shared` for the clusters of which `has` says so. It is called with the lock. */
 void rb_gateway_table_set_shared(struct rb_gateway_table *table,
                                  bool (*has)(const void *ctx, const char *name), const void *ctx);

@@ -1,6 +1,8 @@
 /* link.c - a replication link: its frames in both directions, its PINGs, and its rules. */
 #include "cluster/replication/replicator_inside.h"
 
+#include "base/duration.h"
+
 /** The channel of votes never has much to send: a broken link is noticed soon. */
 #define VOTES_PING_NS (2 * RB_SECOND_NS)
 #define ANSWERS_MAX 65536 /* bytes of PONGs that a peer does not read */

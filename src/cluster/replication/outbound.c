@@ -12,6 +12,8 @@
  */
 #include "cluster/replication/replicator_inside.h"
 
+#include "base/duration.h"
+
 #define PAUSE_NS (RB_SECOND_NS / 10)
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
 #define LASTED_NS (10 * RB_SECOND_NS)
@@ -60,9 +62,9 @@ static void read_info(struct rb_link *link, struct rb_slice json)
 {
     const struct rb_sender *sender = sender_of(link->dialer);
     struct rb_replicator *home = sender->home;
-    struct rb_route_info info;
-    struct rb_route_doc *doc;
-    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+    struct rb_info info;
+    struct rb_arena *const doc = rb_info_parse(json, &info);
+    if (doc == NULL) {
         fail_login(link, "invalid INFO");
         return;
     }
@@ -88,7 +90,7 @@ static void read_info(struct rb_link *link, struct rb_slice json)
         rb_replication_link_set_state(rb_replication_link_of(link), RB_REPLICATION_AWAITS_OK);
         rb_link_send_connect(link, &connect, true);
     }
-    rb_route_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)

@@ -1,6 +1,7 @@
 /* replicator.c - see replicator.h. */
 #include "cluster/replication/replicator_inside.h"
 
+#include "base/duration.h"
 #include "proto/node_hash.h"
 
 #define NOT_SEEN UINT64_MAX

@@ -9,6 +9,8 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "base/duration.h"
+
 #define PROBE_SECONDS 5
 
 void rb_conflict_begin(const struct rb_route *route, struct rb_slice address)

@@ -15,6 +15,8 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "base/duration.h"
+
 #define PAUSE_NS RB_SECOND_NS
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
 #define BACKOFF_MAX_NS (30 * RB_SECOND_NS)
@@ -276,7 +278,7 @@ static struct rb_route_dialer *dial_url(struct rb_routes *routes, struct rb_slic
     return is_new ? rb_dial_add(routes, RB_DIAL_DISCOVERED, &to) : NULL;
 }
 
-void rb_dial_gossiped(struct rb_routes *routes, const struct rb_route_info *info)
+void rb_dial_gossiped(struct rb_routes *routes, const struct rb_info *info)
 {
     char host[RB_MEMBER_TEXT_MAX];
     rb_copy_text(host, info->host);

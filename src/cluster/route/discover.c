@@ -9,6 +9,7 @@
  */
 #include <strings.h>
 
+#include "base/duration.h"
 #include "cluster/route/route_inside.h"
 
 #define SELDOM_NS (30 * RB_SECOND_NS)

@@ -10,6 +10,8 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "base/duration.h"
+
 #define YIELD_NS (2 * RB_SECOND_NS)
 #define FIRST_TICK_NS RB_SECOND_NS /* are all routes there? */
 #define PROTO_TRACES 3
@@ -84,7 +86,7 @@ static uint32_t pool_size_with(const struct rb_route *route, int64_t theirs)
 }
 
 /* Returns the slot for a route; -1: the lowest free one. */
-static int32_t slot_for(const struct rb_route *route, const struct rb_route_info *info)
+static int32_t slot_for(const struct rb_route *route, const struct rb_info *info)
 {
     const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
     if (dialer != NULL) {
@@ -98,7 +100,7 @@ static int32_t slot_for(const struct rb_route *route, const struct rb_route_info
  * says, or where it came from. That is an address, which its certificate may lack: so the
  * certificate must have the name that the peer has shown on this route. */
 static struct rb_member_replication replication_of(const struct rb_route *route,
-                                                   const struct rb_route_info *info)
+                                                   const struct rb_info *info)
 {
     const struct rb_link *link = &route->link;
     bool accepts = info->lanes >= route->routes->frame_version && info->homes <= RB_SHARDS_MAX;
@@ -163,7 +165,7 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
 }
 
 /* Puts a route to use that the members have registered. */
-static void start(struct rb_route *route, const struct rb_route_info *info)
+static void start(struct rb_route *route, const struct rb_info *info)
 {
     struct rb_link *link = &route->link;
     uint32_t peer = route->id.ref.peer;
@@ -196,7 +198,7 @@ static void start(struct rb_route *route, const struct rb_route_info *info)
 }
 
 /* Registers the route, after both sides have identified themselves. */
-static void join(struct rb_route *route, const struct rb_route_info *info, uint32_t pool_size)
+static void join(struct rb_route *route, const struct rb_info *info, uint32_t pool_size)
 {
     struct rb_conn *conn = &route->link.conn;
     const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
@@ -268,7 +270,7 @@ static bool dedicate(struct rb_route *route, struct rb_slice name)
 }
 
 /* Registers the route, if the slot that INFO names fits it. */
-static void check_slot(struct rb_route *route, const struct rb_route_info *info)
+static void check_slot(struct rb_route *route, const struct rb_info *info)
 {
     struct rb_link *link = &route->link;
     uint32_t pool_size = pool_size_with(route, info->pool_size);
@@ -290,8 +292,7 @@ static void check_slot(struct rb_route *route, const struct rb_route_info *info)
     }
 }
 
-void rb_route_identify(struct rb_route *route, const struct rb_route_info *info,
-                       struct rb_slice *input)
+void rb_route_identify(struct rb_route *route, const struct rb_info *info, struct rb_slice *input)
 {
     struct rb_link *link = &route->link;
     struct rb_route_dialer *dialer = rb_route_dialer_of(link->dialer);

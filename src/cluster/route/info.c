@@ -2,7 +2,7 @@
 #include "cluster/route/route_inside.h"
 
 #include "cluster/members/gateway_table.h"
-#include "proto/json.h"
+#include "json/write.h"
 
 #define PROTO_LEVEL 3 /* accounts, and traces of messages */
 #define TAIL_BYTES 2048
@@ -12,12 +12,12 @@
 
 static struct rb_route_subjects subjects_of(const struct rb_cluster_subjects *from)
 {
-    return (struct rb_route_subjects){ from->allow, from->deny, from->allow_count,
-                                       from->deny_count };
+    return (struct rb_route_subjects){ { from->allow, from->allow_count },
+                                       { from->deny, from->deny_count } };
 }
 
 /* Fills in what is particular to one route. */
-static void describe_route(const struct rb_route *route, struct rb_route_info *info)
+static void describe_route(const struct rb_route *route, struct rb_info *info)
 {
     const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
     if (route->account != NULL) {
@@ -39,7 +39,7 @@ void rb_route_send_info(struct rb_link *link)
     struct rb_slice urls[2][RB_OWN_URLS_MAX];
     char text[2][RB_OWN_URLS_BYTES], url[RB_ENDPOINT_TEXT_MAX];
     rb_members_name(routes->members, &name);
-    struct rb_route_info info = {
+    struct rb_info info = {
         .host = settings->route_host,
         .port = settings->route_port != 0 ? settings->route_port : rb_members_port(routes->members),
         .cluster = rb_slice_text(name.text),
@@ -52,8 +52,7 @@ void rb_route_send_info(struct rb_link *link)
         .leaf_no_cluster = true,
         .lanes = routes->replicates ? routes->frame_version : 0,
         .homes = routes->replicates ? routes->core->options.shard_count : 0,
-        .has_import = options->has_import,
-        .has_export = options->has_export,
+
         .import = subjects_of(&options->import),
         .export = subjects_of(&options->export),
         .ldm = routes->core->lame_duck,
@@ -65,16 +64,16 @@ void rb_route_send_info(struct rb_link *link)
         info.ip = rb_endpoint_url(info.host, info.port, url);
     }
     if (!options->no_advertise && !info.ldm) {
-        info.connect_urls = urls[0];
-        info.connect_url_count = rb_routes_own_urls(routes, false, text[0], urls[0]);
-        info.ws_connect_urls = urls[1];
-        info.ws_connect_url_count = rb_routes_own_urls(routes, true, text[1], urls[1]);
+        info.connect_urls.items = urls[0];
+        info.connect_urls.count = rb_routes_own_urls(routes, false, text[0], urls[0]);
+        info.ws_connect_urls.items = urls[1];
+        info.ws_connect_urls.count = rb_routes_own_urls(routes, true, text[1], urls[1]);
     }
     char leaf_text[RB_ENDPOINT_TEXT_MAX];
     const struct rb_slice leaf_url = rb_endpoint_advertised(
         &settings->leaf_advertised, routes->core->options.leaf_port, leaf_text);
-    info.leafnode_urls = &leaf_url;
-    info.leafnode_url_count = leaf_url.len > 0;
+    info.leafnode_urls.items = &leaf_url;
+    info.leafnode_urls.count = leaf_url.len > 0;
     char gateway_text[RB_ENDPOINT_TEXT_MAX];
     info.gateway_url = rb_endpoint_advertised(&settings->gateway_advertised,
                                               routes->core->options.gateway_port, gateway_text);
@@ -83,28 +82,30 @@ void rb_route_send_info(struct rb_link *link)
 
 /* The peer */
 
-bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info)
+bool rb_route_keep_info(struct rb_route *route, const struct rb_info *info)
 {
     if (route->id.slot == 0) { /* a server in lame duck mode is not for clients */
-        rb_members_set_urls(route->members, route->id.ref, RB_URLS_CLIENT, info->connect_urls,
-                            info->ldm ? 0 : info->connect_url_count);
-        rb_members_set_urls(route->members, route->id.ref, RB_URLS_WEBSOCKET, info->ws_connect_urls,
-                            info->ldm ? 0 : info->ws_connect_url_count);
-        rb_members_set_urls(route->members, route->id.ref, RB_URLS_LEAF, info->leafnode_urls,
-                            info->ldm ? 0 : info->leafnode_url_count);
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_CLIENT, info->connect_urls.items,
+                            info->ldm ? 0 : info->connect_urls.count);
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_WEBSOCKET,
+                            info->ws_connect_urls.items,
+                            info->ldm ? 0 : info->ws_connect_urls.count);
+        rb_members_set_urls(route->members, route->id.ref, RB_URLS_LEAF, info->leafnode_urls.items,
+                            info->ldm ? 0 : info->leafnode_urls.count);
         rb_members_set_urls(route->members, route->id.ref, RB_URLS_GATEWAY, &info->gateway_url,
                             info->gateway_url.len > 0);
     }
     uint64_t before = route->peer.export;
     if (!info->ldm || before == 0) {
-        uint64_t hash = rb_routes_hash_subjects(1, info->export.allow, info->export.allow_count);
+        uint64_t hash =
+            rb_routes_hash_subjects(1, info->export.allow.items, info->export.allow.count);
         route->peer.export =
-            rb_routes_hash_subjects(hash, info->export.deny, info->export.deny_count);
+            rb_routes_hash_subjects(hash, info->export.deny.items, info->export.deny.count);
     }
     return route->peer.export != before;
 }
 
-static void learn_gateway(struct rb_route *route, const struct rb_route_info *info)
+static void learn_gateway(struct rb_route *route, const struct rb_info *info)
 {
     struct rb_gateway_table *table = rb_members_gateways(route->members);
     struct rb_core *core = route->routes->core;
@@ -120,9 +121,9 @@ static void learn_gateway(struct rb_route *route, const struct rb_route_info *in
 
 void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_slice *input)
 {
-    struct rb_route_info info;
-    struct rb_route_doc *doc;
-    if (rb_route_info_parse(json, &info, &doc) != RB_OK) {
+    struct rb_info info;
+    struct rb_arena *const doc = rb_info_parse(json, &info);
+    if (doc == NULL) {
         rb_conn_log(&route->link.conn, RB_LOG_ERR, "Error unmarshalling INFO from route");
         rb_conn_want_end(&route->link.conn, RB_CLOSE_PROTOCOL, false);
         return;
@@ -144,17 +145,16 @@ void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_
             rb_route_send_gossip(route);
         }
     }
-    rb_route_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 /* Other servers */
 
-struct rb_slice rb_route_format_gossip(const struct rb_route *route,
-                                       const struct rb_route_info *info, struct rb_slice address,
-                                       struct rb_buf *buf)
+struct rb_slice rb_route_format_gossip(const struct rb_route *route, const struct rb_info *info,
+                                       struct rb_slice address, struct rb_buf *buf)
 {
     const struct rb_route_dialer *dialer = rb_route_dialer_of(route->link.dialer);
-    struct rb_route_info gossip = *info;
+    struct rb_info gossip = *info;
     struct rb_cluster_name name; /* the peer may still have to adopt this name */
     rb_members_name(route->members, &name);
     if (info->gossip_mode == RB_GOSSIP_DISABLED ||
@@ -164,11 +164,12 @@ struct rb_slice rb_route_format_gossip(const struct rb_route *route,
     }
     gossip.nonce = gossip.route_account = gossip.compression = RB_S("");
     gossip.pool_index = gossip.gossip_mode = 0;
-    gossip.has_import = gossip.has_export = false; /* long, and sent by the peer itself */
+    gossip.import = gossip.export =
+        (struct rb_route_subjects){ 0 }; /* long, and sent by the peer itself */
     gossip.cluster = rb_slice_text(name.text);
     gossip.cluster_dynamic = name.dynamic;
     gossip.ip = address;
-    size_t len = rb_route_info_format(buf->data, buf->cap, &gossip);
+    size_t len = rb_info_format(buf->data, buf->cap, &gossip);
     return rb_slice_of(buf->data, len < INFO_END ? 0 : len - INFO_END);
 }
 
@@ -178,19 +179,19 @@ static void write_gossip(struct rb_route *route, struct rb_slice info, uint32_t 
                          const struct rb_account *account)
 {
     uint8_t tail[TAIL_BYTES];
-    struct rb_writer out = rb_writer_over(tail, sizeof(tail));
-    rb_write_slice(&out, RB_S(",\"gossip_mode\":"));
-    rb_write_u8(&out, (uint8_t)('0' + mode));
+    struct rb_out out = rb_out_over(tail, sizeof(tail));
+    rb_json_set_uint(&out, "gossip_mode", mode);
     if (route->peer.ringbus) {
-        rb_json_text(&out, RB_S(",\"nonce\":"), rb_slice_text(route->routes->terms.mark.text));
+        rb_json_set_text(&out, "nonce", route->routes->terms.mark.text);
     }
     if (account != NULL) {
-        rb_json_text(&out, RB_S(",\"route_account\":"), account->name);
+        rb_json_set_string(&out, "route_account", account->name);
     }
-    rb_write_slice(&out, RB_S("}\r\n"));
-    if (out.ok) {
+    rb_out_puts(&out, "}\r\n");
+    if (!out.failed) {
         rb_conn_write(&route->link.conn, info);
-        rb_link_write(&route->link, rb_slice_of(tail, rb_writer_len(&out)));
+        rb_conn_write(&route->link.conn, RB_S(","));
+        rb_link_write(&route->link, rb_out_slice(&out));
     }
 }
 
@@ -215,7 +216,7 @@ static void write_gateways(struct rb_route *route, struct rb_gateway_table *tabl
     struct rb_gateway_urls urls;
     char id[RB_LINK_TEXT_MAX];
     (void)snprintf(id, sizeof(id), "GW%.*s", RB_S_ARG(route->routes->core->options.info.server_id));
-    struct rb_route_info info = { .server_id = rb_slice_text(id) };
+    struct rb_info info = { .server_id = rb_slice_text(id) };
     while (rb_gateway_table_gossip(table, &route->gateways_gossiped, &urls, &info)) {
         info.nonce = rb_slice_text(route->peer.ringbus ? urls.mark.text : "");
         rb_link_write_info(&route->link, &info);

@@ -65,7 +65,7 @@ static void ask(struct rb_route *route, uint64_t accounts)
     for (uint64_t rest = accounts; rest != 0; rest &= rest - 1) {
         char request[32];
         (void)snprintf(request, sizeof(request), REQUEST "%d", __builtin_ctzll(rest));
-        const struct rb_route_info info = {
+        const struct rb_info info = {
             .pool_size = rb_routes_options(route->routes)->pool_size,
             .route_account = rb_routes_first_account(route->routes, rest)->name,
             .route_account_request = rb_slice_text(request),
@@ -120,7 +120,7 @@ static void read_answer(struct rb_route *route, struct rb_slice request)
     }
 }
 
-void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info)
+void rb_move_read_info(struct rb_route *route, const struct rb_info *info)
 {
     struct rb_routes *routes = route->routes;
     if (!rb_route_serves(route) || route->account != NULL ||
@@ -142,8 +142,8 @@ void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info)
     }
     begin_move(route, bit);
     rb_move_update(route);
-    const struct rb_route_info answer = { .pool_size = info->pool_size,
-                                          .route_account_request = info->route_account_request };
+    const struct rb_info answer = { .pool_size = info->pool_size,
+                                    .route_account_request = info->route_account_request };
     rb_link_write_info(&route->link, &answer);
     rb_members_notify(routes->members);
 }

@@ -5,6 +5,7 @@
  */
 #include "cluster/route/route_inside.h"
 
+#include "base/duration.h"
 #include "cluster/members/gateway_table.h"
 
 #define DRAIN_NS (RB_SECOND_NS / 2)

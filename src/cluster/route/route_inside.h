@@ -222,8 +222,7 @@ bool rb_route_screen(struct rb_link *link, const struct rb_route_connect *connec
 /** Sends the CONNECT of a dialled route. */
 void rb_route_send_connect(struct rb_link *link);
 /** Handles the first INFO; `input` is what follows it. */
-void rb_route_identify(struct rb_route *route, const struct rb_route_info *info,
-                       struct rb_slice *input);
+void rb_route_identify(struct rb_route *route, const struct rb_info *info, struct rb_slice *input);
 /** Advances a registered route to CONFIRMED or SYNCED, unless it is so far. */
 void rb_route_advance(struct rb_route *route, enum rb_handshake_state state);
 /** Handles "-ERR" from the peer. */
@@ -234,11 +233,10 @@ void rb_route_refused(struct rb_route *route, struct rb_slice text);
 void rb_route_send_info(struct rb_link *link);
 void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_slice *input);
 /** Keeps the peer's addresses for clients and its permissions. True: these have changed. */
-bool rb_route_keep_info(struct rb_route *route, const struct rb_route_info *info);
+bool rb_route_keep_info(struct rb_route *route, const struct rb_info *info);
 /** Writes the peer's INFO for other peers to `buf`, without its end. Empty: they are not told. */
-struct rb_slice rb_route_format_gossip(const struct rb_route *route,
-                                       const struct rb_route_info *info, struct rb_slice address,
-                                       struct rb_buf *buf);
+struct rb_slice rb_route_format_gossip(const struct rb_route *route, const struct rb_info *info,
+                                       struct rb_slice address, struct rb_buf *buf);
 /** Tells the peer of servers that joined since the last call. */
 void rb_route_send_gossip(struct rb_route *route);
 
@@ -277,7 +275,7 @@ bool rb_move_admits(const struct rb_route *route);
 void rb_move_begin(struct rb_route *route);
 void rb_move_end(struct rb_route *route);
 /** Handles an INFO about an account that moves. */
-void rb_move_read_info(struct rb_route *route, const struct rb_route_info *info);
+void rb_move_read_info(struct rb_route *route, const struct rb_info *info);
 /** Handles changes made by other shards. */
 void rb_move_update(struct rb_route *route);
 /** Repeats requests that have no answer, and asks for accounts' own routes that are missing. */
@@ -318,7 +316,7 @@ void rb_dial_configure(struct rb_routes *routes);
 /** Looks for routes to dial after peers came or left. */
 void rb_dial_update(struct rb_routes *routes);
 /** Handles a peer's INFO about another server. */
-void rb_dial_gossiped(struct rb_routes *routes, const struct rb_route_info *info);
+void rb_dial_gossiped(struct rb_routes *routes, const struct rb_info *info);
 /** The dialled route works. After the first one to a peer every shard dials its part of the others. */
 void rb_dial_confirmed(const struct rb_route *route);
 /**

@@ -87,8 +87,8 @@ void rb_routes_put_urls(struct rb_routes *routes)
     for (uint32_t i = 0; i < 2; i++) {
         const struct rb_url_list *list = routes->urls[i];
         struct rb_info *info = i == 0 ? &options->info : &options->ws_info;
-        info->connect_urls = list == NULL ? NULL : list->urls;
-        info->connect_url_count = list == NULL ? 0 : list->count;
+        info->connect_urls.items = list == NULL ? NULL : list->urls;
+        info->connect_urls.count = list == NULL ? 0 : list->count;
     }
 }
 

@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "core/account/account.h"
 #include "core/conn/codec.h"
 #include "core/deliver/deliver.h"
@@ -16,7 +17,6 @@
 #include "tls/tls.h"
 
 #define LOOK_NS UINT64_C(50000000) /* invariant 2 */
-#define SECOND_NS UINT64_C(1000000000)
 
 bool rb_callout_applies(const struct rb_pending_login *login, const struct rb_verdict *verdict)
 {
@@ -116,7 +116,7 @@ static struct rb_slice make_request(struct rb_pending_login *login,
         .login = &login->request,
         .sentinel = sentinel == NULL ? NULL : &sentinel->jwt,
         .protocol = login->conn->protocol,
-        .expires_s = (int64_t)(end_wall_ns / SECOND_NS),
+        .expires_s = (int64_t)(end_wall_ns / RB_SECOND_NS),
     };
     struct rb_nkey key;
     if (!describe_tls(login, &facts) || rb_nkey_generate(core->env, RB_NKEY_USER, &key) != RB_OK) {

@@ -21,6 +21,7 @@ void rb_conn_send_info(struct rb_conn *conn, bool connect_info)
     char ip[RB_ADDR_TEXT_MAX];
     bool websocket = conn->type == RB_TYPE_WEBSOCKET;
     struct rb_info info = websocket ? core->options.ws_info : core->options.info;
+    info.proto = 1;
     info.client_id = conn->cid;
     info.ldm = core->lame_duck;
     bool known =

@@ -476,7 +476,6 @@ static void estimate_rtt(struct rb_conn *conn)
 static void take_document(struct rb_conn *conn, struct rb_slice json)
 {
     struct rb_connect connect;
-    struct rb_connect_doc *doc = NULL;
     rb_connect_defaults(&connect);
     connect.verbose = conn->verbose;
     connect.pedantic = conn->pedantic;
@@ -484,7 +483,8 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     connect.headers = conn->headers;
     connect.no_responders = conn->no_responders;
     connect.protocol = conn->protocol;
-    if (rb_connect_parse(json, &connect, &doc) != RB_OK) {
+    struct rb_arena *const doc = rb_connect_parse(json, &connect);
+    if (doc == NULL) {
         rb_conn_log(conn, RB_LOG_ERR, "CONNECT is not a valid document%s",
                     json.len > RB_CONNECT_BYTES_MAX ? ": it exceeds 1 MiB" : "");
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
@@ -508,7 +508,7 @@ static void take_document(struct rb_conn *conn, struct rb_slice json)
     } else {
         rb_conn_authenticate(conn, conn->core->settings->policy, &connect);
     }
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 /* True if subscriptions must be dropped first: those from before this CONNECT belong to an account

@@ -347,13 +347,13 @@ static void do_pong(struct rb_conn *conn, const struct rb_op *op)
 static void take_info(struct rb_conn *conn, struct rb_slice json)
 {
     struct rb_connect unused;
-    struct rb_connect_doc *doc = NULL;
     rb_connect_defaults(&unused);
-    if (rb_connect_parse(json, &unused, &doc) != RB_OK) {
+    struct rb_arena *const doc = rb_connect_parse(json, &unused);
+    if (doc == NULL) {
         rb_conn_want_end(conn, RB_CLOSE_PROTOCOL, false);
         return;
     }
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 /* Logs in as no_auth_user when a login is required and another operation came before CONNECT. */

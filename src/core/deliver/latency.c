@@ -13,7 +13,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/latency_remote.h"
 #include "proto/header.h"
-#include "proto/json.h"
+#include "json/write.h"
 #include "ringbus/check.h"
 
 #define METRIC_MAX 12288
@@ -84,22 +84,18 @@ static bool context_samples(struct rb_slice value)
     return count == 4 && flags.len == 2 && hex_odd(flags);
 }
 
-static void put_header(struct rb_writer *out, struct rb_slice block, const char *name)
+static void put_header(struct rb_out *out, struct rb_slice block, const char *name)
 {
     struct rb_slice value = rb_header_get(block, rb_slice_text(name));
     if (value.ptr == NULL) {
         return;
     }
-    rb_write_u8(out, rb_writer_len(out) == 0 ? '{' : ',');
-    rb_json_string(out, rb_slice_text(name));
-    rb_write_slice(out, RB_S(":["));
-    rb_json_string(out, value);
-    rb_write_u8(out, ']');
+    rb_json_opt_strings(out, name, &value, 1);
 }
 
 /* True when the request's headers ask for a sample; `out` gets the headers as members of a JSON
  * object, still open. */
-static bool headers_sample(struct rb_slice block, struct rb_writer *out)
+static bool headers_sample(struct rb_slice block, struct rb_out *out)
 {
     struct rb_slice value;
     if ((value = rb_header_get(block, RB_S("Uber-Trace-Id"))).ptr != NULL) {
@@ -131,7 +127,7 @@ static bool headers_sample(struct rb_slice block, struct rb_writer *out)
 }
 
 static bool sampled(struct rb_core *core, const struct rb_export *exported, struct rb_slice block,
-                    struct rb_writer *out)
+                    struct rb_out *out)
 {
     if (exported == NULL || exported->latency_subject.len == 0 || exported->latency_sampling < 0) {
         return false;
@@ -160,14 +156,13 @@ struct rb_latency *rb_latency_begin(struct rb_core *core, const struct rb_servic
                                     struct rb_slice payload, uint32_t header_len)
 {
     uint8_t headers[INFO_MAX], info[INFO_MAX];
-    struct rb_writer out = rb_writer_over(headers, sizeof(headers));
+    struct rb_out out = rb_out_over(headers, sizeof(headers));
+    rb_json_object(&out);
     if (!sampled(core, service->exported, rb_slice_of(payload.ptr, header_len), &out)) {
         return NULL;
     }
-    if (rb_writer_len(&out) > 0) {
-        rb_write_u8(&out, '}');
-    }
-    size_t headers_len = out.ok ? rb_writer_len(&out) : 0;
+    rb_json_object_end(&out);
+    const size_t headers_len = out.failed || out.len == strlen("{}") ? 0 : out.len;
     size_t info_len =
         from == NULL ? 0 : rb_conn_client_info(from, service->policy->share, info, sizeof(info));
     struct rb_slice subject = service->exported->latency_subject;
@@ -200,14 +195,6 @@ struct figures {
     uint64_t service_ns, system_ns, total_ns;
 };
 
-static void put_object(struct rb_writer *out, struct rb_slice name, struct rb_slice json)
-{
-    if (json.len > 0) {
-        rb_write_slice(out, name);
-        rb_write_slice(out, json);
-    }
-}
-
 static void publish_metric(struct rb_core *core, struct rb_latency *latency, int status,
                            const char *description, struct rb_slice responder,
                            const struct figures *figures)
@@ -215,23 +202,24 @@ static void publish_metric(struct rb_core *core, struct rb_latency *latency, int
     uint8_t text[METRIC_MAX];
     char id[RB_NUID_LEN];
     rb_nuid(core->env, id);
-    struct rb_writer out = rb_writer_over(text, sizeof(text));
-    rb_json_text(&out, RB_S("{\"type\":"), RB_S("io.nats.server.metric.v1.service_latency"));
-    rb_json_text(&out, RB_S(",\"id\":"), rb_slice_of(id, RB_NUID_LEN));
-    rb_json_time(&out, RB_S(",\"timestamp\":"), core->env->wall_ns(core->env->ctx));
-    rb_json_number(&out, RB_S(",\"status\":"), (uint64_t)status);
-    rb_json_optional(&out, RB_S(",\"description\":"), rb_slice_text(description));
-    put_object(&out, RB_S(",\"requestor\":"), latency->requestor);
-    put_object(&out, RB_S(",\"responder\":"), responder);
-    put_object(&out, RB_S(",\"header\":"), latency->headers);
-    rb_json_time(&out, RB_S(",\"start\":"), latency->start_wall_ns - latency->requestor_rtt_ns);
-    rb_json_number(&out, RB_S(",\"service\":"), figures->service_ns);
-    rb_json_number(&out, RB_S(",\"system\":"), figures->system_ns);
-    rb_json_number(&out, RB_S(",\"total\":"), figures->total_ns);
-    rb_write_u8(&out, '}');
-    if (out.ok) {
+    struct rb_out out = rb_out_over(text, sizeof(text));
+    rb_json_object(&out);
+    rb_json_set_string(&out, "type", RB_S("io.nats.server.metric.v1.service_latency"));
+    rb_json_set_string(&out, "id", rb_slice_of(id, RB_NUID_LEN));
+    rb_json_set_time(&out, "timestamp", core->env->wall_ns(core->env->ctx));
+    rb_json_set_uint(&out, "status", (uint64_t)status);
+    rb_json_opt_text(&out, "description", description);
+    rb_json_opt_raw(&out, "requestor", latency->requestor);
+    rb_json_opt_raw(&out, "responder", responder);
+    rb_json_opt_raw(&out, "header", latency->headers);
+    rb_json_set_time(&out, "start", latency->start_wall_ns - latency->requestor_rtt_ns);
+    rb_json_set_uint(&out, "service", figures->service_ns);
+    rb_json_set_uint(&out, "system", figures->system_ns);
+    rb_json_set_uint(&out, "total", figures->total_ns);
+    rb_json_object_end(&out);
+    if (!out.failed) {
         (void)rb_account_publish(latency->exporter, latency->subject, RB_S(""), 0,
-                                 rb_slice_of(text, rb_writer_len(&out)));
+                                 rb_out_slice(&out));
     }
     rb_latency_free(core, latency);
 }

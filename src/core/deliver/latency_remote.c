@@ -9,7 +9,7 @@
 
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
-#include "proto/json.h"
+#include "json/write.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 
@@ -118,19 +118,23 @@ static struct rb_slice asker_of(struct rb_slice subject)
 static size_t write_part(const struct rb_account *account, const struct noted *noted,
                          struct rb_slice responder, uint64_t passed_ns, uint8_t *out, size_t cap)
 {
-    struct rb_writer w = rb_writer_over(out, cap);
+    struct rb_out w = rb_out_over(out, cap);
     uint64_t rtt_ns = rb_latency_rtt(responder);
     uint64_t service_ns = passed_ns > rtt_ns ? passed_ns - rtt_ns : 0;
-    rb_json_text(&w, RB_S("{\"account\":"), account->name);
-    rb_json_text(&w, RB_S(",\"req_id\":"), reply_of(noted));
-    rb_write_slice(&w, RB_S(",\"m2\":{\"status\":200,\"responder\":"));
-    rb_write_slice(&w, responder);
-    rb_json_time(&w, RB_S(",\"start\":"), noted->at_wall_ns);
-    rb_json_number(&w, RB_S(",\"service\":"), service_ns);
-    rb_json_number(&w, RB_S(",\"system\":"), 0);
-    rb_json_number(&w, RB_S(",\"total\":"), service_ns + rtt_ns);
-    rb_write_slice(&w, RB_S("}}"));
-    return w.ok ? rb_writer_len(&w) : 0;
+    rb_json_object(&w);
+    rb_json_set_string(&w, "account", account->name);
+    rb_json_set_string(&w, "req_id", reply_of(noted));
+    rb_json_set_object(&w, "m2");
+    rb_json_set_uint(&w, "status", 200);
+    rb_json_key(&w, "responder");
+    rb_out_put(&w, responder);
+    rb_json_set_time(&w, "start", noted->at_wall_ns);
+    rb_json_set_uint(&w, "service", service_ns);
+    rb_json_set_uint(&w, "system", 0);
+    rb_json_set_uint(&w, "total", service_ns + rtt_ns);
+    rb_json_object_end(&w);
+    rb_json_object_end(&w);
+    return w.failed ? 0 : w.len;
 }
 
 /* Reads the number behind "rtt": in a client info document. */

@@ -28,7 +28,7 @@
 #include "core/deliver/letter_guard.h"
 #include "core/deliver/trace_inside.h"
 #include "proto/header.h"
-#include "proto/json_read.h"
+#include "json/doc.h"
 #include "proto/node_hash.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
@@ -255,29 +255,38 @@ void rb_service_timer(struct rb_core *core, struct rb_timer *timer)
     free_response(core, response);
 }
 
-/* {"account":...,"req_id":"_R_...","m2":{"responder":{...},"service":N,...}} */
+/* The responder's part of a measurement, from another server (latency_remote.c). */
+struct far_part {
+    struct rb_slice id, responder;
+    int64_t service_ns;
+};
+
+#define DOC struct far_part
+static const struct rb_doc_field measure_fields[] = {
+    RB_DOC_FIELD("responder", RAW, 0, responder),
+    RB_DOC_FIELD("service", DURATION, 0, service_ns),
+};
+static const struct rb_doc_type measure_type = RB_DOC_TYPE("ServiceLatency", DOC, measure_fields);
+static const struct rb_doc_field part_fields[] = {
+    RB_DOC_FIELD("req_id", STRING, 0, id),
+    { "m2", RB_DOC_INLINE, .type = &measure_type },
+};
+static const struct rb_doc_type part_type = RB_DOC_TYPE("remoteLatency", DOC, part_fields);
+
 bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_core *core = ctx;
-    json_t *part = NULL, *responder = NULL;
-    struct rb_slice id = { NULL, 0 };
-    int64_t service_ns = 0;
-    const struct rb_json_field fields[] = { { "req_id", RB_JSON_TEXT, &id },
-                                            { "m2", RB_JSON_OBJECT, &part } };
-    const struct rb_json_field part_fields[] = { { "responder", RB_JSON_OBJECT, &responder },
-                                                 { "service", RB_JSON_INT, &service_ns } };
-    json_t *root = rb_json_load(
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len));
+    struct far_part part = { 0 };
+    struct rb_arena *const texts = rb_doc_parse(
+        &part_type,
+        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len), &part);
     struct rb_response *response = NULL;
-    if (json_is_object(root) && rb_json_read_fields(root, fields, 2) && part != NULL &&
-        rb_json_read_fields(part, part_fields, 2) && responder != NULL && service_ns >= 0) {
-        response = response_of(core, rb_reply_plain(id));
+    if (texts != NULL && rb_slice_starts(part.responder, RB_S("{")) && part.service_ns >= 0) {
+        response = response_of(core, rb_reply_plain(part.id));
     }
     if (response != NULL && response->latency != NULL) {
-        char *text = json_dumps(responder, JSON_COMPACT);
-        bool added = text != NULL && rb_latency_add_far(core, response->latency,
-                                                        rb_slice_text(text), (uint64_t)service_ns);
-        free(text);
+        const bool added =
+            rb_latency_add_far(core, response->latency, part.responder, (uint64_t)part.service_ns);
         if (added && rb_latency_whole(response->latency)) {
             rb_latency_finish(core, response->latency);
             response->latency = NULL;
@@ -286,7 +295,7 @@ bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_
             }
         }
     }
-    json_decref(root);
+    rb_arena_destroy(texts);
     return response != NULL;
 }
 

@@ -25,56 +25,10 @@
 #include "core/conn/conn.h"
 #include "core/account/perms.h"
 #include "proto/header.h"
-#include "proto/json.h"
+#include "json/write.h"
 #include "proto/subject.h"
 #include "proto/trace_header.h"
 #include "ringbus/check.h"
-
-/* Text */
-
-bool rb_trace_reserve(struct rb_core *core, struct text *text, size_t more, size_t max)
-{
-    if (more > max || text->len > max - more) {
-        return false;
-    }
-    size_t need = text->len + more;
-    if (need <= text->cap) {
-        return true;
-    }
-    size_t cap = text->cap == 0 ? 1024 : text->cap;
-    while (cap < need) {
-        cap *= 2;
-    }
-    uint8_t *ptr = rb_realloc(core->budget, text->ptr, text->cap, cap);
-    if (ptr == NULL) {
-        return false;
-    }
-    text->ptr = ptr;
-    text->cap = cap;
-    return true;
-}
-
-struct rb_writer rb_trace_writer_at_end(struct text *text)
-{
-    return rb_writer_over(text->ptr + text->len, text->cap - text->len);
-}
-
-void rb_trace_take_written(struct text *text, const struct rb_writer *writer)
-{
-    rb_assert(writer->ok);
-    text->len += rb_writer_len(writer);
-}
-
-static void free_text(struct rb_core *core, struct text *text)
-{
-    rb_free(core->budget, text->ptr, text->cap);
-}
-
-/* Returns the maximum length of a JSON string. */
-static size_t quoted_max(struct rb_slice text)
-{
-    return 6 * text.len + 2;
-}
 
 /* The request's object */
 
@@ -82,53 +36,50 @@ static size_t quoted_max(struct rb_slice text)
 static bool write_request(struct rb_trace *trace, struct rb_slice header, uint32_t field_count,
                           uint32_t msg_bytes)
 {
-    struct rb_core *core = trace->core;
-    size_t bytes = field_count * sizeof(struct rb_trace_field);
-    size_t text_bytes = quoted_max(header) + 8 * (size_t)field_count + 64;
-    if (!rb_trace_reserve(core, &trace->request, text_bytes, REQUEST_MAX)) {
-        return false;
-    }
-    struct rb_trace_field *fields = rb_alloc(core->budget, bytes);
+    struct rb_out *const out = &trace->request;
+    const size_t bytes = field_count * sizeof(struct rb_trace_field);
+    struct rb_trace_field *const fields = rb_alloc(out->budget, bytes);
     if (fields == NULL) {
         return false;
     }
-    struct rb_writer out = rb_trace_writer_at_end(&trace->request);
-    rb_write_slice(&out, RB_S("{\"header\":"));
-    rb_trace_write_headers(&out, header, fields, field_count);
-    if (msg_bytes > 0) {
-        rb_json_number(&out, RB_S(",\"msgsize\":"), msg_bytes);
-    }
-    rb_write_u8(&out, '}');
-    rb_trace_take_written(&trace->request, &out);
-    rb_free(core->budget, fields, bytes);
-    return true;
+    rb_json_object(out);
+    rb_json_key(out, "header");
+    rb_trace_write_headers(out, header, fields, field_count);
+    rb_json_opt_uint(out, "msgsize", msg_bytes);
+    rb_json_object_end(out);
+    rb_free(out->budget, fields, bytes);
+    return !out->failed;
 }
 
 /* Events */
 
-/* Begins an event with room for `text_bytes` of texts; false: the event is left out. */
-static bool begin_event(struct rb_trace *trace, const char *type, size_t text_bytes,
-                        struct rb_writer *ret_out)
+static void set_type(const struct rb_trace *trace, struct rb_out *out, const char *type)
 {
-    struct rb_core *core = trace->core;
-    if (!rb_trace_reserve(core, &trace->events, text_bytes + 256, EVENTS_MAX)) {
-        trace->left_out++;
-        return false;
-    }
-    struct rb_writer out = rb_trace_writer_at_end(&trace->events);
-    if (trace->events.len > 0) {
-        rb_write_u8(&out, ',');
-    }
-    rb_json_text(&out, RB_S("{\"type\":"), rb_slice_text(type));
-    rb_json_time(&out, RB_S(",\"ts\":"), core->env->wall_ns(core->env->ctx));
-    *ret_out = out;
-    return true;
+    rb_json_set_text(out, "type", type);
+    rb_json_set_time(out, "ts", trace->core->env->wall_ns(trace->core->env->ctx));
 }
 
-static void end_event(struct rb_trace *trace, struct rb_writer *out)
+static struct rb_out *begin_event(struct rb_trace *trace, const char *type)
 {
-    rb_write_u8(out, '}');
-    rb_trace_take_written(&trace->events, out);
+    rb_json_object(&trace->events);
+    set_type(trace, &trace->events, type);
+    return &trace->events;
+}
+
+void rb_trace_keep_events(struct rb_trace *trace)
+{
+    if (trace->events.failed) {
+        trace->events.failed = false;
+        trace->events.len = trace->events_len;
+        trace->left_out++;
+    }
+    trace->events_len = trace->events.len;
+}
+
+static void end_event(struct rb_trace *trace)
+{
+    rb_json_object_end(&trace->events);
+    rb_trace_keep_events(trace);
 }
 
 static struct rb_slice name_of(const struct rb_conn *conn)
@@ -145,137 +96,97 @@ struct origin {
     uint32_t msg_bytes;
 };
 
-/* Writes the ingress event, which stays open: an error may still be added (rb_trace_violation), and
- * the document closes it. */
+/* Writes the members of the ingress event. An error may still be added (rb_trace_violation). */
 static bool write_ingress(struct rb_trace *trace, const struct origin *from, struct rb_slice error)
 {
-    struct rb_writer out;
-    size_t bytes =
-        quoted_max(from->name) + quoted_max(trace->account_name) + quoted_max(from->subject);
-    /* Written as the first of the events, then moved. */
-    struct text events = trace->events;
-    if (!begin_event(trace, "in", bytes, &out)) {
-        return false;
-    }
-    rb_json_number(&out, RB_S(",\"kind\":"), from->kind);
-    rb_json_number(&out, RB_S(",\"cid\":"), from->conn->cid);
-    rb_json_optional(&out, RB_S(",\"name\":"), from->name);
-    rb_json_text(&out, RB_S(",\"acc\":"), trace->account_name);
-    rb_json_text(&out, RB_S(",\"subj\":"), from->subject);
-    rb_trace_take_written(&trace->events, &out);
-    trace->ingress = trace->events;
-    trace->events = events;
-    if (error.len > 0 &&
-        rb_trace_reserve(trace->core, &trace->error, quoted_max(error), ERROR_MAX)) {
-        out = rb_trace_writer_at_end(&trace->error);
-        rb_json_string(&out, error);
-        rb_trace_take_written(&trace->error, &out);
-    }
-    return true;
+    struct rb_out *const out = &trace->ingress;
+    set_type(trace, out, "in");
+    rb_json_set_uint(out, "kind", from->kind);
+    rb_json_set_uint(out, "cid", from->conn->cid);
+    rb_json_opt_string(out, "name", from->name);
+    rb_json_set_string(out, "acc", trace->account_name);
+    rb_json_set_string(out, "subj", from->subject);
+    rb_out_put(&trace->error, error);
+    return !out->failed;
 }
 
 void rb_trace_violation(struct rb_trace *trace, const char *what, struct rb_slice name)
 {
     enum { NAME_BYTES = 1024 };
     uint8_t quoted[NAME_BYTES];
-    char text[NAME_BYTES + 128];
+
     size_t len = rb_format_quoted(quoted, sizeof(quoted), name);
-    int text_len = snprintf(text, sizeof(text), "Permissions Violation for %s \"%.*s\"", what,
-                            (int)len, (const char *)quoted);
-    struct rb_slice error = rb_slice_of(text, (size_t)text_len);
-    if (trace->error.len == 0 &&
-        rb_trace_reserve(trace->core, &trace->error, quoted_max(error), ERROR_MAX)) {
-        struct rb_writer out = rb_trace_writer_at_end(&trace->error);
-        rb_json_string(&out, error);
-        rb_trace_take_written(&trace->error, &out);
+    if (trace->error.len == 0) {
+        rb_out_printf(&trace->error, "Permissions Violation for %s \"%.*s\"", what, (int)len,
+                      (const char *)quoted);
     }
 }
 
 void rb_trace_mapping(struct rb_trace *trace, struct rb_slice to)
 {
-    struct rb_writer out;
-    if (begin_event(trace, "sm", quoted_max(to), &out)) {
-        rb_json_text(&out, RB_S(",\"to\":"), to);
-        end_event(trace, &out);
-    }
+    struct rb_out *const out = begin_event(trace, "sm");
+    rb_json_set_string(out, "to", to);
+    end_event(trace);
 }
 
 void rb_trace_stream_export(struct rb_trace *trace, const struct rb_account *importer,
                             struct rb_slice to)
 {
-    struct rb_writer out;
-    if (begin_event(trace, "se", quoted_max(importer->name) + quoted_max(to), &out)) {
-        rb_json_text(&out, RB_S(",\"acc\":"), importer->name);
-        rb_json_text(&out, RB_S(",\"to\":"), to);
-        end_event(trace, &out);
-    }
+    struct rb_out *const out = begin_event(trace, "se");
+    rb_json_set_string(out, "acc", importer->name);
+    rb_json_set_string(out, "to", to);
+    end_event(trace);
 }
 
 void rb_trace_service_import(struct rb_trace *trace, const struct rb_account *exporter,
                              struct rb_slice from, struct rb_slice to)
 {
-    struct rb_writer out;
-    size_t bytes = quoted_max(exporter->name) + quoted_max(from) + quoted_max(to);
-    if (begin_event(trace, "si", bytes, &out)) {
-        rb_json_text(&out, RB_S(",\"acc\":"), exporter->name);
-        rb_json_text(&out, RB_S(",\"from\":"), from);
-        rb_json_text(&out, RB_S(",\"to\":"), to);
-        end_event(trace, &out);
-    }
+    struct rb_out *const out = begin_event(trace, "si");
+    rb_json_set_string(out, "acc", exporter->name);
+    rb_json_set_string(out, "from", from);
+    rb_json_set_string(out, "to", to);
+    end_event(trace);
 }
 
 void rb_trace_egress(struct rb_trace *trace, const struct rb_conn *conn, struct rb_slice subject,
                      struct rb_slice queue, const char *error)
 {
-    struct rb_writer out;
     struct rb_slice name = name_of(conn), account = conn->account->name;
-    size_t bytes = quoted_max(name) + quoted_max(account) + quoted_max(subject) + quoted_max(queue);
-    if (!begin_event(trace, "eg", bytes, &out)) {
-        return;
-    }
-    rb_write_slice(&out, RB_S(",\"kind\":0"));
-    rb_json_number(&out, RB_S(",\"cid\":"), conn->cid);
-    rb_json_optional(&out, RB_S(",\"name\":"), name);
+    struct rb_out *const out = begin_event(trace, "eg");
+    rb_json_set_uint(out, "kind", 0);
+    rb_json_set_uint(out, "cid", conn->cid);
+    rb_json_opt_string(out, "name", name);
     if (!rb_slice_equal(account, trace->account_name)) {
-        rb_json_text(&out, RB_S(",\"acc\":"), account);
+        rb_json_set_string(out, "acc", account);
     }
-    rb_json_optional(&out, RB_S(",\"sub\":"), subject);
-    rb_json_optional(&out, RB_S(",\"queue\":"), queue);
-    if (error != NULL) {
-        rb_json_text(&out, RB_S(",\"error\":"), rb_slice_text(error));
-    }
-    end_event(trace, &out);
+    rb_json_opt_string(out, "sub", subject);
+    rb_json_opt_string(out, "queue", queue);
+    rb_json_opt_text(out, "error", error);
+    end_event(trace);
 }
 
 void rb_trace_add_peer(struct rb_trace *trace, const struct rb_peer_about *peer,
                        struct rb_slice hop, const char *error)
 {
-    struct rb_writer out;
     struct rb_slice name = rb_slice_text(peer->name);
-    if (begin_event(trace, "eg", quoted_max(name) + quoted_max(hop), &out)) {
-        rb_json_number(&out, RB_S(",\"kind\":"), peer->kind);
-        rb_json_number(&out, RB_S(",\"cid\":"), peer->cid);
-        rb_json_optional(&out, RB_S(",\"name\":"), name);
-        rb_json_optional(&out, RB_S(",\"hop\":"), hop);
-        if (error != NULL) {
-            rb_json_text(&out, RB_S(",\"error\":"), rb_slice_text(error));
-        }
-        end_event(trace, &out);
-    }
+    struct rb_out *const out = begin_event(trace, "eg");
+    rb_json_set_uint(out, "kind", peer->kind);
+    rb_json_set_uint(out, "cid", peer->cid);
+    rb_json_opt_string(out, "name", name);
+    rb_json_opt_string(out, "hop", hop);
+    rb_json_opt_text(out, "error", error);
+    end_event(trace);
 }
 
 void rb_trace_stream(struct rb_trace *trace, struct rb_slice stream, struct rb_slice subject,
                      bool nobody, struct rb_slice error)
 {
-    struct rb_writer out;
-    size_t bytes = quoted_max(stream) + quoted_max(subject) + quoted_max(error);
-    if (begin_event(trace, "js", bytes, &out)) {
-        rb_json_text(&out, RB_S(",\"stream\":"), stream);
-        rb_json_optional(&out, RB_S(",\"subject\":"), subject);
-        rb_write_slice(&out, nobody ? RB_S(",\"nointerest\":true") : RB_S(""));
-        rb_json_optional(&out, RB_S(",\"error\":"), error);
-        end_event(trace, &out);
-    }
+    struct rb_out *const out = begin_event(trace, "js");
+    rb_json_set_string(out, "stream", stream);
+    rb_json_opt_string(out, "subject", subject);
+    rb_json_opt_bool(out, "nointerest", nobody);
+    rb_json_opt_string(out, "error", error);
+    end_event(trace);
 }
 
 bool rb_trace_only(const struct rb_trace *trace)
@@ -306,10 +217,10 @@ void rb_trace_free_trace(struct rb_trace *trace)
         core->traces->slots[trace->tag.id % SLOTS] = NULL;
         rb_wheel_disarm(&core->wheel, &trace->timer);
     }
-    free_text(core, &trace->request);
-    free_text(core, &trace->ingress);
-    free_text(core, &trace->events);
-    free_text(core, &trace->error);
+    rb_out_deinit(&trace->request);
+    rb_out_deinit(&trace->ingress);
+    rb_out_deinit(&trace->events);
+    rb_out_deinit(&trace->error);
     rb_slice_free(core->budget, &trace->destination);
     rb_slice_free(core->budget, &trace->hop);
     rb_free(core->budget, trace, sizeof(*trace));
@@ -320,6 +231,10 @@ struct rb_trace *rb_trace_new_trace(struct rb_core *core, struct rb_slice accoun
     struct rb_trace *trace = rb_alloc(core->budget, sizeof(*trace));
     if (trace != NULL) {
         trace->core = core;
+        trace->request = (struct rb_out){ .budget = core->budget, .max = REQUEST_MAX };
+        trace->ingress = trace->events =
+            (struct rb_out){ .budget = core->budget, .max = EVENTS_MAX };
+        trace->error = (struct rb_out){ .budget = core->budget, .max = ERROR_MAX };
         trace->account_name = account_name;
         trace->only = only;
         rb_timer_init(&trace->timer, RB_TIMER_TRACE);
@@ -491,10 +406,10 @@ void rb_trace_finish(struct rb_trace *trace)
         .destination = trace->destination,
         .hops = trace->hops,
         .encoding = trace->encoding,
-        .request = rb_slice_of(trace->request.ptr, trace->request.len),
-        .ingress = rb_slice_of(trace->ingress.ptr, trace->ingress.len),
-        .error = rb_slice_of(trace->error.ptr, trace->error.len),
-        .events = rb_slice_of(trace->events.ptr, trace->events.len),
+        .request = rb_out_slice(&trace->request),
+        .ingress = rb_out_slice(&trace->ingress),
+        .error = rb_out_slice(&trace->error),
+        .events = rb_out_slice(&trace->events),
     };
     if (core->hooks.traced != NULL) {
         core->hooks.traced(core->hooks.ctx, &document);
@@ -509,7 +424,7 @@ void rb_trace_end(struct rb_trace *trace)
         core->shards.report(
             core->shards.ctx, &trace->tag,
             (struct rb_trace_report){ trace->sent_on, trace->left_out, trace->hops },
-            rb_slice_of(trace->events.ptr, trace->events.len));
+            rb_out_slice(&trace->events));
         rb_trace_free_trace(trace);
     } else if (rb_trace_complete(trace)) {
         rb_trace_finish(trace);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/deliver/trace.h"
+#include "json/write.h"
 
 #define SLOTS 256 /* traces of a shard that may wait at once */
 #define LEVELS RB_TRACE_LEVELS
@@ -11,12 +12,6 @@
 #define DESTINATION_MAX 4096
 #define ERROR_MAX 8192
 #define HOP_MAX 256
-
-/* JSON text that grows. */
-struct text {
-    uint8_t *ptr;
-    size_t len, cap;
-};
 
 struct rb_trace {
     struct rb_core *core;
@@ -34,8 +29,9 @@ struct rb_trace {
     struct rb_account *account;  /* at home, as all below */
     struct rb_slice destination; /* allocated */
     enum rb_encoding encoding;
-    struct text request, ingress, events,
-        error; /* events: each behind a comma, but for the first */
+    struct rb_out request, ingress, events; /* JSON: an object, members, and items */
+    size_t events_len;                      /* of those that are whole */
+    struct rb_out error;
 };
 
 struct rb_traces {
@@ -43,9 +39,8 @@ struct rb_traces {
     uint32_t generation;
 };
 
-bool rb_trace_reserve(struct rb_core *core, struct text *text, size_t more, size_t max);
-struct rb_writer rb_trace_writer_at_end(struct text *text);
-void rb_trace_take_written(struct text *text, const struct rb_writer *writer);
+/** Keeps what was added to `events`, or leaves it out if there was no room for all of it. */
+void rb_trace_keep_events(struct rb_trace *trace);
 /** Adds the event that the message was sent to another server. */
 void rb_trace_add_peer(struct rb_trace *trace, const struct rb_peer_about *peer,
                        struct rb_slice hop, const char *error);

@@ -6,7 +6,7 @@
 
 #include "core/conn/conn.h"
 #include "proto/header.h"
-#include "proto/json.h"
+#include "json/write.h"
 #include "proto/trace_header.h"
 #include "ringbus/check.h"
 
@@ -131,18 +131,8 @@ void rb_trace_reported(struct rb_core *core, const struct rb_trace_tag *tag,
     }
     trace->left_out += report.left_out;
     trace->hops += report.hops;
-    if (events.len > 0) {
-        if (rb_trace_reserve(core, &trace->events, events.len + 1, EVENTS_MAX)) {
-            struct rb_writer out = rb_trace_writer_at_end(&trace->events);
-            if (trace->events.len > 0) {
-                rb_write_u8(&out, ',');
-            }
-            rb_write_slice(&out, events);
-            rb_trace_take_written(&trace->events, &out);
-        } else {
-            trace->left_out++;
-        }
-    }
+    rb_json_raw(&trace->events, events);
+    rb_trace_keep_events(trace);
     trace->awaited[tag->level]--;
     if (tag->level + 1 < LEVELS) {
         trace->awaited[tag->level + 1] += report.sent_on;

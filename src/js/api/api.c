@@ -16,7 +16,7 @@
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 

@@ -18,7 +18,6 @@ void rb_js_api_info(struct rb_js_request *request)
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_account_info(&out, request->account);
     rb_js_answer_send(request, &out, RB_S(""));
 }
@@ -168,6 +167,6 @@ void rb_js_api_account_purge(struct rb_js_request *request)
         return;
     }
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"initiated\":true"));
+    rb_json_set_bool(&out, "initiated", true);
     rb_js_answer_send(request, &out, RB_S(""));
 }

@@ -123,7 +123,7 @@ static void find_identity(const struct rb_js_request *request, const struct rb_j
     struct rb_out time;
     rb_out_init(&time, request->js->budget);
     if (wanted.len > 0) {
-        rb_out_plain_time(&time, (int64_t)stream->created_ns);
+        rb_out_time(&time, (int64_t)stream->created_ns);
     }
     if (time.len == 0 || !rb_js_short_hash(rb_out_slice(&time), out) ||
         !rb_slice_equal(wanted, rb_slice_text(out))) {
@@ -171,7 +171,6 @@ static void created(struct rb_js_request *request, struct rb_js_stream *stream,
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_consumer_info(&out, consumer, true);
     rb_js_answer_send(request, &out, rb_slice_text(headers));
 }
@@ -327,7 +326,8 @@ static bool answer_missing(struct rb_js_request *request, uint32_t limit, bool w
     }
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, 0, 0, limit);
-    rb_out_put(&out, RB_S(",\"consumers\":[]"));
+    rb_json_set_array(&out, "consumers");
+    rb_json_array_end(&out);
     rb_js_answer_send(request, &out, RB_S(""));
     return true;
 }
@@ -354,23 +354,23 @@ static void list(struct rb_js_request *request, uint32_t limit, bool whole)
     struct rb_out out;
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, total, offset, limit);
-    rb_out_put(&out, RB_S(",\"consumers\":["));
+    rb_json_set_array(&out, "consumers");
     struct rb_js_consumer *consumer;
     at = &stream->consumers;
     while (index < offset + limit && (consumer = next_listed(stream, &at)) != NULL) {
         if (index++ < offset) {
             continue;
         }
-        rb_out_put(&out, index - 1 == offset ? RB_S("") : RB_S(","));
+
         if (whole) {
-            rb_out_put(&out, RB_S("{"));
+            rb_json_object(&out);
             rb_js_write_consumer_info(&out, consumer, false);
-            rb_out_put(&out, RB_S("}"));
+            rb_json_object_end(&out);
         } else {
-            rb_out_string(&out, consumer->name);
+            rb_json_string(&out, consumer->name);
         }
     }
-    rb_out_put(&out, RB_S("]"));
+    rb_json_array_end(&out);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
@@ -397,13 +397,12 @@ void rb_js_api_consumer_info(struct rb_js_request *request)
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_consumer_info(&out, consumer, true);
     if (rb_js_consumer_has_settings(consumer)) { /* others answer as nats-server does */
         rb_js_write_consumer_why(&out, consumer);
     }
     if (rb_js_mqtt_fences(consumer->stream, request->reply)) {
-        rb_out_put(&out, RB_S(",\"" RB_MQTT_FENCED "\":true"));
+        rb_json_set_bool(&out, RB_MQTT_FENCED, true);
     }
     rb_js_answer_send(request, &out, RB_S(""));
 }
@@ -429,10 +428,11 @@ static void paused(struct rb_js_request *request, struct rb_js_stream *stream,
     bool is_paused = *until != RB_DOC_NO_TIME && *until > now;
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_printf(&out, ",\"paused\":%s,\"pause_until\":", is_paused ? "true" : "false");
-    rb_out_time(&out, *until);
+    rb_json_set_bool(&out, "paused", is_paused);
+    rb_json_key(&out, "pause_until");
+    rb_json_time(&out, *until);
     if (is_paused) {
-        rb_out_printf(&out, ",\"pause_remaining\":%" PRId64, *until - now);
+        rb_json_set_int(&out, "pause_remaining", *until - now);
     }
     rb_js_answer_send(request, &out, RB_S(""));
 }
@@ -509,9 +509,8 @@ static void was_reset(struct rb_js_request *request, struct rb_js_stream *stream
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_consumer_info(&out, consumer, true);
-    rb_out_printf(&out, ",\"reset_seq\":%" PRIu64, outcome->seq);
+    rb_json_set_uint(&out, "reset_seq", outcome->seq);
     rb_js_answer_send(request, &out, rb_slice_text(headers));
 }
 

@@ -61,9 +61,9 @@ static enum rb_msgstore_walk next_subjects(struct lists *lists, struct rb_out *o
     }
     found = rb_msgstore_walk_subjects(store, lists->filter, &lists->at, steps, some);
     if (found == RB_MSGSTORE_FOUND) {
-        rb_out_field(out, out->len == 0 ? "{" : ",", some[0].subject);
-        rb_out_put(out, RB_S(":"));
-        rb_out_number(out, (int64_t)some[0].count);
+        rb_out_puts(out, out->len == 0 ? "{" : "");
+        rb_json_key_slice(out, some[0].subject);
+        rb_json_uint(out, some[0].count);
         lists->total++;
     }
     return found;
@@ -101,8 +101,8 @@ static bool list_deleted(struct lists *lists, struct rb_out *out, uint32_t *step
             }
             (*steps)--;
             rb_steps_take(1);
-            rb_out_put(out, out->len == 0 ? RB_S("[") : RB_S(","));
-            rb_out_number(out, (int64_t)from);
+            rb_out_puts(out, out->len == 0 ? "[" : "");
+            rb_json_uint(out, from);
         }
     }
     rb_out_put(out, out->len > 0 ? RB_S("]") : RB_S(""));
@@ -127,7 +127,6 @@ static void answer(struct rb_js_request *request, const struct lists *lists)
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, lists->total, lists->total > 0 ? lists->offset : 0,
                       lists->total > 0 ? RB_JS_PAGE_SUBJECTS : 0);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_info(&out, lists->stream, &options);
     out.failed =
         out.failed || request->lists[0].failed || request->lists[1].failed || alternates->failed;

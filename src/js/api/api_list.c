@@ -75,8 +75,7 @@ static void add(struct rb_js_request *request, struct walk *walk, struct rb_slic
         rb_out_put(out, rb_slice_of(&len, 1));
         rb_out_put(out, name);
     } else {
-        rb_out_put(out, walk->written == 1 ? RB_S("") : RB_S(","));
-        rb_out_string(out, name);
+        rb_json_string(out, name);
     }
 }
 
@@ -87,11 +86,11 @@ static void answer(struct rb_js_request *request, const struct walk *walk)
     rb_js_answer_page(&out, walk->total, walk->offset < walk->total ? walk->offset : walk->total,
                       walk->infos ? RB_JS_PAGE_INFOS : RB_JS_PAGE_NAMES);
     if (walk->written == 0 && !walk->infos) {
-        rb_out_put(&out, RB_S(",\"streams\":null"));
+        rb_json_opt_raw(&out, "streams", RB_S("null"));
     } else {
-        rb_out_put(&out, RB_S(",\"streams\":["));
-        rb_out_put(&out, rb_out_slice(&request->lists[0]));
-        rb_out_put(&out, RB_S("]"));
+        rb_json_set_array(&out, "streams");
+        rb_json_raw(&out, rb_out_slice(&request->lists[0]));
+        rb_json_array_end(&out);
     }
     out.failed = out.failed || request->lists[0].failed;
     rb_js_answer_send(request, &out, RB_S(""));

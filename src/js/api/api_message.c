@@ -79,20 +79,19 @@ static void answer_message(struct rb_js_request *request, const struct rb_messag
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_field(&out, ",\"message\":{\"subject\":", message->subject);
-    rb_out_printf(&out, ",\"seq\":%" PRIu64, message->seq);
-    if (message->header_len > 0 && !no_hdr) {
-        rb_out_put(&out, RB_S(",\"hdrs\":"));
-        rb_out_base64(&out, rb_slice_of(message->payload.ptr, message->header_len));
-    }
+    rb_json_set_object(&out, "message");
+    rb_json_set_string(&out, "subject", message->subject);
+    rb_json_set_uint(&out, "seq", message->seq);
+    rb_json_opt_base64(&out, "hdrs",
+                       rb_slice_of(message->payload.ptr, no_hdr ? 0 : message->header_len));
     if (message->payload.len > message->header_len) {
-        rb_out_put(&out, RB_S(",\"data\":"));
-        rb_out_base64(&out, rb_slice_of(message->payload.ptr + message->header_len,
-                                        message->payload.len - message->header_len));
+        rb_json_opt_base64(&out, "data",
+                           rb_slice_of(message->payload.ptr + message->header_len,
+                                       message->payload.len - message->header_len));
     }
-    rb_out_put(&out, RB_S(",\"time\":"));
-    rb_out_time(&out, (int64_t)message->time_ns);
-    rb_out_put(&out, RB_S("}"));
+    rb_json_key(&out, "time");
+    rb_json_time(&out, (int64_t)message->time_ns);
+    rb_json_object_end(&out);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

@@ -192,7 +192,8 @@ static void purged(struct rb_js_request *request, struct rb_js_stream *stream,
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_printf(&out, ",\"success\":true,\"purged\":%" PRIu64, outcome->value);
+    rb_json_set_bool(&out, "success", true);
+    rb_json_set_uint(&out, "purged", outcome->value);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

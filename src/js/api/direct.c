@@ -84,7 +84,7 @@ static void put_fields(struct rb_out *out, const struct get *get, const struct r
     rb_out_put(out, message->subject);
     put_number(out, RB_S("\r\nNats-Sequence: "), message->seq);
     rb_out_put(out, RB_S("\r\nNats-Time-Stamp: "));
-    rb_out_plain_time(out, (int64_t)message->time_ns);
+    rb_out_time(out, (int64_t)message->time_ns);
     if (get->batch) {
         put_number(out, RB_S("\r\nNats-Num-Pending: "), get->pending);
         put_number(out, RB_S("\r\nNats-Last-Sequence: "), get->last_sent);

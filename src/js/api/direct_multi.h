@@ -2,7 +2,7 @@
  * in slices, since there may be millions. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "ringbus/msgstore.h"
 
 /** Limit for the messages found. */

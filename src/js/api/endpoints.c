@@ -5,7 +5,7 @@
 #include "js/leader/letters.h"
 #include "js/stream/metadata.h"
 
-#define PAGED_TAIL ",\"total\":0,\"offset\":0,\"limit\":0"
+#define PAGED_TAIL "\"total\":0,\"offset\":0,\"limit\":0"
 
 /* Requests of the system account that only a cluster answers. */
 #define OF_CLUSTER (RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_IN_CLUSTER | RB_JS_OF_META)
@@ -26,7 +26,7 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
       rb_js_api_stream_info },
     { "STREAM.DELETE.*", "stream_delete", "", RB_JS_OF_META | RB_JS_FREES,
       rb_js_api_stream_delete },
-    { "STREAM.PURGE.*", "stream_purge", ",\"purged\":0", 0, rb_js_api_stream_purge },
+    { "STREAM.PURGE.*", "stream_purge", "\"purged\":0", 0, rb_js_api_stream_purge },
     { "STREAM.MSG.GET.*", "stream_msg_get", "", RB_JS_NO_AUDIT | RB_JS_AUDIT_ERRORS | RB_JS_QUERY,
       rb_js_api_message_get },
     { "STREAM.MSG.DELETE.*", "stream_msg_delete", "", 0, rb_js_api_message_delete },
@@ -34,8 +34,8 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
     { RB_JS_LETTER_PATH "*", "stream_dead_letter", "", RB_JS_NO_AUDIT | RB_JS_QUERY,
       rb_js_api_dead_letter },
     { "STREAM.SNAPSHOT.*", "stream_snapshot", "", 0, rb_js_backup_send },
-    { "STREAM.RESTORE.*", "stream_restore", ",\"deliver_subject\":\"\"",
-      RB_JS_OF_META | RB_JS_MAKES, rb_js_api_restore },
+    { "STREAM.RESTORE.*", "stream_restore", "\"deliver_subject\":\"\"", RB_JS_OF_META | RB_JS_MAKES,
+      rb_js_api_restore },
     { "STREAM.LEADER.STEPDOWN.*", "stream_leader_stepdown", "", RB_JS_CLUSTER_ONLY,
       rb_js_control_stream_stepdown },
     { "STREAM.PEER.REMOVE.*", "stream_remove_peer", "", RB_JS_CLUSTER_ONLY | RB_JS_OF_META,
@@ -58,9 +58,9 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
     { "CONSUMER.INFO.*.*", "consumer_info", "", RB_JS_LATE | RB_JS_QUERY, rb_js_api_consumer_info },
     { "CONSUMER.DELETE.*.*", "consumer_delete", "", 0, rb_js_api_consumer_delete },
     { "CONSUMER.PAUSE.*.*", "consumer_pause",
-      ",\"paused\":false,\"pause_until\":\"0001-01-01T00:00:00Z\"", 0, rb_js_api_consumer_pause },
+      "\"paused\":false,\"pause_until\":\"0001-01-01T00:00:00Z\"", 0, rb_js_api_consumer_pause },
     { "CONSUMER.UNPIN.*.*", "consumer_unpin", "", RB_JS_LATE, rb_js_api_consumer_unpin },
-    { "CONSUMER.RESET.*.*", "consumer_reset", ",\"reset_seq\":0",
+    { "CONSUMER.RESET.*.*", "consumer_reset", "\"reset_seq\":0",
       RB_JS_LATE | RB_JS_SILENT_UNKNOWN | RB_JS_NO_AUDIT, rb_js_api_consumer_reset },
     { "CONSUMER.LEADER.STEPDOWN.*.*", "consumer_leader_stepdown", "", RB_JS_CLUSTER_ONLY,
       rb_js_control_consumer_stepdown },
@@ -68,7 +68,7 @@ const struct rb_js_endpoint rb_js_endpoints[] = {
       rb_js_control_consumer_peer_remove },
     { "CONSUMER.PEER.EVACUATE.*.*", "consumer_evacuate_peer", "", RB_JS_CLUSTER_ONLY,
       rb_js_control_consumer_peer_remove },
-    { "ACCOUNT.PURGE.*", "account_purge", ",\"initiated\":false",
+    { "ACCOUNT.PURGE.*", "account_purge", "\"initiated\":false",
       RB_JS_SYSTEM_ONLY | RB_JS_LATE | RB_JS_OF_META, rb_js_api_account_purge },
     { "META.LEADER.STEPDOWN", "meta_leader_stepdown", "", OF_CLUSTER, rb_js_control_meta_stepdown },
     { "META.UPGRADE", "meta_upgrade", "", OF_CLUSTER, rb_js_control_upgrade },

@@ -2,7 +2,7 @@
  * or time. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 struct rb_msgstore;
 struct rb_msgstore_scan;

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "js/archive/archive_old.h"
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "ringbus/msgstore.h"
 
 #define MAGIC RB_S("NATSARC1")
@@ -19,14 +19,8 @@
 
 static void put_uvarint(struct rb_out *out, uint64_t value)
 {
-    uint8_t bytes[10];
-    size_t len = 0;
-    while (value >= 0x80) {
-        bytes[len++] = (uint8_t)(value | 0x80);
-        value >>= 7;
-    }
-    bytes[len++] = (uint8_t)value;
-    rb_out_put(out, rb_slice_of(bytes, len));
+    uint8_t bytes[RB_VARINT_MAX];
+    rb_out_add(out, bytes, (size_t)(rb_varint_put(bytes, value) - bytes));
 }
 
 void rb_archive_begin(struct rb_out *out)
@@ -167,7 +161,7 @@ enum rb_archive_next rb_archive_read(struct rb_archive_reader *reader,
                              : bad(reader, "there are bytes behind the end of the archive");
     }
     for (int i = 0; i < 5; i++) {
-        int taken = rb_uvarint_take(&left, &numbers[i]);
+        int taken = rb_varint_take(&left, &numbers[i]);
         if (taken <= 0) {
             return taken == 0 ? RB_ARCHIVE_MORE
                               : bad(reader, "%s: a number is longer than 64 bits",
@@ -201,7 +195,7 @@ enum rb_archive_next rb_archive_read(struct rb_archive_reader *reader,
         .name = rb_slice_of(left.ptr, name),
         .header = rb_slice_of(left.ptr + name, header),
         .payload = rb_slice_of(left.ptr + name + header, payload),
-        .time_ns = rb_uvarint_signed(numbers[1]),
+        .time_ns = (int64_t)rb_unzigzag(numbers[1]),
         .seq = numbers[2],
     };
     return RB_ARCHIVE_ENTRY;

@@ -13,7 +13,7 @@
  */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 /** Limit for an error's text; long enough for names of consumers. */
 #define RB_ARCHIVE_WHY_MAX 600

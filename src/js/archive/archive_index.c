@@ -14,11 +14,11 @@
  */
 #include "js/archive/archive_index.h"
 
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 
 #define SET_MAGIC 22u
 #define SUBJECT_MAX (1u << 20)
-#define HEAD_MAX (2 + 7 * RB_UVARINT_MAX)
+#define HEAD_MAX (2 + 7 * RB_VARINT_MAX)
 #define SUM_BYTES 8u
 
 void rb_archive_index_init(struct rb_archive_index *index, struct rb_budget *budget)
@@ -32,12 +32,12 @@ void rb_archive_index_deinit(struct rb_archive_index *index)
     rb_out_deinit(&index->blocks);
 }
 
-/* Like rb_uvarint_take for `count` numbers; `from` moves only if all were read. */
+/* Like rb_varint_take for `count` numbers; `from` moves only if all were read. */
 static int take_numbers(struct rb_slice *from, uint64_t *ret_values, uint32_t count)
 {
     struct rb_slice at = *from;
     for (uint32_t i = 0; i < count; i++) {
-        int taken = rb_uvarint_take(&at, &ret_values[i]);
+        int taken = rb_varint_take(&at, &ret_values[i]);
         if (taken <= 0) {
             return taken;
         }
@@ -63,7 +63,7 @@ static int take_head(struct rb_archive_index *index, struct rb_slice *bytes)
         index->messages = numbers[0];
         index->bytes = numbers[1];
         index->last_seq = numbers[4];
-        index->last_ns = rb_uvarint_signed(numbers[5]);
+        index->last_ns = (int64_t)rb_unzigzag(numbers[5]);
         index->subjects_left = numbers[6];
         *bytes = at;
     }
@@ -74,7 +74,7 @@ static int take_subject(const struct rb_archive_index *index, struct rb_slice *b
 {
     struct rb_slice at = *bytes;
     uint64_t len, numbers[2], last;
-    int taken = rb_uvarint_take(&at, &len);
+    int taken = rb_varint_take(&at, &len);
     if (taken <= 0 || len > SUBJECT_MAX) {
         return taken <= 0 ? taken : -1;
     }
@@ -85,7 +85,7 @@ static int take_subject(const struct rb_archive_index *index, struct rb_slice *b
     if (len > 0) {
         taken = take_numbers(&at, numbers, 2);
         if (taken == 1 && (numbers[0] > 1 || index->version >= 4)) {
-            taken = rb_uvarint_take(&at, &last);
+            taken = rb_varint_take(&at, &last);
         }
     }
     if (taken == 1) {
@@ -151,7 +151,7 @@ bool rb_archive_index_end(struct rb_archive_index *index)
     struct rb_slice at = rb_out_slice(&index->blocks);
     struct block last;
     uint64_t count;
-    if (index->bad || !index->listed || rb_uvarint_take(&at, &count) != 1) {
+    if (index->bad || !index->listed || rb_varint_take(&at, &count) != 1) {
         return false;
     }
     index->blocks_left = count;
@@ -161,7 +161,7 @@ bool rb_archive_index_end(struct rb_archive_index *index)
             return false;
         }
     }
-    if (rb_uvarint_take(&at, &index->last_block) != 1 || at.len < 2 * SUM_BYTES) {
+    if (rb_varint_take(&at, &index->last_block) != 1 || at.len < 2 * SUM_BYTES) {
         return false;
     }
     struct rb_reader reader = rb_reader_over(at);

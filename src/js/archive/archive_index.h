@@ -1,7 +1,7 @@
 /* archive_index.h - reads index.db of nats-server, which says what sequences its blocks do not have. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 /* The first two bytes of the file. */
 #define RB_ARCHIVE_INDEX_MAGIC 11u

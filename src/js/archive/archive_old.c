@@ -203,11 +203,11 @@ static enum rb_archive_next take_state(struct rb_archive_old *old,
     if (out->len == 0) {
         return bad(old, "%s: there is no meta.inf before it", old->tar.name);
     }
-    rb_out_put(out, RB_S(",\"state\":"));
+    rb_json_key(out, "state");
     if (!rb_archive_state_write(out, rb_out_slice(&old->text))) {
         return bad(old, "%s: it is no state of a consumer", old->tar.name);
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
     if (out->failed) {
         return bad(old, "not enough memory");
     }
@@ -412,7 +412,8 @@ static enum rb_archive_next end_file(struct rb_archive_old *old, struct rb_archi
         return RB_ARCHIVE_MORE;
     case RB_ARCHIVE_OLD_CONSUMER:
         old->consumer.len = 0;
-        rb_out_put(&old->consumer, RB_S("{\"config\":"));
+        rb_json_object(&old->consumer);
+        rb_json_key(&old->consumer, "config");
         rb_out_put(&old->consumer, rb_out_slice(&old->text));
         return old->consumer.failed ? bad(old, "not enough memory") : RB_ARCHIVE_MORE;
     case RB_ARCHIVE_OLD_STATE:

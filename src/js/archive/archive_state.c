@@ -9,9 +9,8 @@
 
 #include <inttypes.h>
 
-#include "js/archive/uvarint.h"
-
-#define SECOND_NS INT64_C(1000000000)
+#include "base/duration.h"
+#include "base/varint.h"
 
 bool rb_archive_state_write(struct rb_out *out, struct rb_slice state)
 {
@@ -19,34 +18,44 @@ bool rb_archive_state_write(struct rb_out *out, struct rb_slice state)
         state.ptr[1] != RB_ARCHIVE_STATE_VERSION) {
         return false;
     }
-    struct rb_uvarints numbers = { rb_slice_of(state.ptr + 2, state.len - 2), true };
-    uint64_t floor_consumer = rb_uvarints_next(&numbers), floor_stream = rb_uvarints_next(&numbers);
-    uint64_t delivered_consumer = rb_uvarints_next(&numbers),
-             delivered_stream = rb_uvarints_next(&numbers);
-    rb_out_printf(out,
-                  "{\"delivered\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64
-                  "},\"ack_floor\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64 "}",
-                  delivered_consumer, delivered_stream, floor_consumer, floor_stream);
-    uint64_t count = rb_uvarints_next(&numbers);
-    int64_t newest_s = count > 0 ? rb_uvarints_signed(&numbers) : 0;
-    rb_out_put(out, RB_S(",\"pending\":{"));
-    for (uint64_t i = 0; i < count && numbers.good && !out->failed; i++) {
-        uint64_t seq = rb_uvarints_next(&numbers) + floor_stream;
-        uint64_t consumer_seq = rb_uvarints_next(&numbers) + floor_consumer;
-        int64_t age_s = rb_uvarints_signed(&numbers);
+    struct rb_reader numbers = rb_reader_over(rb_slice_of(state.ptr + 2, state.len - 2));
+    uint64_t floor_consumer = rb_read_varint(&numbers), floor_stream = rb_read_varint(&numbers);
+    uint64_t delivered_consumer = rb_read_varint(&numbers),
+             delivered_stream = rb_read_varint(&numbers);
+    rb_json_object(out);
+    rb_json_set_object(out, "delivered");
+    rb_json_set_uint(out, "consumer_seq", delivered_consumer);
+    rb_json_set_uint(out, "stream_seq", delivered_stream);
+    rb_json_object_end(out);
+    rb_json_set_object(out, "ack_floor");
+    rb_json_set_uint(out, "consumer_seq", floor_consumer);
+    rb_json_set_uint(out, "stream_seq", floor_stream);
+    rb_json_object_end(out);
+    uint64_t count = rb_read_varint(&numbers);
+    int64_t newest_s = count > 0 ? rb_read_signed_varint(&numbers) : 0;
+    rb_json_set_object(out, "pending");
+    for (uint64_t i = 0; i < count && numbers.ok && !out->failed; i++) {
+        uint64_t seq = rb_read_varint(&numbers) + floor_stream;
+        uint64_t consumer_seq = rb_read_varint(&numbers) + floor_consumer;
+        int64_t age_s = rb_read_signed_varint(&numbers);
         int64_t time_ns = 0;
-        numbers.good = numbers.good && !__builtin_sub_overflow(newest_s, age_s, &time_ns) &&
-                       !__builtin_mul_overflow(time_ns, SECOND_NS, &time_ns);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":{\"Sequence\":%" PRIu64 ",\"Timestamp\":%" PRId64 "}",
-                      i == 0 ? "" : ",", seq, consumer_seq, time_ns);
+        numbers.ok = numbers.ok && !__builtin_sub_overflow(newest_s, age_s, &time_ns) &&
+                     !__builtin_mul_overflow(time_ns, RB_SECOND_NS, &time_ns);
+        rb_json_key_uint(out, seq);
+        rb_json_object(out);
+        rb_json_set_uint(out, "Sequence", consumer_seq);
+        rb_json_set_int(out, "Timestamp", time_ns);
+        rb_json_object_end(out);
     }
-    rb_out_put(out, RB_S("},\"redelivered\":{"));
-    count = rb_uvarints_next(&numbers);
-    for (uint64_t i = 0; i < count && numbers.good && !out->failed; i++) {
-        uint64_t seq = rb_uvarints_next(&numbers) + floor_stream,
-                 times = rb_uvarints_next(&numbers);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":%" PRIu64, i == 0 ? "" : ",", seq, times);
+    rb_json_object_end(out);
+    rb_json_set_object(out, "redelivered");
+    count = rb_read_varint(&numbers);
+    for (uint64_t i = 0; i < count && numbers.ok && !out->failed; i++) {
+        uint64_t seq = rb_read_varint(&numbers) + floor_stream, times = rb_read_varint(&numbers);
+        rb_json_key_uint(out, seq);
+        rb_json_uint(out, times);
     }
-    rb_out_put(out, RB_S("}}"));
-    return numbers.good;
+    rb_json_object_end(out);
+    rb_json_object_end(out);
+    return numbers.ok;
 }

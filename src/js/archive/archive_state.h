@@ -1,7 +1,7 @@
 /* archive_state.h - the state of a consumer as nats-server stores it. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 /* Its first two bytes. */
 #define RB_ARCHIVE_STATE_MAGIC 22u

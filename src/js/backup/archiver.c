@@ -100,11 +100,11 @@ static void make_consumer(struct rb_js_archiver *archiver, const struct rb_js_co
     struct rb_out text;
     int len = snprintf(name, sizeof(name), "consumers/%.*s", RB_S_ARG(consumer->name));
     rb_out_init(&text, archiver->raw.budget);
-    rb_out_put(&text, RB_S("{\"config\":"));
+    rb_json_object(&text);
+    rb_json_key(&text, "config");
     rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
-    rb_out_put(&text, RB_S(","));
     rb_js_consumer_write_state(&text, consumer, archiver->last_seq);
-    rb_out_put(&text, RB_S("}"));
+    rb_json_object_end(&text);
     rb_archive_put(&archiver->raw,
                    &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),
                                                .payload = rb_out_slice(&text),

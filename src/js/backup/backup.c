@@ -314,9 +314,9 @@ void rb_js_backup_send(struct rb_js_request *request)
     const struct rb_js_info_options options = { .cluster = false };
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"config\":"));
+    rb_json_key(&out, "config");
     rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
-    rb_out_put(&out, RB_S(",\"state\":"));
+    rb_json_key(&out, "state");
     rb_js_write_state(&out, stream, &options);
     rb_js_answer_send(request, &out, RB_S(""));
     rb_js_transfer_advise(&backup->transfer, RB_JS_BACKUP_CREATE, 0, NULL);

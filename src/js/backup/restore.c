@@ -127,16 +127,17 @@ static void answer(struct rb_js_restore *restore)
     struct rb_js_account *account = restore->transfer.account;
     struct rb_out out;
     rb_out_init(&out, restore->js->budget);
-    rb_out_put(&out, RB_S("{\"type\":\"io.nats.jetstream.api.v1.stream_create_response\","));
+    rb_json_object(&out);
+    rb_json_set_text(&out, "type", "io.nats.jetstream.api.v1.stream_create_response");
     if (restore->error.code != 0) {
-        rb_out_put(&out, RB_S("\"error\":"));
+        rb_json_key(&out, "error");
         rb_js_error_write(&out, &restore->error);
     } else {
         rb_js_write_info(
             &out, restore->transfer.stream,
             &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = true });
     }
-    rb_out_put(&out, RB_S("}"));
+    rb_json_object_end(&out);
     acknowledge(restore);
     if (!out.failed && restore->last_reply[0] != '\0') {
         (void)rb_js_send(account, rb_slice_text(restore->last_reply), RB_S(""), RB_S(""), 0,
@@ -626,8 +627,10 @@ static void begin(struct rb_js_request *request, const struct rb_js_stream_confi
     rb_js_transfer_arm(&restore->transfer, RB_JS_TRANSFER_IDLE_NS);
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_printf(&out, ",\"deliver_subject\":\"$JS.SNAPSHOT.RESTORE.%.*s.%.*s\"",
-                  RB_S_ARG(request->name), RB_NUID_LEN, restore->nuid);
+    char subject[RB_JS_NAME_MAX + 64];
+    (void)snprintf(subject, sizeof(subject), "$JS.SNAPSHOT.RESTORE.%.*s.%.*s",
+                   RB_S_ARG(request->name), RB_NUID_LEN, restore->nuid);
+    rb_json_set_text(&out, "deliver_subject", subject);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

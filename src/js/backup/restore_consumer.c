@@ -15,7 +15,7 @@
 
 #include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 #define SEQ_MAX (UINT64_MAX / 2)
 

@@ -54,27 +54,20 @@ void rb_js_transfer_advise(struct rb_js_transfer *transfer, enum rb_js_transfer_
     char subject[RB_JS_NAME_MAX + 64];
     struct rb_out members;
     rb_out_init(&members, js->budget);
-    rb_out_field(&members, "\"stream\":", transfer->name);
+    rb_json_set_string(&members, "stream", transfer->name);
     if (event == RB_JS_BACKUP_CREATE) {
         const struct rb_js_info_options options = { .cluster = false };
-        rb_out_put(&members, RB_S(",\"state\":"));
+        rb_json_key(&members, "state");
         rb_js_write_state(&members, transfer->stream, &options);
     } else if (event != RB_JS_RESTORE_CREATE) {
-        rb_out_put(&members, RB_S(",\"start\":"));
-        rb_out_time(&members, (int64_t)transfer->begun_ns);
-        rb_out_put(&members, RB_S(",\"end\":"));
-        rb_out_time(&members, (int64_t)js->wall_ns);
+        rb_json_set_time(&members, "start", transfer->begun_ns);
+        rb_json_set_time(&members, "end", js->wall_ns);
         if (event == RB_JS_RESTORE_COMPLETE) {
-            rb_out_printf(&members, ",\"bytes\":%" PRIu64, bytes);
+            rb_json_set_uint(&members, "bytes", bytes);
         }
     }
-    if (transfer->client.len > 0) {
-        rb_out_put(&members, RB_S(",\"client\":"));
-        rb_out_put(&members, transfer->client);
-    }
-    if (error != NULL) {
-        rb_out_field(&members, ",\"error\":", rb_slice_text(error));
-    }
+    rb_json_opt_raw(&members, "client", transfer->client);
+    rb_json_opt_text(&members, "error", error);
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.STREAM.%s.%.*s", subjects[event],
                    RB_S_ARG(transfer->name));
     rb_js_send_advisory(js, transfer->account, subject, types[event], &members);

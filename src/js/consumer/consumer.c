@@ -14,6 +14,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
+#include "base/number.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
@@ -45,28 +47,39 @@ void rb_js_consumer_want(struct rb_js_consumer *consumer, uint64_t due_ns)
 }
 
 void rb_js_consumer_advise(struct rb_js_consumer *consumer, const char *kind, const char *type,
-                           const char *head_members, const char *format, ...)
+                           const struct rb_js_advisory_facts *facts)
 {
-    const struct rb_js_stream *stream = consumer->stream;
+    const struct rb_js_stream *const stream = consumer->stream;
     if (!rb_js_stream_leads(stream)) {
         return;
     }
-    char subject[SUBJECT_BYTES], members[2 * RB_JS_NAME_MAX + 1024];
-    int subject_len = snprintf(subject, sizeof(subject), "$JS.EVENT.%s.%.*s.%.*s", kind,
-                               RB_S_ARG(stream->name), RB_S_ARG(consumer->name));
-    rb_assert(subject_len > 0 && (size_t)subject_len < sizeof(subject));
-    if (!rb_account_wanted(stream->account->account, rb_slice_of(subject, (size_t)subject_len))) {
+    char subject[SUBJECT_BYTES];
+    (void)snprintf(subject, sizeof(subject), "$JS.EVENT.%s.%.*s.%.*s", kind, RB_S_ARG(stream->name),
+                   RB_S_ARG(consumer->name));
+    if (!rb_account_wanted(stream->account->account, rb_slice_text(subject))) {
         return;
     }
-    int head = snprintf(members, sizeof(members), "%s\"stream\":\"%.*s\",\"consumer\":\"%.*s\"",
-                        head_members, RB_S_ARG(stream->name), RB_S_ARG(consumer->name));
-    va_list args;
-    va_start(args, format);
-    int tail = vsnprintf(members + head, sizeof(members) - (size_t)head, format, args);
-    va_end(args);
-    rb_assert(tail >= 0 && (size_t)(head + tail) < sizeof(members));
-    rb_js_advise(stream->account, rb_slice_of(subject, (size_t)subject_len), rb_slice_text(type),
-                 rb_slice_of(members, (size_t)(head + tail)));
+    struct rb_out members = { .budget = stream->account->js->budget };
+    rb_json_opt_string(&members, "account", facts->account);
+    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_string(&members, "consumer", consumer->name);
+    for (const struct rb_js_advisory_number *number = facts->numbers; number->key != NULL;
+         number++) {
+        rb_json_set_uint(&members, number->key, number->value);
+    }
+    if (facts->pause) {
+        rb_json_set_bool(&members, "paused", consumer->inside->paused);
+        rb_json_key(&members, "pause_until");
+        rb_json_time(&members, consumer->config->pause_until);
+    }
+    rb_json_opt_string(&members, "group", facts->group);
+    rb_json_opt_string(&members, "pinned_id", facts->pinned_id);
+    rb_json_opt_string(&members, "reason", facts->reason);
+    if (!members.failed) {
+        rb_js_advise(stream->account, rb_slice_text(subject), rb_slice_text(type),
+                     rb_out_slice(&members));
+    }
+    rb_out_deinit(&members);
 }
 
 /* Making and freeing */
@@ -461,11 +474,6 @@ void rb_js_consumer_shut(struct rb_js_consumer *consumer)
 
 /* Time */
 
-static uint64_t earlier(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 static uint64_t pause_due(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -503,15 +511,15 @@ static uint64_t inactive_due(struct rb_js_consumer *consumer)
         }
     }
     if (in->acks.live > 0 && !rb_js_consumer_is_push(consumer)) {
-        uint64_t age_ns = js->wall_ns - earlier(js->wall_ns, (uint64_t)consumer->delivered.last_ns);
+        uint64_t age_ns = js->wall_ns - rb_min(js->wall_ns, (uint64_t)consumer->delivered.last_ns);
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, UINT32_MAX);
-        uint64_t waited_ns = js->now_ns - earlier(js->now_ns, age_ns) + wait_ns;
+        uint64_t waited_ns = js->now_ns - rb_min(js->now_ns, age_ns) + wait_ns;
         since_ns = waited_ns > since_ns ? waited_ns : since_ns;
     }
     if (js->now_ns < since_ns + threshold_ns) {
         return since_ns + threshold_ns;
     }
-    return propose_end(consumer) ? UINT64_MAX : js->now_ns + RB_JS_SECOND_NS;
+    return propose_end(consumer) ? UINT64_MAX : js->now_ns + RB_SECOND_NS;
 }
 
 static uint64_t place_due(struct rb_js_consumer *consumer)
@@ -522,7 +530,7 @@ static uint64_t place_due(struct rb_js_consumer *consumer)
         return UINT64_MAX;
     }
     if (js->now_ns >= in->place_due_ns) {
-        in->place_due_ns = rb_js_consumer_log_place(consumer) ? 0 : js->now_ns + RB_JS_SECOND_NS;
+        in->place_due_ns = rb_js_consumer_log_place(consumer) ? 0 : js->now_ns + RB_SECOND_NS;
     }
     return in->place_due_ns == 0 ? UINT64_MAX : in->place_due_ns;
 }
@@ -550,19 +558,19 @@ void rb_js_consumer_timer(struct rb_js_consumer *consumer, struct rb_timer *time
     in->running = true; /* sending may call back; such calls only note their effect */
     in->again = false;
     uint64_t due_ns = pause_due(consumer);
-    due_ns = earlier(due_ns, rb_js_consumer_overdue(consumer));
-    due_ns = earlier(due_ns, rb_js_consumer_pin_due(consumer));
+    due_ns = rb_min(due_ns, rb_js_consumer_overdue(consumer));
+    due_ns = rb_min(due_ns, rb_js_consumer_pin_due(consumer));
     due_ns =
-        earlier(due_ns, rb_js_consumer_is_push(consumer) ? rb_js_consumer_beat_due(consumer)
-                                                         : rb_js_consumer_requests_due(consumer));
-    due_ns = earlier(due_ns, held_due(consumer, &in->hold_ns));
-    due_ns = earlier(due_ns, held_due(consumer, &in->retry_ns));
-    due_ns = earlier(due_ns, place_due(consumer));
-    due_ns = earlier(due_ns, in->letters == NULL ? UINT64_MAX : rb_js_dead_due(consumer));
+        rb_min(due_ns, rb_js_consumer_is_push(consumer) ? rb_js_consumer_beat_due(consumer)
+                                                        : rb_js_consumer_requests_due(consumer));
+    due_ns = rb_min(due_ns, held_due(consumer, &in->hold_ns));
+    due_ns = rb_min(due_ns, held_due(consumer, &in->retry_ns));
+    due_ns = rb_min(due_ns, place_due(consumer));
+    due_ns = rb_min(due_ns, in->letters == NULL ? UINT64_MAX : rb_js_dead_due(consumer));
     in->running = false;
     if (in->again) {
         rb_js_consumer_ready(consumer);
     }
-    due_ns = earlier(due_ns, inactive_due(consumer));
+    due_ns = rb_min(due_ns, inactive_due(consumer));
     rb_js_consumer_want(consumer, due_ns);
 }

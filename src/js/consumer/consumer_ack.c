@@ -11,8 +11,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "ringbus/check.h"
 
 /* size of a command; a larger one is proposed within the turn */
@@ -281,12 +282,12 @@ static void sample(struct rb_js_consumer *consumer, const struct rb_js_pending_e
         return;
     }
     uint64_t since_ns = entry->time_ns < js->wall_ns ? js->wall_ns - entry->time_ns : 0;
-    rb_js_consumer_advise(consumer, "METRIC.CONSUMER.ACK",
-                          "io.nats.jetstream.metric.v1.consumer_ack", "",
-                          ",\"consumer_seq\":%llu,\"stream_seq\":%llu,\"ack_time\":%llu,"
-                          "\"deliveries\":%u",
-                          (unsigned long long)consumer_seq, (unsigned long long)entry->seq,
-                          (unsigned long long)since_ns, entry->count);
+    rb_js_consumer_advise(
+        consumer, "METRIC.CONSUMER.ACK", "io.nats.jetstream.metric.v1.consumer_ack",
+        &(struct rb_js_advisory_facts){ .numbers = { { "consumer_seq", consumer_seq },
+                                                     { "stream_seq", entry->seq },
+                                                     { "ack_time", since_ns },
+                                                     { "deliveries", entry->count } } });
 }
 
 static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
@@ -370,7 +371,7 @@ static const struct rb_doc_type nak_type = { "ConsumerNakOptions", sizeof(struct
 static bool read_delay(struct rb_slice text, int64_t *ret_delay_ns)
 {
     if (text.len == 0 || text.ptr[0] != '{') {
-        return text.len > 0 && rb_js_duration_parse(text, ret_delay_ns);
+        return text.len > 0 && rb_duration_parse(text, ret_delay_ns);
     }
     struct rb_arena *arena;
     struct nak options = { 0 };
@@ -421,9 +422,10 @@ static void refuse(struct rb_js_consumer *consumer, struct rb_js_pending_entry *
     const uint64_t seq = entry->seq;
     const bool was_delayed = (entry->flags & RB_JS_PENDING_DELAYED) != 0;
     rb_js_consumer_advise(
-        consumer, "ADVISORY.CONSUMER.MSG_NAKED", "io.nats.jetstream.advisory.v1.nak", "",
-        ",\"consumer_seq\":%llu,\"stream_seq\":%llu,\"deliveries\":%llu",
-        (unsigned long long)consumer_seq, (unsigned long long)seq, (unsigned long long)deliveries);
+        consumer, "ADVISORY.CONSUMER.MSG_NAKED", "io.nats.jetstream.advisory.v1.nak",
+        &(struct rb_js_advisory_facts){ .numbers = { { "consumer_seq", consumer_seq },
+                                                     { "stream_seq", seq },
+                                                     { "deliveries", deliveries } } });
     int64_t delay_ns = rb_js_pending_removed(entry) ? 0 : nak_delay(text);
     if (delay_ns > 0) {
         uint64_t wait_ns = rb_js_pending_wait_ns(consumer->config, entry->count);
@@ -456,20 +458,13 @@ static void prolong(struct rb_js_consumer *consumer, struct rb_js_pending_entry 
 static void advise_terminated(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,
                               uint64_t deliveries, struct rb_slice reason)
 {
-    struct rb_out out;
-    rb_out_init(&out, rb_js_consumer_js(consumer)->budget);
-    if (reason.len > 0) {
-        rb_out_printf(&out, ",\"reason\":");
-        rb_out_string(&out,
-                      rb_slice_of(reason.ptr, reason.len < REASON_MAX ? reason.len : REASON_MAX));
-    }
-    struct rb_slice text = out.failed || out.len > 700 ? RB_S("") : rb_out_slice(&out);
     rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.MSG_TERMINATED",
-                          "io.nats.jetstream.advisory.v1.terminated", "",
-                          ",\"consumer_seq\":%llu,\"stream_seq\":%llu,\"deliveries\":%llu%.*s",
-                          (unsigned long long)consumer_seq, (unsigned long long)seq,
-                          (unsigned long long)deliveries, RB_S_ARG(text));
-    rb_out_deinit(&out);
+                          "io.nats.jetstream.advisory.v1.terminated",
+                          &(struct rb_js_advisory_facts){
+                              .numbers = { { "consumer_seq", consumer_seq },
+                                           { "stream_seq", seq },
+                                           { "deliveries", deliveries } },
+                              .reason = rb_slice_of(reason.ptr, rb_min(reason.len, REASON_MAX)) });
 }
 
 static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer_seq,

@@ -14,8 +14,9 @@ static bool give_up(struct rb_js_consumer *consumer, struct rb_js_pending_entry 
         return false;
     }
     rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.MAX_DELIVERIES",
-                          "io.nats.jetstream.advisory.v1.max_deliver", "",
-                          ",\"stream_seq\":%llu,\"deliveries\":%u", (unsigned long long)seq, count);
+                          "io.nats.jetstream.advisory.v1.max_deliver",
+                          &(struct rb_js_advisory_facts){
+                              .numbers = { { "stream_seq", seq }, { "deliveries", count } } });
     return true;
 }
 

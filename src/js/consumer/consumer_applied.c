@@ -6,7 +6,7 @@
  *    it needs no memory. If it is not there, the message was removed meanwhile.
  */
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/consumer_varint.h"
+#include "base/varint.h"
 
 void rb_js_consumer_follow(struct rb_js_consumer *consumer)
 {
@@ -132,7 +132,7 @@ void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reade
 {
     struct rb_js_stream *stream = consumer->stream;
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
-    uint64_t consumer_seq = rb_js_get_varint(reader), time_ns = rb_js_get_varint(reader);
+    uint64_t consumer_seq = rb_read_varint(reader), time_ns = rb_read_varint(reader);
     bool releases =
         consumer->config->ack_policy == RB_JS_ACK_NONE && stream->config->retention != RB_JS_LIMITS;
     struct rb_js_record_reader at;
@@ -165,7 +165,7 @@ void rb_js_applied_runs(struct rb_js_consumer *consumer, struct rb_reader *reade
 void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
-    uint64_t from = rb_js_get_varint(reader), floor = rb_js_get_varint(reader);
+    uint64_t from = rb_read_varint(reader), floor = rb_read_varint(reader);
     if (from > applied->next_seq) { /* a purge was faster, or a damaged log has lost a command */
         rb_js_applied_adopt(consumer, from, consumer->stream->clock_ns);
     }
@@ -188,9 +188,9 @@ void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *read
 {
     struct rb_js_consumer_applied *applied = &consumer->inside->applied;
     struct rb_js_consumer_place place;
-    place.consumer_seq = rb_js_get_varint(reader);
-    place.stream_seq = rb_js_get_varint(reader);
-    place.last_ns = (int64_t)rb_js_get_varint(reader);
+    place.consumer_seq = rb_read_varint(reader);
+    place.stream_seq = rb_read_varint(reader);
+    place.last_ns = (int64_t)rb_read_varint(reader);
     if (rb_reader_ok(reader) && place.consumer_seq > applied->delivered.consumer_seq) {
         applied->delivered = place;
         floor_follows(applied);

@@ -231,15 +231,9 @@ bool rb_js_consumer_count(struct rb_js_consumer *consumer, uint32_t *steps)
 
 void rb_js_consumer_tell_pause(struct rb_js_consumer *consumer)
 {
-    struct rb_out out;
-    rb_out_init(&out, rb_js_consumer_js(consumer)->budget);
-    rb_out_time(&out, consumer->config->pause_until);
-    struct rb_slice until = rb_out_slice(&out);
     rb_js_consumer_advise(consumer, "ADVISORY.CONSUMER.PAUSE",
-                          "io.nats.jetstream.advisory.v1.consumer_pause", "",
-                          ",\"paused\":%s,\"pause_until\":%.*s",
-                          consumer->inside->paused ? "true" : "false", RB_S_ARG(until));
-    rb_out_deinit(&out);
+                          "io.nats.jetstream.advisory.v1.consumer_pause",
+                          &(struct rb_js_advisory_facts){ .pause = true });
 }
 
 static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)

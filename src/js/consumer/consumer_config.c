@@ -13,7 +13,7 @@
 #include "js/doc/config.h"
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "js/stream/rules.h"
 #include "js/stream/tiers.h"
 #include "proto/reserved.h"
@@ -342,8 +342,8 @@ static bool check_limits(struct check *c)
     }
     int64_t limit = limits->inactive_threshold;
     if (limit > 0 && c->config->inactive_threshold > limit) {
-        char text[RB_JS_DURATION_MAX];
-        (void)rb_js_duration_format(limit, text);
+        char text[RB_DURATION_TEXT_MAX];
+        (void)rb_duration_text(limit, text);
         return refuse(c, RB_JS_E_INACTIVE_LIMIT, text);
     }
     return true;

@@ -6,13 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/doc/msg_headers.h"
 
 #define WINDOW_COUNT 128u
 #define WINDOW_BYTES (1u << 20)
-#define ANSWER_NS (3 * (uint64_t)RB_JS_SECOND_NS)
-#define UNFIT_NS (RB_JS_SECOND_NS / 50)
+#define ANSWER_NS (3 * (uint64_t)RB_SECOND_NS)
+#define UNFIT_NS (RB_SECOND_NS / 50)
 #define INBOX_PREFIX "_INBOX.JS."
 #define INBOX_BYTES (sizeof(INBOX_PREFIX) + RB_NUID_LEN + 24)
 #define HEADER_PREFIX "Ringbus-Dead-"
@@ -53,7 +54,7 @@ static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
     }
     unsend(letters);
     letters->pauses = true;
-    wait_for(consumer, RB_JS_SECOND_NS);
+    wait_for(consumer, RB_SECOND_NS);
 }
 
 /* ---- answers ---- */
@@ -194,7 +195,7 @@ static void put_headers(struct rb_out *out, const struct rb_js_consumer *consume
     rb_out_put(out, message->subject);
     rb_out_printf(out, "\r\n" HEADER_PREFIX "Sequence: %llu\r\n" HEADER_PREFIX "Time-Stamp: ",
                   (unsigned long long)letter->seq);
-    rb_out_plain_time(out, (int64_t)message->time_ns);
+    rb_out_time(out, (int64_t)message->time_ns);
     rb_out_printf(out, "\r\n" HEADER_PREFIX "Deliveries: %u\r\n" HEADER_PREFIX "Reason: %s\r\n",
                   entry->count, letter->terminated ? "terminated" : "max_deliver");
     if (letter->reason_len > 0) {
@@ -280,7 +281,7 @@ static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *lette
                                rb_slice_text(reply), 0, rb_out_slice(&out))) {
             letter->sent_bytes = (uint32_t)out.len;
         } else { /* the server starts, and has yet to open the API */
-            rb_js_consumer_retry(consumer, RB_JS_SECOND_NS / 10);
+            rb_js_consumer_retry(consumer, RB_SECOND_NS / 10);
         }
     }
     rb_out_deinit(&out);

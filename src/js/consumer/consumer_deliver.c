@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "base/chore.h"
+#include "base/duration.h"
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
 
@@ -173,9 +174,9 @@ static uint64_t rate_wait(struct run *run, uint64_t bytes)
     struct rb_js_consumer_inside *in = run->consumer->inside;
     uint64_t bits_per_second = run->consumer->config->rate_limit_bps, now_ns = run->js->now_ns;
     int32_t max = run->consumer->stream->config->max_msg_size;
-    uint64_t cost_ns = bytes * 8 * RB_JS_SECOND_NS / bits_per_second;
+    uint64_t cost_ns = bytes * 8 * RB_SECOND_NS / bits_per_second;
     uint64_t burst_ns =
-        (uint64_t)(max > 0 ? max : PAYLOAD_MAX) * 8 * RB_JS_SECOND_NS / bits_per_second;
+        (uint64_t)(max > 0 ? max : PAYLOAD_MAX) * 8 * RB_SECOND_NS / bits_per_second;
     uint64_t full_ns = (in->full_ns > now_ns ? in->full_ns : now_ns) + cost_ns;
     uint64_t most_ns = cost_ns > burst_ns ? cost_ns : burst_ns;
     if (full_ns > now_ns + most_ns) {
@@ -344,7 +345,7 @@ static void count_delivery(struct run *run, const struct choice *choice, uint64_
     }
     in->silent = true;
     if (!rb_js_consumer_is_volatile(consumer) && in->place_due_ns == 0) {
-        in->place_due_ns = run->js->now_ns + RB_JS_SECOND_NS;
+        in->place_due_ns = run->js->now_ns + RB_SECOND_NS;
         rb_js_consumer_want(consumer, in->place_due_ns);
     }
 }
@@ -424,7 +425,7 @@ static bool reserve(struct run *run, const struct choice *choice)
          rb_js_pending_reserve(&consumer->inside->acks))) {
         return true;
     }
-    rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
+    rb_js_consumer_retry(consumer, RB_SECOND_NS);
     return false;
 }
 
@@ -452,7 +453,7 @@ static enum step send_one(struct run *run, const struct choice *choice,
         return STEP_SENT;
     }
     if (err == RB_ERR_MEMORY) {
-        rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
+        rb_js_consumer_retry(consumer, RB_SECOND_NS);
         return STEP_STOP;
     }
     if (request != NULL) {

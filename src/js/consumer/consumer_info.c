@@ -1,6 +1,7 @@
 /* consumer_info.c - figures of a consumer for documents, and the reason why it delivers nothing. */
 #include <stdio.h>
 
+#include "base/time_text.h"
 #include "js/consumer/consumer_inside.h"
 
 void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_info *ret_info)
@@ -98,14 +99,9 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
         return RB_S("it is being deleted");
     }
     if (in->paused) {
-        struct rb_out time;
-        rb_out_init(&time, rb_js_consumer_js(consumer)->budget);
-        rb_out_time(&time, consumer->config->pause_until);
-        int len = time.failed || time.len < 2
-                      ? snprintf(out, cap, "paused")
-                      : snprintf(out, cap, "paused until %.*s", (int)time.len - 2,
-                                 (const char *)time.bytes + 1);
-        rb_out_deinit(&time);
+        char time[RB_TIME_TEXT_MAX];
+        int len = snprintf(out, cap, "paused until %s",
+                           rb_time_text(consumer->config->pause_until, 0, time));
         return rb_slice_of(out, len > 0 && (size_t)len < cap ? (size_t)len : 0);
     }
     if (!again && max > 0 && rb_js_consumer_unacked(consumer) >= (uint64_t)max) {

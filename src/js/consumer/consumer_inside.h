@@ -40,7 +40,6 @@
 #include "js/consumer/consumer_starts.h"
 #include "js/stream/metadata.h"
 
-#define RB_JS_SECOND_NS 1000000000u
 /** Wait before a command that the log refused is proposed again. */
 #define RB_JS_RETRY_NS 10000000u
 
@@ -315,14 +314,18 @@ void rb_js_consumer_take_config(struct rb_js_consumer *consumer);
 void rb_js_consumer_recount(struct rb_js_consumer *consumer);
 /** Sends the advisory of a pause that began or ended. */
 void rb_js_consumer_tell_pause(struct rb_js_consumer *consumer);
-/**
- * Sends an advisory of this type to `$JS.EVENT.<kind>.<stream>.<consumer>`: members `head` (a comma
- * after each), stream, consumer, then `format`.
- */
-__attribute__((format(printf, 5, 6))) void rb_js_consumer_advise(struct rb_js_consumer *consumer,
-                                                                 const char *kind, const char *type,
-                                                                 const char *head,
-                                                                 const char *format, ...);
+/** What an advisory says beside the names of stream and consumer. Empty texts are left out. */
+struct rb_js_advisory_facts {
+    struct rb_js_advisory_number {
+        const char *key; /* NULL after the last */
+        uint64_t value;
+    } numbers[5];
+    struct rb_slice account, group, pinned_id, reason;
+    bool pause; /* whether the consumer is paused, and until when */
+};
+/** The leader publishes it to "$JS.EVENT.<kind>.<stream>.<consumer>". */
+void rb_js_consumer_advise(struct rb_js_consumer *consumer, const char *kind, const char *type,
+                           const struct rb_js_advisory_facts *facts);
 /** A command for this consumer, with its id and epoch. */
 struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, uint8_t type);
 

@@ -20,7 +20,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/consumer_varint.h"
+#include "base/varint.h"
 #include "ringbus/check.h"
 
 #define RECORD_FIRST 64
@@ -66,14 +66,14 @@ bool rb_js_record_end(struct rb_js_record *record, struct rb_budget *budget)
     if (record->run_len == 0) {
         return true;
     }
-    if (!record_room(record, budget, 3 * RB_JS_VARINT_MAX)) {
+    if (!record_room(record, budget, 3 * RB_VARINT_MAX)) {
         return false;
     }
     uint8_t *at = record->bytes + record->len;
-    at = rb_js_put_varint(at, rb_js_zigzag(record->run_seq - (record->previous + 1)));
-    at = rb_js_put_varint(at, record->run_len << 2 | record->run_op);
+    at = rb_varint_put(at, rb_zigzag(record->run_seq - (record->previous + 1)));
+    at = rb_varint_put(at, record->run_len << 2 | record->run_op);
     if (has_count(record->run_op)) {
-        at = rb_js_put_varint(at, record->run_count);
+        at = rb_varint_put(at, record->run_count);
     }
     record->len = (uint32_t)(at - record->bytes);
     record->previous = record->run_seq + record->run_len - 1;
@@ -118,11 +118,11 @@ bool rb_js_record_next(struct rb_js_record_reader *at, struct rb_js_record_run *
         return false;
     }
     struct rb_js_record_run run = { 0 };
-    run.seq = at->previous + 1 + rb_js_unzigzag(rb_js_get_varint(&at->reader));
-    uint64_t head = rb_js_get_varint(&at->reader);
+    run.seq = at->previous + 1 + rb_unzigzag(rb_read_varint(&at->reader));
+    uint64_t head = rb_read_varint(&at->reader);
     run.op = (enum rb_js_record_op)(head & 3);
     run.len = head >> 2;
-    run.count = has_count(run.op) ? rb_js_get_varint(&at->reader) : 1;
+    run.count = has_count(run.op) ? rb_read_varint(&at->reader) : 1;
     if (!rb_reader_ok(&at->reader) || run.seq == 0 || run.len == 0 ||
         run.len > UINT64_MAX - run.seq || run.count == 0 || run.count > UINT32_MAX) {
         at->ok = false;
@@ -182,7 +182,7 @@ static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_
 {
     struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
     uint8_t small[512];
-    size_t cap = 2 + number_count * RB_JS_VARINT_MAX + body.len;
+    size_t cap = 2 + number_count * RB_VARINT_MAX + body.len;
     uint8_t *text = cap <= sizeof(small) ? small : rb_alloc(budget, cap);
     if (text == NULL) {
         return RB_ERR_MEMORY;
@@ -193,7 +193,7 @@ static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_
         *at++ = kind;
     }
     for (uint32_t i = 0; i < number_count; i++) {
-        at = rb_js_put_varint(at, numbers[i]);
+        at = rb_varint_put(at, numbers[i]);
     }
     if (body.len > 0) {
         memcpy(at, body.ptr, body.len);
@@ -245,7 +245,7 @@ bool rb_js_consumer_may_note(struct rb_js_consumer *consumer)
 {
     return !rb_js_consumer_logs(consumer) ||
            record_room(&consumer->inside->deliveries, rb_js_consumer_js(consumer)->budget,
-                       3 * RB_JS_VARINT_MAX);
+                       3 * RB_VARINT_MAX);
 }
 
 bool rb_js_consumer_log_place(struct rb_js_consumer *consumer)
@@ -343,7 +343,7 @@ static bool settle_runs(struct rb_js_consumer *consumer, struct rb_slice text, u
     struct rb_js_record_reader at;
     struct rb_js_record_run run;
     (void)rb_read_u8(&reader);
-    uint64_t time_ns = rb_js_get_varint(&reader);
+    uint64_t time_ns = rb_read_varint(&reader);
     rb_js_record_read(&at, rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
     for (uint64_t i = 0; rb_js_record_next(&at, &run); i++) {
         if (i >= *done) {

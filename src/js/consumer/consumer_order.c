@@ -12,6 +12,7 @@
  */
 #include <string.h>
 
+#include "base/duration.h"
 #include "js/consumer/consumer_inside.h"
 #include "ringbus/check.h"
 
@@ -263,7 +264,7 @@ static uint64_t pass_busy(struct rb_js_consumer *consumer)
         }
         struct rb_js_key *key = rb_js_consumer_may_note(consumer) ? need_key(order, hash) : NULL;
         if (key == NULL) {
-            rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
+            rb_js_consumer_retry(consumer, RB_SECOND_NS);
             break;
         }
         if (key->unacked == 0) {
@@ -282,7 +283,7 @@ uint64_t rb_js_order_next(struct rb_js_consumer *consumer)
         return 0;
     }
     if (!rb_js_metadata_usable(rb_js_consumer_js(consumer))) {
-        rb_js_consumer_retry(consumer, RB_JS_SECOND_NS);
+        rb_js_consumer_retry(consumer, RB_SECOND_NS);
         return 0;
     }
     if (order->unsent != NULL) {

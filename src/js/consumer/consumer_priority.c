@@ -100,20 +100,14 @@ static struct rb_slice first_group(const struct rb_js_consumer *consumer)
 
 static void advise_pin(struct rb_js_consumer *consumer, bool pinned, const char *text)
 {
-    struct rb_slice group = first_group(consumer);
-    struct rb_out account;
-    rb_out_init(&account, rb_js_consumer_js(consumer)->budget);
-    rb_out_printf(&account, "\"account\":");
-    rb_out_string(&account, consumer->stream->account->ledger->name);
-    rb_out_put(&account, rb_slice_of(",", 2)); /* and its end */
-    const char *head = account.failed || account.len > 300 ? "" : (const char *)account.bytes;
     rb_js_consumer_advise(
         consumer, pinned ? "ADVISORY.CONSUMER.PINNED" : "ADVISORY.CONSUMER.UNPINNED",
         pinned ? "io.nats.jetstream.advisory.v1.consumer_group_pinned"
                : "io.nats.jetstream.advisory.v1.consumer_group_unpinned",
-        head, ",\"group\":\"%.*s\",\"%s\":\"%.*s\"", RB_S_ARG(group),
-        pinned ? "pinned_id" : "reason", pinned ? RB_NUID_LEN : (int)strlen(text), text);
-    rb_out_deinit(&account);
+        &(struct rb_js_advisory_facts){ .account = consumer->stream->account->ledger->name,
+                                        .group = first_group(consumer),
+                                        .pinned_id = rb_slice_of(text, pinned ? RB_NUID_LEN : 0),
+                                        .reason = rb_slice_text(pinned ? "" : text) });
 }
 
 void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request **request)

@@ -14,13 +14,13 @@
 #include "base/nuid.h"
 #include "core/deliver/service.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "js/stream/barrier.h"
 #include "proto/header.h"
 #include "ringbus/check.h"
 
 #define LINE_MAX 600
-#define NO_WAIT_NS (5 * RB_JS_SECOND_NS)
+#define NO_WAIT_NS (5 * RB_SECOND_NS)
 
 struct body {
     int64_t batch, expires, max_bytes, idle_heartbeat;
@@ -156,8 +156,8 @@ static bool check_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
         return false;
     }
     if (config->max_expires > 0 && body->expires > config->max_expires) {
-        char text[RB_JS_DURATION_MAX];
-        (void)rb_js_duration_format(config->max_expires, text);
+        char text[RB_DURATION_TEXT_MAX];
+        (void)rb_duration_text(config->max_expires, text);
         status_format(consumer, reply, "409 Exceeded MaxRequestExpires of %s", text);
         return false;
     }
@@ -203,7 +203,7 @@ static bool has_room(struct rb_js_consumer *consumer, struct rb_slice reply,
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t max = (uint64_t)consumer->config->max_waiting,
              now_ns = rb_js_consumer_js(consumer)->now_ns;
-    if (in->waiting >= max && (in->pruned_ns == 0 || now_ns >= in->pruned_ns + RB_JS_SECOND_NS)) {
+    if (in->waiting >= max && (in->pruned_ns == 0 || now_ns >= in->pruned_ns + RB_SECOND_NS)) {
         rb_js_consumer_prune(consumer);
         in->pruned_ns = now_ns;
     }

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/epochs.h"
@@ -139,7 +140,7 @@ void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
     }
     in->look = !watch(consumer);
     if (in->look) {
-        rb_js_consumer_retry(consumer, RB_JS_SECOND_NS); /* the consumer then checks again */
+        rb_js_consumer_retry(consumer, RB_SECOND_NS); /* the consumer then checks again */
     }
     bool active = rb_js_consumer_heard(consumer->stream, consumer->config);
     if (active == in->active) {

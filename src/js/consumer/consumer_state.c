@@ -18,7 +18,7 @@
 
 #include "base/steps.h"
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/consumer_varint.h"
+#include "base/varint.h"
 #include "ringbus/check.h"
 
 #define VERSION 1
@@ -26,8 +26,8 @@
 
 static void put_number(struct rb_out *out, uint64_t value)
 {
-    uint8_t bytes[RB_JS_VARINT_MAX];
-    uint8_t *end = rb_js_put_varint(bytes, value);
+    uint8_t bytes[RB_VARINT_MAX];
+    uint8_t *end = rb_varint_put(bytes, value);
     rb_out_put(out, rb_slice_of(bytes, (size_t)(end - bytes)));
 }
 
@@ -67,14 +67,14 @@ static void put_pending(struct rb_out *out, const struct rb_js_consumer *consume
                 rb_js_due_at(entry_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
         }
         count--;
-        if (part + sizeof(part) - at < 4 * RB_JS_VARINT_MAX) {
+        if (part + sizeof(part) - at < 4 * RB_VARINT_MAX) {
             rb_out_put(out, rb_slice_of(part, (size_t)(at - part)));
             at = part;
         }
-        at = rb_js_put_varint(at, entry->seq - seq);
-        at = rb_js_put_varint(at, rb_js_zigzag(entry->consumer_seq - consumer_seq));
-        at = rb_js_put_varint(at, rb_js_zigzag(entry_ns - time_ns));
-        at = rb_js_put_varint(at, own ? entry->count : rb_js_pending_logged(entry));
+        at = rb_varint_put(at, entry->seq - seq);
+        at = rb_varint_put(at, rb_zigzag(entry->consumer_seq - consumer_seq));
+        at = rb_varint_put(at, rb_zigzag(entry_ns - time_ns));
+        at = rb_varint_put(at, own ? entry->count : rb_js_pending_logged(entry));
         seq = entry->seq;
         consumer_seq = entry->consumer_seq;
         time_ns = entry_ns;
@@ -184,16 +184,16 @@ void rb_js_consumer_save(const struct rb_js_consumer *consumer, struct rb_out *o
 static struct rb_js_consumer_place get_place(struct rb_reader *reader)
 {
     struct rb_js_consumer_place place;
-    place.consumer_seq = rb_js_get_varint(reader);
-    place.stream_seq = rb_js_get_varint(reader);
-    place.last_ns = (int64_t)rb_js_get_varint(reader);
+    place.consumer_seq = rb_read_varint(reader);
+    place.stream_seq = rb_read_varint(reader);
+    place.last_ns = (int64_t)rb_read_varint(reader);
     return place;
 }
 
 /* Reads the length of a list; it cannot have more items than there are bytes left. */
 static uint64_t get_count(struct rb_reader *reader)
 {
-    uint64_t count = rb_js_get_varint(reader);
+    uint64_t count = rb_read_varint(reader);
     if (count > (uint64_t)(reader->end - reader->at)) {
         reader->ok = false;
     }
@@ -234,11 +234,11 @@ static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *
     struct rb_js_pending *acks = &consumer->inside->acks;
     uint64_t seq = 0, consumer_seq = 0, time_ns = 0, count = get_count(reader);
     for (uint64_t i = 0; i < count; i++) {
-        uint64_t step = rb_js_get_varint(reader);
+        uint64_t step = rb_read_varint(reader);
         seq += step;
-        consumer_seq += rb_js_unzigzag(rb_js_get_varint(reader));
-        time_ns += rb_js_unzigzag(rb_js_get_varint(reader));
-        uint64_t deliveries = rb_js_get_varint(reader);
+        consumer_seq += rb_unzigzag(rb_read_varint(reader));
+        time_ns += rb_unzigzag(rb_read_varint(reader));
+        uint64_t deliveries = rb_read_varint(reader);
         if (!rb_reader_ok(reader) || step == 0 || step > seq || deliveries == 0 ||
             deliveries > UINT32_MAX) {
             return RB_ERR_CORRUPT;
@@ -251,7 +251,7 @@ static enum rb_err get_pending(struct rb_reader *reader, struct rb_js_consumer *
     seq = 0;
     count = get_count(reader);
     for (uint64_t i = 0; i < count; i++) {
-        uint64_t step = rb_js_get_varint(reader), deliveries = rb_js_get_varint(reader);
+        uint64_t step = rb_read_varint(reader), deliveries = rb_read_varint(reader);
         seq += step;
         if (!rb_reader_ok(reader) || step == 0 || step > seq || deliveries > UINT32_MAX) {
             return RB_ERR_CORRUPT;
@@ -273,7 +273,7 @@ static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *c
         return rb_reader_ok(reader) && count == 0 ? RB_OK : RB_ERR_CORRUPT;
     }
     for (uint64_t i = 0; i < count; i++) {
-        uint64_t step = rb_js_get_varint(reader);
+        uint64_t step = rb_read_varint(reader);
         seq += step;
         if (step == 0 || step > seq) {
             return RB_ERR_CORRUPT;
@@ -288,8 +288,8 @@ static enum rb_err get_starts(struct rb_reader *reader, struct rb_js_consumer *c
 static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
 {
     for (uint64_t count = get_count(reader); count > 0; count--) {
-        uint64_t hash = rb_js_get_varint(reader), from = rb_js_get_varint(reader);
-        uint64_t held = rb_js_get_varint(reader);
+        uint64_t hash = rb_read_varint(reader), from = rb_read_varint(reader);
+        uint64_t held = rb_read_varint(reader);
         if (!rb_reader_ok(reader) || order == NULL || from == 0 || held == 0) {
             return RB_ERR_CORRUPT;
         }
@@ -305,12 +305,12 @@ static enum rb_err get_held(struct rb_reader *reader, struct rb_js_order *order)
 
 static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *consumer)
 {
-    uint64_t last_number = rb_js_get_varint(reader);
+    uint64_t last_number = rb_read_varint(reader);
     for (uint64_t count = get_count(reader); count > 0; count--) {
         struct rb_js_pending_entry *entry =
-            rb_js_pending_find(&consumer->inside->acks, rb_js_get_varint(reader));
-        uint64_t number = rb_js_get_varint(reader);
-        struct rb_command dead = { .flags = (uint8_t)rb_js_get_varint(reader) };
+            rb_js_pending_find(&consumer->inside->acks, rb_read_varint(reader));
+        uint64_t number = rb_read_varint(reader);
+        struct rb_command dead = { .flags = (uint8_t)rb_read_varint(reader) };
         dead.text = rb_read_slice(reader, get_count(reader));
         if (!rb_reader_ok(reader) || entry == NULL || number == 0 || number > last_number) {
             return RB_ERR_CORRUPT;
@@ -333,15 +333,15 @@ static void get_places(struct rb_reader *reader, struct rb_js_consumer *consumer
     struct rb_js_consumer_inside *in = consumer->inside;
     in->applied.delivered = get_place(reader);
     in->applied.ack_floor = get_place(reader);
-    in->applied.next_seq = rb_js_get_varint(reader);
-    in->replay_until = rb_js_get_varint(reader);
+    in->applied.next_seq = rb_read_varint(reader);
+    in->replay_until = rb_read_varint(reader);
 }
 
 enum rb_err rb_js_consumer_learn_state(struct rb_js_consumer *consumer, struct rb_reader *reader)
 {
     get_places(reader, consumer);
     enum rb_err err = get_pending(reader, consumer, true);
-    uint64_t left = get_count(reader), first = left == 0 ? 0 : rb_js_get_varint(reader);
+    uint64_t left = get_count(reader), first = left == 0 ? 0 : rb_read_varint(reader);
     if (err == RB_OK && rb_reader_ok(reader)) { /* the list is there, as of the creation */
         rb_js_starts_log(&consumer->inside->starts, first == 0 ? INT64_MAX : first - 1);
     }
@@ -391,8 +391,8 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
     put_number(out, state->unacked_count);
     for (uint32_t i = 0; i < state->unacked_count; i++) {
         put_number(out, items[i].seq - before.seq);
-        put_number(out, rb_js_zigzag(items[i].consumer_seq - before.consumer_seq));
-        put_number(out, rb_js_zigzag(items[i].time_ns - before.time_ns));
+        put_number(out, rb_zigzag(items[i].consumer_seq - before.consumer_seq));
+        put_number(out, rb_zigzag(items[i].time_ns - before.time_ns));
         put_number(out, items[i].count);
         before = items[i];
     }
@@ -415,8 +415,11 @@ void rb_js_consumer_put_state(struct rb_out *out, const struct rb_js_consumer_st
 static void write_place(struct rb_out *out, const char *name,
                         const struct rb_js_consumer_place *place, uint64_t last_seq)
 {
-    rb_out_printf(out, "\"%s\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64 "}", name,
-                  place->consumer_seq, place->stream_seq < last_seq ? place->stream_seq : last_seq);
+    rb_json_set_object(out, name);
+    rb_json_set_uint(out, "consumer_seq", place->consumer_seq);
+    rb_json_set_uint(out, "stream_seq",
+                     place->stream_seq < last_seq ? place->stream_seq : last_seq);
+    rb_json_object_end(out);
 }
 
 /* Leaves the object open. */
@@ -424,10 +427,9 @@ static void write_members(struct rb_out *out, const struct rb_js_consumer *consu
                           uint64_t last_seq)
 {
     const struct rb_js_pending *acks = &consumer->inside->acks;
-    const char *before = ",\"pending\":{";
-    rb_out_put(out, RB_S("{"));
+    uint32_t written = 0;
+    rb_json_object(out);
     write_place(out, "delivered", &consumer->delivered, last_seq);
-    rb_out_put(out, RB_S(","));
     write_place(out, "ack_floor", &consumer->ack_floor, last_seq);
     for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
          entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
@@ -437,20 +439,28 @@ static void write_members(struct rb_out *out, const struct rb_js_consumer *consu
         }
         const uint64_t time_ns =
             consumer->inside->opened ? entry->time_ns : rb_js_times_start(consumer, entry);
-        rb_out_printf(out, "%s\"%" PRIu64 "\":{\"Sequence\":%" PRIu64 ",\"Timestamp\":%" PRId64 "}",
-                      before, entry->seq, entry->consumer_seq, (int64_t)time_ns);
-        before = ",";
+        if (written++ == 0) {
+            rb_json_set_object(out, "pending");
+        }
+        rb_json_key_uint(out, entry->seq);
+        rb_json_object(out);
+        rb_json_set_uint(out, "Sequence", entry->consumer_seq);
+        rb_json_set_int(out, "Timestamp", (int64_t)time_ns);
+        rb_json_object_end(out);
     }
-    rb_out_put(out, before[1] == '\0' ? RB_S("}") : RB_S(""));
-    before = ",\"redelivered\":{";
+    rb_out_puts(out, written > 0 ? "}" : "");
+    written = 0;
     for (const struct rb_js_pending_entry *entry = rb_js_pending_first(acks);
          entry != NULL && entry->seq <= last_seq; entry = rb_js_pending_after(acks, entry)) {
         if (entry->count > 1 && !rb_js_pending_removed(entry)) {
-            rb_out_printf(out, "%s\"%" PRIu64 "\":%u", before, entry->seq, entry->count - 1);
-            before = ",";
+            if (written++ == 0) {
+                rb_json_set_object(out, "redelivered");
+            }
+            rb_json_key_uint(out, entry->seq);
+            rb_json_uint(out, entry->count - 1);
         }
     }
-    rb_out_put(out, before[1] == '\0' ? RB_S("}") : RB_S(""));
+    rb_out_puts(out, written > 0 ? "}" : "");
 }
 
 /* Writes the whole state of a consumer with order per key. Returns the sequence up to which it holds no message. */
@@ -458,20 +468,21 @@ static uint64_t write_by_key(struct rb_out *out, const struct rb_js_consumer *co
                              uint64_t last_seq)
 {
     const struct rb_js_order *order = consumer->inside->order;
-    const char *before = "";
-    rb_out_put(out, RB_S("\"state_by_key\":"));
+
+    rb_json_key(out, "state_by_key");
     write_members(out, consumer, last_seq);
-    rb_out_put(out, RB_S(",\"held\":{"));
+    rb_json_set_object(out, "held");
     RB_LIST_EACH (const struct rb_js_key, key, order->open ? &order->own.all : &order->logged.all,
                   link) {
         uint64_t first = rb_js_key_first(key);
         if (key->held > 0) {
-            rb_out_printf(out, "%s\"%" PRIu64 "\":%" PRIu64, before, key->hash, first);
+            rb_json_key_uint(out, key->hash);
+            rb_json_uint(out, first);
             last_seq = first <= last_seq ? first - 1 : last_seq;
-            before = ",";
         }
     }
-    rb_out_put(out, RB_S("}},"));
+    rb_json_object_end(out);
+    rb_json_object_end(out);
     return last_seq;
 }
 
@@ -481,9 +492,9 @@ void rb_js_consumer_write_state(struct rb_out *out, const struct rb_js_consumer 
     if (consumer->inside->order != NULL) {
         last_seq = write_by_key(out, consumer, last_seq);
     }
-    rb_out_put(out, RB_S("\"state\":"));
+    rb_json_key(out, "state");
     write_members(out, consumer, last_seq);
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 enum rb_err rb_js_consumer_load(struct rb_js_stream *stream, struct rb_reader *reader)

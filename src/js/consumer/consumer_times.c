@@ -11,15 +11,15 @@
  *    command in the log are exactly those to the former subject.
  */
 #include "js/consumer/consumer_inside.h"
-#include "js/consumer/consumer_varint.h"
+#include "base/varint.h"
 
 void rb_js_times_put(struct rb_out *times, const struct rb_js_pending_entry *entry,
                      uint64_t logged_ns)
 {
-    uint8_t bytes[3 * RB_JS_VARINT_MAX], *at = bytes;
-    at = rb_js_put_varint(at, entry->seq);
-    at = rb_js_put_varint(at, entry->count);
-    at = rb_js_put_varint(at, logged_ns);
+    uint8_t bytes[3 * RB_VARINT_MAX], *at = bytes;
+    at = rb_varint_put(at, entry->seq);
+    at = rb_varint_put(at, entry->count);
+    at = rb_varint_put(at, logged_ns);
     rb_out_put(times, rb_slice_of(bytes, (size_t)(at - bytes)));
 }
 
@@ -27,8 +27,8 @@ void rb_js_times_apply(struct rb_js_consumer *consumer, struct rb_reader *reader
 {
     (void)rb_read_slice(reader, RB_JS_TIMES_HEAD_NUMBERS);
     while (rb_reader_ok(reader) && reader->at != reader->end) {
-        const uint64_t seq = rb_js_get_varint(reader), count = rb_js_get_varint(reader);
-        const uint64_t logged_ns = rb_js_get_varint(reader);
+        const uint64_t seq = rb_read_varint(reader), count = rb_read_varint(reader);
+        const uint64_t logged_ns = rb_read_varint(reader);
         struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
         if (rb_reader_ok(reader) && entry != NULL && rb_js_pending_logged(entry) == count) {
             entry->logged_ns = logged_ns;

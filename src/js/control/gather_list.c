@@ -23,18 +23,24 @@ static void put_missing(struct rb_out *out, const struct page *page, struct rb_s
     for (uint64_t i = 0; i < page->count; i++) {
         const struct listed *listed = &page->items[i];
         if (!listed->replied || listed->offline) {
-            rb_out_field(out, missing++ == 0 ? ",\"missing\":[" : ",", listed->name);
+            if (missing++ == 0) {
+                rb_json_set_array(out, "missing");
+            }
+            rb_json_string(out, listed->name);
         }
     }
-    rb_out_put(out, missing > 0 ? RB_S("]") : RB_S(""));
+    rb_out_puts(out, missing > 0 ? "]" : "");
     for (uint64_t i = 0; i < page->count; i++) {
         const struct listed *listed = &page->items[i];
         if (listed->offline) {
-            rb_out_field(out, offline++ == 0 ? ",\"offline\":{" : ",", listed->name);
-            rb_out_field(out, ":", rb_slice_of(texts.ptr + listed->at, listed->len));
+            if (offline++ == 0) {
+                rb_json_set_object(out, "offline");
+            }
+            rb_json_key_slice(out, listed->name);
+            rb_json_string(out, rb_slice_of(texts.ptr + listed->at, listed->len));
         }
     }
-    rb_out_put(out, offline > 0 ? RB_S("}") : RB_S(""));
+    rb_out_puts(out, offline > 0 ? "}" : "");
 }
 
 static void answer_infos(struct rb_js_request *request, bool complete)
@@ -42,19 +48,18 @@ static void answer_infos(struct rb_js_request *request, bool complete)
     const struct page *page = request->state;
     struct rb_slice texts = rb_out_slice(&request->lists[1]);
     struct rb_out out;
-    uint32_t written = 0;
     rb_js_answer_begin(request, &out);
     rb_js_answer_page(&out, page->total, page->offset, RB_JS_PAGE_INFOS);
-    rb_out_put(&out, RB_S(",\"streams\":["));
+    rb_json_set_array(&out, "streams");
     for (uint64_t i = 0; i < page->count; i++) {
         const struct listed *listed = &page->items[i];
         if (listed->replied && !listed->offline && !listed->gone) {
-            rb_out_put(&out, written++ == 0 ? RB_S("{") : RB_S(",{"));
-            rb_out_put(&out, rb_slice_of(texts.ptr + listed->at, listed->len));
-            rb_out_put(&out, RB_S("}"));
+            rb_json_object(&out);
+            rb_json_raw(&out, rb_slice_of(texts.ptr + listed->at, listed->len));
+            rb_json_object_end(&out);
         }
     }
-    rb_out_put(&out, RB_S("]"));
+    rb_json_array_end(&out);
     put_missing(&out, page, texts);
     out.failed = out.failed || request->lists[1].failed;
     rb_js_answer_send(request, &out, RB_S(""));

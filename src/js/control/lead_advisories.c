@@ -19,15 +19,14 @@ static void put_members(struct rb_out *out, const struct rb_js_stream *stream,
 {
     const struct rb_js_account *account = stream->account;
     if (with_account) {
-        rb_out_field(out, "\"account\":", account->ledger->name);
-        rb_out_put(out, RB_S(","));
+        rb_json_set_string(out, "account", account->ledger->name);
     }
-    rb_out_field(out, "\"stream\":", stream->name);
+    rb_json_set_string(out, "stream", stream->name);
     if (consumer != NULL) {
-        rb_out_field(out, ",\"consumer\":", consumer->name);
+        rb_json_set_string(out, "consumer", consumer->name);
     }
     if (elected) {
-        rb_out_field(out, ",\"leader\":", account->js->settings->server_name);
+        rb_json_set_string(out, "leader", account->js->settings->server_name);
     }
     rb_js_write_replicas(out, stream);
 }
@@ -70,9 +69,9 @@ static void advise_domain(struct rb_js *js)
     struct rb_out members;
     rb_node_hash(js->settings->server_name, hash);
     rb_out_init(&members, js->budget);
-    rb_out_printf(&members, "\"leader\":\"%s\"", hash);
+    rb_json_set_text(&members, "leader", hash);
     rb_js_write_meta_replicas(&members, js);
-    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
+    rb_json_set_string(&members, "cluster", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.DOMAIN.LEADER_ELECTED",
                         "domain_leader_elected", &members);
 }

@@ -215,9 +215,9 @@ static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
 {
     struct rb_out members;
     rb_out_init(&members, js->budget);
-    rb_out_field(&members, "\"server\":", rb_slice_text(server->name));
-    rb_out_field(&members, ",\"server_id\":", rb_slice_text(server->id));
-    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
+    rb_json_set_text(&members, "server", server->name);
+    rb_json_set_text(&members, "server_id", server->id);
+    rb_json_set_string(&members, "cluster", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.REMOVED", "server_removed", &members);
 }
 

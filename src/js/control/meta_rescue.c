@@ -34,14 +34,14 @@ static const char *objection(const struct rb_js_meta_status *status, int64_t quo
 
 static void put_server(struct rb_out *out, const struct rb_js *js)
 {
-    rb_out_field(out, "\"server\":", js->settings->server_name);
-    rb_out_field(out, ",\"server_id\":", js->settings->server_id);
+    rb_json_set_string(out, "server", js->settings->server_name);
+    rb_json_set_string(out, "server_id", js->settings->server_id);
 }
 
 static void put_quorums(struct rb_out *out, const struct rb_js_meta_status *status, int64_t quorum)
 {
-    rb_out_printf(out, ",\"prev_quorum\":%" PRIu32 ",\"new_quorum\":%" PRId64,
-                  status->voters / 2 + 1, quorum);
+    rb_json_set_uint(out, "prev_quorum", status->voters / 2 + 1);
+    rb_json_set_int(out, "new_quorum", quorum);
 }
 
 static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int64_t quorum)
@@ -50,7 +50,7 @@ static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int
     rb_out_init(&members, js->budget);
     put_server(&members, js);
     put_quorums(&members, status, quorum);
-    rb_out_field(&members, ",\"cluster\":", js->settings->cluster);
+    rb_json_set_string(&members, "cluster", js->settings->cluster);
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.META_RESCUE", "meta_rescue", &members);
 }
 
@@ -75,10 +75,9 @@ void rb_js_control_meta_rescue(struct rb_js_request *request)
     }
     rb_js_answer_begin(request, &out);
     if (error.code != 0) {
-        rb_out_put(&out, RB_S(",\"error\":"));
+        rb_json_key(&out, "error");
         rb_js_error_write(&out, &error);
     }
-    rb_out_put(&out, RB_S(","));
     put_server(&out, js);
     if (error.code == 0) {
         put_quorums(&out, status, doc.quorum_needed);

@@ -13,7 +13,8 @@ static void look(struct rb_js_api_timed *timed)
     struct rb_out out;
     if (rb_js_meta_status_of(js)->raised) {
         rb_js_answer_begin(request, &out);
-        rb_out_printf(&out, ",\"success\":true,\"version\":%u", RB_JS_VERSION);
+        rb_json_set_bool(&out, "success", true);
+        rb_json_set_uint(&out, "version", RB_JS_VERSION);
         rb_js_answer_send(request, &out, RB_S(""));
     } else if (obstacle != NULL) {
         rb_js_error_format(&error, RB_JS_E_NO_PEERS, "server \"%s\" %s", obstacle->name,

@@ -62,7 +62,6 @@ static void answer(struct rb_js_request *request, bool complete)
     }
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_account_figures(&out, request->account, &figures);
     rb_js_answer_send(request, &out, RB_S(""));
 }

@@ -6,7 +6,7 @@
 
 #include "js/control/control_inside.h"
 #include "js/meta/place.h"
-#include "proto/json_read.h"
+
 #include "proto/node_hash.h"
 
 /* ---- servers ---- */
@@ -29,20 +29,18 @@ static bool choose_in(struct rb_js_validation *v, struct rb_slice cluster, bool 
 
 bool rb_js_choose_members(struct rb_js_validation *v)
 {
+    static const struct rb_doc_field fields[] = { { "cluster", RB_DOC_STRING } };
+    static const struct rb_doc_type type = RB_DOC_TYPE("ClientInfo", struct rb_slice, fields);
     struct rb_slice cluster = v->request->js->settings->cluster;
-    const struct rb_json_field field = { "cluster", RB_JSON_TEXT, &cluster };
-    json_t *client = v->request->client.len == 0 ? NULL : rb_json_load(v->request->client);
-    if (json_is_object(client)) {
-        (void)rb_json_read_fields(client, &field, 1);
-    }
+    struct rb_arena *const client = rb_doc_parse(&type, v->request->client, &cluster);
     bool known =
         false; /* the client may be one of a leaf node, or of a cluster without JetStream */
-    for (uint32_t i = 0; i < v->servers.count; i++) {
+    for (uint32_t i = 0; client != NULL && i < v->servers.count; i++) {
         known |= rb_slice_equal(rb_slice_text(v->servers.items[i].cluster), cluster);
     }
     bool chosen =
         choose_in(v, known ? cluster : v->request->js->settings->cluster, true, NULL, NULL);
-    json_decref(client);
+    rb_arena_destroy(client);
     return chosen;
 }
 
@@ -193,7 +191,7 @@ static bool replace(struct rb_js_validation *v, struct rb_slice peer)
     struct rb_doc_strings keep = { v->kept, 0 }, without = { &peer, 1 };
     for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
         if (rb_slice_equal(members->items[i], peer) || has_id(members->items[i], peer)) {
-            without.items[0] = members->items[i];
+            peer = members->items[i];
         } else {
             v->kept[keep.count++] = members->items[i];
         }

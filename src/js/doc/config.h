@@ -1,7 +1,7 @@
 /* config.h - StreamConfig and ConsumerConfig: documents, defaults, rules. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/doc/errors.h"
 
 enum rb_js_retention { RB_JS_LIMITS, RB_JS_INTEREST, RB_JS_WORKQUEUE };

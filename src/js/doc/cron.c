@@ -4,10 +4,9 @@
 #include <string.h>
 #include <time.h>
 
-#include "js/doc/duration.h"
-#include "proto/gotime.h"
+#include "base/duration.h"
+#include "base/time_text.h"
 
-#define SECOND_NS INT64_C(1000000000)
 #define DAY 86400
 #define HORIZON (INT64_C(5) * 366 * DAY)
 
@@ -141,15 +140,15 @@ bool rb_cron_parse(struct rb_slice text, struct rb_cron *ret_cron)
         { "@daily", "0 0 0 * * *" },   { "@midnight", "0 0 0 * * *" },
         { "@hourly", "0 0 * * * *" },
     };
-    char error[RB_GO_TIME_ERROR_MAX];
+    char error[RB_TIME_ERROR_MAX];
     *ret_cron = (struct rb_cron){ .kind = RB_CRON_AT };
     if (rb_slice_starts(text, RB_S("@at "))) {
-        return rb_go_time(rb_slice_of(text.ptr + 4, text.len - 4), &ret_cron->at_ns, error);
+        return rb_time_parse(rb_slice_of(text.ptr + 4, text.len - 4), &ret_cron->at_ns, error);
     }
     if (rb_slice_starts(text, RB_S("@every "))) {
         ret_cron->kind = RB_CRON_EVERY;
-        return rb_js_duration_parse(rb_slice_of(text.ptr + 7, text.len - 7), &ret_cron->every_ns) &&
-               ret_cron->every_ns >= SECOND_NS;
+        return rb_duration_parse(rb_slice_of(text.ptr + 7, text.len - 7), &ret_cron->every_ns) &&
+               ret_cron->every_ns >= RB_SECOND_NS;
     }
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         if (rb_slice_equal(text, rb_slice_text(names[i].name))) {
@@ -186,7 +185,7 @@ uint64_t rb_cron_next(const struct rb_cron *cron, const struct rb_zone *zone, ui
     if (cron->kind == RB_CRON_EVERY) {
         return from_ns + (uint64_t)cron->every_ns;
     }
-    int64_t at = (int64_t)(from_ns / (uint64_t)SECOND_NS) + 1, limit = at + HORIZON;
+    int64_t at = (int64_t)(from_ns / (uint64_t)RB_SECOND_NS) + 1, limit = at + HORIZON;
     while (at < limit) {
         time_t shifted = at + rb_zone_offset(zone, at);
         struct tm local;
@@ -206,7 +205,7 @@ uint64_t rb_cron_next(const struct rb_cron *cron, const struct rb_zone *zone, ui
         } else if (!has(cron->second, local.tm_sec)) {
             at++;
         } else {
-            return (uint64_t)at * (uint64_t)SECOND_NS;
+            return (uint64_t)at * (uint64_t)RB_SECOND_NS;
         }
     }
     return UINT64_MAX;

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "ringbus/check.h"
 
 #define FIRST_CODE RB_JS_E_ACCOUNT_RESOURCES
@@ -64,13 +64,9 @@ bool rb_js_error_format(struct rb_js_error *error, uint16_t code, const char *fo
 
 void rb_js_error_write(struct rb_out *out, const struct rb_js_error *error)
 {
-    rb_out_printf(out, "{\"code\":%u", error->status);
-    if (error->code != 0) {
-        rb_out_printf(out, ",\"err_code\":%u", error->code);
-    }
-    if (error->text[0] != '\0') {
-        rb_out_put(out, RB_S(",\"description\":"));
-        rb_out_string(out, rb_slice_text(error->text));
-    }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object(out);
+    rb_json_set_uint(out, "code", error->status);
+    rb_json_opt_uint(out, "err_code", error->code);
+    rb_json_opt_text(out, "description", error->text);
+    rb_json_object_end(out);
 }

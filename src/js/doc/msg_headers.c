@@ -5,9 +5,7 @@
 
 #include <string.h>
 
-#include "js/doc/duration.h"
-
-#define SECOND_NS INT64_C(1000000000)
+#include "base/duration.h"
 
 static const struct {
     const char *name; /* the part after "Nats-" */
@@ -123,13 +121,13 @@ bool rb_js_ttl_parse(struct rb_slice value, int64_t *ret_ns)
         return true;
     }
     if (rb_slice_decimal(value, 18, &seconds)) {
-        const uint64_t most = (uint64_t)(INT64_MAX / 2 / SECOND_NS);
-        ns = (int64_t)(seconds > most ? most : seconds) * SECOND_NS;
-    } else if (!rb_js_duration_parse(value, &ns)) {
+        const uint64_t most = (uint64_t)(INT64_MAX / 2 / RB_SECOND_NS);
+        ns = (int64_t)(seconds > most ? most : seconds) * RB_SECOND_NS;
+    } else if (!rb_duration_parse(value, &ns)) {
         return false;
     }
-    ns = ns / SECOND_NS * SECOND_NS;
-    if (ns < SECOND_NS) {
+    ns = ns / RB_SECOND_NS * RB_SECOND_NS;
+    if (ns < RB_SECOND_NS) {
         return false;
     }
     *ret_ns = ns;

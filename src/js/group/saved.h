@@ -2,7 +2,7 @@
  * them. */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "ringbus/slice.h"
 
 static inline void rb_js_put_number(struct rb_out *out, uint64_t value)

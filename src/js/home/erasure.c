@@ -12,16 +12,16 @@
  */
 #include "js/erasure.h"
 
+#include "base/duration.h"
 #include "js/home/home_inside.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/stream/stream.h"
 #include "ringbus/msgwipe.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define STEP_NS (SECOND_NS / 10)
-#define PAUSE_NS (10 * SECOND_NS)
-#define LATE_NS (60 * SECOND_NS)
-#define WARN_NS (600 * SECOND_NS)
+#define STEP_NS (RB_SECOND_NS / 10)
+#define PAUSE_NS (10 * RB_SECOND_NS)
+#define LATE_NS (60 * RB_SECOND_NS)
+#define WARN_NS (600 * RB_SECOND_NS)
 #define STREAMS_MAX 64u /* whose checkpoints begin in one step */
 
 static bool is_noted(const struct rb_js *js)

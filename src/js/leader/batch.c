@@ -3,6 +3,7 @@
  * as if the publisher had been too slow. */
 #include <string.h>
 
+#include "base/number.h"
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
@@ -73,18 +74,15 @@ static void advise(struct rb_js_stream *stream, struct rb_slice id, const char *
     struct rb_js *js = stream->account->js;
     rb_out_init(&members, js->budget);
     rb_out_init(&subject, js->budget);
-    rb_out_put(&members, RB_S("\"stream\":"));
-    rb_out_string(&members, stream->name);
-    rb_out_put(&members, RB_S(",\"batch\":"));
-    rb_out_string(&members, id);
-    rb_out_printf(&members, ",\"reason\":\"%s\"", reason);
+    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_string(&members, "batch", id);
+    rb_json_set_text(&members, "reason", reason);
     rb_out_printf(&subject, "$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.%.*s",
                   RB_S_ARG(stream->name));
     struct rb_slice type = RB_S("io.nats.jetstream.advisory.v1.stream_batch_abandoned");
     if (!members.failed && !subject.failed) {
         rb_js_advise(stream->account, rb_out_slice(&subject), type, rb_out_slice(&members));
-        rb_out_put(&members, RB_S(",\"account\":"));
-        rb_out_string(&members, stream->account->ledger->name);
+        rb_json_set_string(&members, "account", stream->account->ledger->name);
         if (!members.failed) {
             rb_js_advise_system(js, rb_out_slice(&subject), type, rb_out_slice(&members));
         }
@@ -102,7 +100,7 @@ static void abandon(struct rb_js_batch *batch, const char *reason)
 uint64_t rb_js_batches_due(struct rb_js_stream *stream)
 {
     struct rb_js *js = stream->account->js;
-    uint64_t timeout_ns = or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
+    uint64_t timeout_ns = rb_or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
     while (!rb_list_empty(&stream->leader->batches)) {
         struct rb_js_batch *batch =
             RB_CONTAINER(stream->leader->batches.next, struct rb_js_batch, link);
@@ -340,7 +338,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         return batch;
     }
     if (sequence != 1) {
-        uint32_t most = (uint32_t)or_default(js->settings->batch_msgs, MSGS_MAX);
+        uint32_t most = (uint32_t)rb_or_default(js->settings->batch_msgs, MSGS_MAX);
         if (sequence - marker > most) {
             refuse_size(stream, reply, most);
         } else {
@@ -350,8 +348,8 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
     }
     uint64_t total = atomic_load_explicit(&js->shared->batches, memory_order_relaxed);
     if (stream->leader->batch_count >=
-            or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
-        total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
+            rb_or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
+        total >= rb_or_default(js->settings->batch_inflight_total, TOTAL)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
         return NULL;
     }
@@ -367,7 +365,7 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
                     enum commit_kind kind, const struct rb_js_headers *headers)
 {
     struct rb_js_stream *stream = batch->stream;
-    uint32_t most = (uint32_t)or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
+    uint32_t most = (uint32_t)rb_or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
     if (kind == COMMIT_INVALID) {
         drop(batch);
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);

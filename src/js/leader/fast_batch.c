@@ -21,6 +21,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
@@ -142,9 +143,12 @@ static void say_error(struct rb_js_stream *stream, struct rb_slice to, uint64_t 
 {
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
-    rb_out_printf(&out, "{\"type\":\"err\",\"seq\":%llu,\"error\":", (unsigned long long)sequence);
+    rb_json_object(&out);
+    rb_json_set_text(&out, "type", "err");
+    rb_json_set_uint(&out, "seq", sequence);
+    rb_json_key(&out, "error");
     rb_js_error_write(&out, error);
-    rb_out_put(&out, RB_S("}"));
+    rb_json_object_end(&out);
     if (!out.failed) {
         rb_js_send_body(stream->account, to, rb_out_slice(&out));
     }
@@ -256,7 +260,7 @@ uint64_t rb_js_fast_due(struct rb_js_stream *stream)
     }
     struct rb_js *js = stream->account->js;
     struct rb_list *batches = &stream->fast->open;
-    uint64_t timeout_ns = or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
+    uint64_t timeout_ns = rb_or_default(js->settings->batch_timeout_ns, TIMEOUT_NS);
     while (!rb_list_empty(batches)) {
         struct rb_js_fast *fast = RB_CONTAINER(batches->next, struct rb_js_fast, link);
         if (fast->touched_ns + timeout_ns > js->now_ns) {
@@ -320,8 +324,8 @@ static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct as
         return NULL;
     }
     uint64_t total = atomic_load_explicit(&js->shared->fast_batches, memory_order_relaxed);
-    if (map->count >= or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
-        total >= or_default(js->settings->batch_inflight_total, TOTAL)) {
+    if (map->count >= rb_or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
+        total >= rb_or_default(js->settings->batch_inflight_total, TOTAL)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_TOO_MANY, NULL);
         return NULL;
     }

@@ -44,11 +44,6 @@ struct rb_js_leader {
     struct rb_js_passed *passed; /* mqtt_fence.c; may be NULL */
 };
 
-static inline uint64_t or_default(uint64_t value, uint64_t fallback)
-{
-    return value == 0 ? fallback : value;
-}
-
 /* listen.c */
 /** Ends the subscriptions for messages only. */
 void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);

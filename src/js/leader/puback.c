@@ -12,11 +12,13 @@ static void answer_error(struct rb_js_stream *stream, struct rb_slice reply, str
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
     rb_out_put(&out, header);
-    rb_out_put(&out, RB_S("{\"error\":"));
+
+    rb_json_object(&out);
+    rb_json_key(&out, "error");
     rb_js_error_write(&out, error);
-    rb_out_put(&out, RB_S(",\"stream\":"));
-    rb_out_string(&out, stream->name);
-    rb_out_put(&out, RB_S(",\"seq\":0}"));
+    rb_json_set_string(&out, "stream", stream->name);
+    rb_json_set_uint(&out, "seq", 0);
+    rb_json_object_end(&out);
     if (!out.failed) {
         (void)rb_js_send(stream->account, reply, rb_slice_of(NULL, 0), rb_slice_of(NULL, 0),
                          (uint32_t)header.len, rb_out_slice(&out));

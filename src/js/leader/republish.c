@@ -1,4 +1,5 @@
 /* republish.c - republishes a stored message, with its place in the stream in the headers. */
+#include "base/time_text.h"
 #include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
 #include "proto/reserved.h"
@@ -18,16 +19,10 @@ static void put_number(struct rb_out *out, const char *name, uint64_t value)
     put_header(out, name, rb_slice_of(digits, rb_format_decimal(digits, value)));
 }
 
-/* As rb_out_time writes it, without the quotes. */
 static void put_time(struct rb_out *out, const char *name, uint64_t time_ns)
 {
-    struct rb_out quoted;
-    rb_out_init(&quoted, out->budget);
-    rb_out_time(&quoted, (int64_t)time_ns);
-    if (quoted.len > 2) {
-        put_header(out, name, rb_slice_of(quoted.bytes + 1, quoted.len - 2));
-    }
-    rb_out_deinit(&quoted);
+    char text[RB_TIME_TEXT_MAX];
+    put_header(out, name, rb_slice_text(rb_time_text((int64_t)time_ns, 0, text)));
 }
 
 static void warn_suppressed(const struct rb_js_stream *stream, struct rb_slice to)

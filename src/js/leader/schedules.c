@@ -1,16 +1,15 @@
 /* schedules.c - the leader keeps the timers of scheduled messages, and proposes those that are due (state/schedule.h). */
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/steps.h"
 #include "js/doc/cron.h"
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
-#include "proto/gotime.h"
+#include "base/time_text.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
-
-#define SECOND_NS UINT64_C(1000000000)
 
 struct rb_js_arming {
     struct rb_chore chore;
@@ -173,19 +172,9 @@ static void put_lines(struct rb_out *out, struct rb_slice block)
 /* RFC 3339 in the zone. */
 static void put_time(struct rb_out *out, const struct rb_zone *zone, uint64_t time_ns)
 {
-    int32_t offset = rb_zone_offset(zone, (int64_t)(time_ns / SECOND_NS));
-    size_t begin = out->len;
-    rb_out_time(out, (int64_t)time_ns + (int64_t)offset * (int64_t)SECOND_NS);
-    if (out->failed) {
-        return;
-    }
-    memmove(out->bytes + begin, out->bytes + begin + 1, out->len - begin - 2); /* the quotes */
-    out->len -= 2;
-    if (offset != 0) {
-        uint32_t minutes = (uint32_t)(offset < 0 ? -offset : offset) / 60;
-        out->len--; /* the Z */
-        rb_out_printf(out, "%c%02u:%02u", offset < 0 ? '-' : '+', minutes / 60, minutes % 60);
-    }
+    char text[RB_TIME_TEXT_MAX];
+    const int32_t offset_s = rb_zone_offset(zone, (int64_t)(time_ns / RB_SECOND_NS));
+    rb_out_puts(out, rb_time_text((int64_t)time_ns, offset_s, text));
 }
 
 /* Next due time after now; times missed meanwhile are skipped. 0: never. */
@@ -240,7 +229,7 @@ static void produced(struct rb_js_waiter *waiter, enum rb_err err, const void *o
     struct rb_js_stream *stream = replier->ctx;
     struct rb_js_schedule *schedule = rb_js_schedule_find(stream, replier->reply);
     if (err == RB_OK && schedule != NULL && schedule->in_flight) {
-        arm(schedule, SECOND_NS); /* the command was refused */
+        arm(schedule, RB_SECOND_NS); /* the command was refused */
     }
 }
 
@@ -261,7 +250,7 @@ static void propose(struct rb_js_schedule *schedule, const struct rb_message *ow
     schedule->in_flight = true;
     if (out.failed || rb_js_group_propose_reply(&stream->group, &command, produced, stream,
                                                 rb_js_schedule_subject(schedule)) != RB_OK) {
-        arm(schedule, SECOND_NS);
+        arm(schedule, RB_SECOND_NS);
     }
     rb_out_deinit(&out);
 }
@@ -308,7 +297,8 @@ void rb_js_schedule_timer(struct rb_js_schedule *schedule)
         return;
     }
     if (stream->state->frozen) {
-        arm(schedule, SECOND_NS / 10); /* a checkpoint has to find the schedules that it counted */
+        arm(schedule,
+            RB_SECOND_NS / 10); /* a checkpoint has to find the schedules that it counted */
     } else if (due_ns(schedule) > js->wall_ns) {
         arm(schedule, 0); /* the wall clock is behind the schedule */
     } else {

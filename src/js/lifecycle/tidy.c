@@ -12,13 +12,14 @@
  */
 #include "js/tidy.h"
 
+#include "base/duration.h"
+#include "base/number.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "ringbus/msgtidy.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define ROUND_NS (5 * SECOND_NS)
-#define STEP_NS (SECOND_NS / 20)
-#define WAIT_NS (20 * SECOND_NS)
+#define ROUND_NS (5 * RB_SECOND_NS)
+#define STEP_NS (RB_SECOND_NS / 20)
+#define WAIT_NS (20 * RB_SECOND_NS)
 #define WORKING_MAX 16u
 #define ATTEMPTS_MAX 3u
 #define LIST_ITEM_BYTES UINT64_C(48) /* in a checkpoint, as of an id of usual length */
@@ -28,11 +29,6 @@
 #define BUSY_PARTS 16u
 #define SYNCS_BYTES (UINT64_C(128) << 10) /* what the syncs of two checkpoints count as */
 #define DEBT_MAX (UINT64_C(1) << 30)
-
-static uint64_t min_of(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
 
 void rb_js_tidy_init(struct rb_js *js)
 {
@@ -63,7 +59,7 @@ static uint64_t own_slack(const struct rb_js *js)
 /* Invariant 4. */
 static void size_log(struct rb_js *js, uint64_t stored_bytes)
 {
-    const uint64_t first_bytes = min_of(stored_bytes / 8, own_slack(js));
+    const uint64_t first_bytes = rb_min(stored_bytes / 8, own_slack(js));
     js->room.share.log_file_bytes =
         first_bytes > stored_bytes / 64 ? first_bytes : stored_bytes / 64;
 }
@@ -73,14 +69,14 @@ static void begin_round(struct rb_js *js, uint64_t stored_bytes)
     struct rb_js_tidy *const tidy = &js->tidy;
     struct rb_wal_stats log;
     rb_wal_stats(js->log, &log);
-    const uint64_t seconds = (js->now_ns - tidy->begun_ns) / SECOND_NS;
+    const uint64_t seconds = (js->now_ns - tidy->begun_ns) / RB_SECOND_NS;
     tidy->busy = log.bytes - tidy->round_bytes > seconds * BUSY_BYTES_PER_S;
-    tidy->debt_bytes -= min_of(tidy->debt_bytes, seconds * SYNCS_BYTES);
+    tidy->debt_bytes -= rb_min(tidy->debt_bytes, seconds * SYNCS_BYTES);
     tidy->begun_ns = js->now_ns;
     tidy->round_bytes = log.bytes;
 
     /* Files that the last attempt has not freed are held by something else. */
-    const uint64_t gain_bytes = min_of(log.older_bytes, log.bytes - tidy->tidied_bytes);
+    const uint64_t gain_bytes = rb_min(log.older_bytes, log.bytes - tidy->tidied_bytes);
     tidy->log_gain_bytes = gain_bytes / tidy->stream_count;
     tidy->log_due = log.older_bytes > own_slack(js) + stored_bytes / 4 &&
                     (!tidy->busy || tidy->log_gain_bytes >= BUSY_PARTS * SYNCS_BYTES);
@@ -136,7 +132,7 @@ static bool pay(struct rb_js_stream *stream, uint64_t gain_bytes, uint64_t moved
     if (gain_bytes < cost_bytes && tidy->debt_bytes >= DEBT_MAX) {
         return false;
     }
-    tidy->debt_bytes += cost_bytes - min_of(gain_bytes, cost_bytes);
+    tidy->debt_bytes += cost_bytes - rb_min(gain_bytes, cost_bytes);
     return true;
 }
 

@@ -43,10 +43,10 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
     }
     rb_js_stream_go_offline(stream, why);
     rb_out_init(&members, js->budget);
-    rb_out_field(&members, "\"server\":", js->settings->server_name);
-    rb_out_field(&members, ",\"account\":", stream->account->ledger->name);
-    rb_out_field(&members, ",\"stream\":", stream->name);
-    rb_out_field(&members, ",\"reason\":", rb_slice_text(why));
+    rb_json_set_string(&members, "server", js->settings->server_name);
+    rb_json_set_string(&members, "account", stream->account->ledger->name);
+    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_text(&members, "reason", why);
     if (!members.failed) {
         rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.STREAM_CONFLICT"),
                             RB_S("io.ringbus.jetstream.advisory.v1.stream_conflict"),

@@ -18,6 +18,7 @@
 
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
@@ -27,7 +28,6 @@
 #include "ringbus/check.h"
 
 #define MS_NS UINT64_C(1000000)
-#define SECOND_NS UINT64_C(1000000000)
 #define LOOKS_MAX 64u /* per turn */
 #define CAMPAIGNS_MAX 8u
 #define CAMPAIGN_NS (50 * MS_NS)
@@ -164,7 +164,7 @@ static void changed(struct rb_js_change *change, struct rb_js_stream *stream,
             rb_js_duty_answer(duty, NULL, &outcome->error);
         }
         if (rb_list_empty(&duty->link)) { /* it is looked at again later */
-            rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + SECOND_NS);
+            rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + RB_SECOND_NS);
         }
         return;
     }
@@ -354,7 +354,7 @@ static uint64_t stay_away(struct rb_js_duty *duty, struct rb_js_stream *stream, 
     if (listed) {
         rb_js_meta_unable(duty->assignment); /* until a newer record comes */
     }
-    return listed ? SECOND_NS : RB_JS_DUTY_DONE;
+    return listed ? RB_SECOND_NS : RB_JS_DUTY_DONE;
 }
 
 /* The local replica is from before a rescue. Unless it was compared with the one that goes on, it may have
@@ -434,10 +434,10 @@ static uint64_t lead_alone(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     if (rb_js_replica_was_only(&stream->group)) {
         enum rb_err err = rb_js_replica_refound(&stream->group, rb_js_stream_group_number(stream));
-        return err == RB_OK ? SECOND_NS : 10 * MS_NS;
+        return err == RB_OK ? RB_SECOND_NS : 10 * MS_NS;
     }
     uint64_t wait_ns = follow(duty, stream);
-    return wait_ns == RB_JS_DUTY_DONE ? SECOND_NS : wait_ns;
+    return wait_ns == RB_JS_DUTY_DONE ? RB_SECOND_NS : wait_ns;
 }
 
 /* Returns as rb_js_duty_lead(). */
@@ -501,7 +501,7 @@ static void leave_behind(struct rb_js_duty *duty)
     const struct rb_js_stream *stream =
         rb_js_stream_any(assignment->account, assignment->doc->config.name);
     if (stream == NULL || rb_js_stream_leads(stream)) {
-        rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + SECOND_NS);
+        rb_wheel_arm(&duty->js->wheel, &duty->alarm.timer, duty->js->now_ns + RB_SECOND_NS);
         return;
     }
     rb_js_assign_end(assignment);

@@ -12,12 +12,12 @@
  * 3. A copy that starts while its original is down meets no refusal. It counts as an old backup. */
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define ACCEPTED_NS (2 * SECOND_NS)   /* for a heartbeat, and for each home's tick after it */
-#define FORGOTTEN_NS (35 * SECOND_NS) /* longer than a pause between two dials */
+#define ACCEPTED_NS (2 * RB_SECOND_NS)   /* for a heartbeat, and for each home's tick after it */
+#define FORGOTTEN_NS (35 * RB_SECOND_NS) /* longer than a pause between two dials */
 
 void rb_js_meta_refused(struct rb_js *js, struct rb_slice server)
 {

@@ -17,13 +17,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define ALONE_NS (3 * SECOND_NS)
-#define TELL_NS (60 * SECOND_NS)
+#define ALONE_NS (3 * RB_SECOND_NS)
+#define TELL_NS (60 * RB_SECOND_NS)
 
 struct circle {
     uint32_t count;

@@ -7,6 +7,7 @@
  *       the lead is lost: the same for all, done(RB_ERR_LEADER) */
 #include "js/meta/meta.h"
 
+#include "base/number.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
@@ -645,11 +646,6 @@ bool rb_js_meta_turn(struct rb_js *js)
     return took || worked;
 }
 
-static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
-{
-    return a_ns < b_ns ? a_ns : b_ns;
-}
-
 uint64_t rb_js_meta_due(const struct rb_js *js)
 {
     const struct rb_js_meta *meta = js->meta;
@@ -660,15 +656,15 @@ uint64_t rb_js_meta_due(const struct rb_js *js)
     uint64_t due = own->phase == RB_JS_IDENTITY_WRITES && !own->in_flight && !own->failed
                        ? js->now_ns + RETRY_NS
                        : UINT64_MAX;
-    due = meta->form != NULL ? earlier(due, meta->form->due_ns) : due;
+    due = meta->form != NULL ? rb_min(due, meta->form->due_ns) : due;
     if (own->set_aside) {
         return meta->rescue.more ? js->now_ns : due;
     }
-    due = earlier(due, earlier(rb_js_assign_due(js), rb_js_ticks_due(meta)));
-    due = earlier(due, earlier(rb_js_adopt_due(meta), pending_due(meta)));
-    due = meta->form != NULL ? earlier(due, meta->group.due_ns) : due;
-    due = earlier(due, rb_js_remote_usage_due(meta));
-    due = meta->retry_ns != 0 ? earlier(due, meta->retry_ns) : due;
+    due = rb_min(due, rb_min(rb_js_assign_due(js), rb_js_ticks_due(meta)));
+    due = rb_min(due, rb_min(rb_js_adopt_due(meta), pending_due(meta)));
+    due = meta->form != NULL ? rb_min(due, meta->group.due_ns) : due;
+    due = rb_min(due, rb_js_remote_usage_due(meta));
+    due = meta->retry_ns != 0 ? rb_min(due, meta->retry_ns) : due;
     return meta->more || (meta->current && !rb_list_empty(&meta->untold)) ? js->now_ns : due;
 }
 

@@ -8,7 +8,7 @@
 
 #include <string.h>
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/replica/replica.h"
 #include "ringbus/check.h"
 
@@ -313,9 +313,9 @@ static void answer(const struct choice *c, struct rb_doc_strings *ret_members)
 {
     ret_members->count = c->wanted;
     for (uint32_t i = 0; i < c->wanted; i++) {
-        ret_members->items[i] = i < c->kept
-                                    ? c->place->keep->items[i]
-                                    : rb_slice_text(c->candidates[i - c->kept].server->name);
+        rb_doc_own_items(ret_members)[i] =
+            i < c->kept ? c->place->keep->items[i]
+                        : rb_slice_text(c->candidates[i - c->kept].server->name);
     }
 }
 

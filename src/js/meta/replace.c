@@ -80,7 +80,7 @@ static struct rb_doc_strings only(const struct round *round, const struct rb_doc
     struct rb_doc_strings kept = { items, 0 };
     for (uint32_t i = 0; i < from->count; i++) {
         if (fate_of(round, from->items[i]) <= worst) {
-            kept.items[kept.count++] = from->items[i];
+            items[kept.count++] = from->items[i];
         }
     }
     return kept;
@@ -134,7 +134,7 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
         }
         wanted.num_replicas--;
     }
-    memcpy(members->items, kept->items, kept->count * sizeof(struct rb_slice));
+    memcpy(rb_doc_own_items(members), kept->items, kept->count * sizeof(struct rb_slice));
     members->count = kept->count;
 }
 

@@ -43,7 +43,7 @@ static bool add(struct rb_arena *arena, struct rb_js_meta_record *doc, struct rb
     uint8_t *copy = rb_arena_take(arena, drop.len);
     if (copy != NULL) {
         memcpy(copy, drop.ptr, drop.len);
-        doc->dropping.items[doc->dropping.count++] = rb_slice_of(copy, drop.len);
+        rb_doc_own_items(&doc->dropping)[doc->dropping.count++] = rb_slice_of(copy, drop.len);
     }
     return copy != NULL;
 }
@@ -147,7 +147,7 @@ void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node)
     };
     for (uint32_t i = 0; left.items != NULL && i < before->count; i++) {
         if (rb_js_server_number(rb_js_drop_server(before->items[i])) != node) {
-            left.items[left.count++] = before->items[i];
+            rb_doc_own_items(&left)[left.count++] = before->items[i];
         }
     }
     if (left.items != NULL && left.count < before->count) {

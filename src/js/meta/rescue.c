@@ -17,13 +17,13 @@
  * A stream's group is rescued by a record (control/validate_rescue.c); its lost servers are set aside in the same way. */
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define ALLOWED_NS (300 * SECOND_NS)
-#define PATIENCE_NS (5 * SECOND_NS) /* without a leader, before the log says why */
-#define TELL_NS (60 * SECOND_NS)
+#define ALLOWED_NS (300 * RB_SECOND_NS)
+#define PATIENCE_NS (5 * RB_SECOND_NS) /* without a leader, before the log says why */
+#define TELL_NS (60 * RB_SECOND_NS)
 #define STEP_MAX (UINT64_C(1) << 28) /* invariant 3: by one rescue, and by all */
 #define STEPS_MAX (UINT64_C(1) << 36)
 #define OFFLINE_MAX 64u /* streams per turn */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "js/natsstore/natsstore_inside.h"
-#include "proto/gotime.h"
+#include "base/time_text.h"
 
 struct meta_log {
     struct rb_natsstore_log log;
@@ -25,11 +25,11 @@ static const char *account_of(const json_t *assignment)
 /* Sets what streams and consumers have alike. */
 static void describe(json_t *object, const json_t *assignment, const char *config_key)
 {
-    char why[RB_GO_TIME_ERROR_MAX];
+    char why[RB_TIME_ERROR_MAX];
     int64_t created_ns = 0;
     const json_t *group = json_object_get(assignment, "group");
     char *config = json_dumps(json_object_get(assignment, config_key), JSON_COMPACT);
-    (void)rb_go_time(rb_slice_text(rb_natsstore_text(assignment, "created")), &created_ns, why);
+    (void)rb_time_parse(rb_slice_text(rb_natsstore_text(assignment, "created")), &created_ns, why);
     rb_natsstore_set(object, "created", created_ns > 0 ? (uint64_t)created_ns : 1);
     rb_natsstore_set_text(object, "config", rb_slice_text(config));
     rb_natsstore_set_text(object, "group", rb_slice_text(rb_natsstore_text(group, "name")));

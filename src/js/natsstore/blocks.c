@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "proto/s2.h"
 
@@ -114,13 +114,13 @@ static bool is_packed(const struct rb_natsstore_blocks *blocks)
 /* Magic, a size that not all versions get right, an S2 stream, and the checksum of the last record. */
 static void unpack(struct rb_natsstore_blocks *blocks)
 {
-    struct rb_uvarints file = { blocks->bytes, true };
-    (void)rb_uvarints_bytes(&file, PACKED_MAGIC.len);
-    (void)rb_uvarints_next(&file);
-    const struct rb_slice stream = rb_uvarints_bytes(&file, file.left.len - SUM_BYTES);
+    struct rb_reader file = rb_reader_over(blocks->bytes);
+    (void)rb_read_slice(&file, PACKED_MAGIC.len);
+    (void)rb_read_varint(&file);
+    const struct rb_slice stream = rb_read_slice(&file, rb_reader_rest(&file).len - SUM_BYTES);
     blocks->plain.len = 0;
-    if (rb_natsstore_inflate(stream, &blocks->plain) && file.good) {
-        rb_out_put(&blocks->plain, file.left);
+    if (rb_natsstore_inflate(stream, &blocks->plain) && file.ok) {
+        rb_out_put(&blocks->plain, rb_reader_rest(&file));
     } else {
         RB_NATSSTORE_PRINT(blocks->why, "it cannot be decompressed beyond byte %zu",
                            blocks->plain.len);

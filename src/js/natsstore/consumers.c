@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "js/archive/archive_state.h"
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
 
 #define ARENA_BYTES 1024
@@ -62,12 +62,12 @@ static void take_snapshot(struct consumer_log *own, struct rb_slice data)
     }
 }
 
-static void take_delivery(struct consumer_log *own, struct rb_uvarints data)
+static void take_delivery(struct consumer_log *own, struct rb_reader data)
 {
     char key[24];
-    const uint64_t consumer_seq = rb_uvarints_next(&data), seq = rb_uvarints_next(&data);
-    const uint64_t count = rb_uvarints_next(&data);
-    const int64_t time_ns = rb_uvarints_signed(&data);
+    const uint64_t consumer_seq = rb_read_varint(&data), seq = rb_read_varint(&data);
+    const uint64_t count = rb_read_varint(&data);
+    const int64_t time_ns = rb_read_signed_varint(&data);
     json_t *pending = json_object_get(own->state, "pending");
     json_t *redelivered = json_object_get(own->state, "redelivered");
     RB_NATSSTORE_PRINT(key, "%" PRIu64, seq);
@@ -96,11 +96,11 @@ static void note_acked(struct consumer_log *own, uint64_t seq)
     }
 }
 
-static void take_ack(struct consumer_log *own, struct rb_uvarints data)
+static void take_ack(struct consumer_log *own, struct rb_reader data)
 {
     char key[24];
-    (void)rb_uvarints_next(&data);
-    const uint64_t seq = rb_uvarints_next(&data);
+    (void)rb_read_varint(&data);
+    const uint64_t seq = rb_read_varint(&data);
     json_t *pending = json_object_get(own->state, "pending");
     json_t *redelivered = json_object_get(own->state, "redelivered");
     RB_NATSSTORE_PRINT(key, "%" PRIu64, seq);
@@ -127,9 +127,9 @@ static bool take(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data
     if (op == RB_NATSSTORE_OP_SNAPSHOT) {
         take_snapshot(own, data);
     } else if (op == RB_NATSSTORE_OP_DELIVERED) {
-        take_delivery(own, (struct rb_uvarints){ data, true });
+        take_delivery(own, rb_reader_over(data));
     } else if (op == RB_NATSSTORE_OP_ACKED) {
-        take_ack(own, (struct rb_uvarints){ data, true });
+        take_ack(own, rb_reader_over(data));
     } else if (op == RB_NATSSTORE_OP_SKIP || op == RB_NATSSTORE_OP_RESET) {
         const uint64_t next_seq = rb_read_u64(&reader);
         if (op == RB_NATSSTORE_OP_RESET) {

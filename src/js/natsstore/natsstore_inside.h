@@ -3,7 +3,7 @@
 
 #include "js/archive/archive_index.h"
 #include "js/archive/record.h"
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "js/doc/config.h"
 #include "js/natsstore/natsstore.h"
 
@@ -209,7 +209,7 @@ bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq
                               struct rb_slice headers, bool emitted);
 /** Takes the positions that nats-server has listed when `as_of` was the stream's last sequence. */
 bool rb_natsstore_sources_list(struct rb_natsstore_reading *reading, uint64_t as_of, uint64_t count,
-                               struct rb_uvarints entries);
+                               struct rb_reader entries);
 /** Call last: places the sources that are in doubt. `last_ns` is the time of the last sequence; 0: not known. */
 bool rb_natsstore_sources_settle(struct rb_natsstore_reading *reading, int64_t last_ns);
 

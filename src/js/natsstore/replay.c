@@ -7,7 +7,7 @@
  *    keeps some messages may not be repeated.
  * 3. The messages of an atomic batch count only if its last one is in the log.
  */
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "proto/header.h"
 
@@ -58,11 +58,11 @@ static bool read_message(struct stream_log *own, uint32_t op, struct rb_slice da
 /* Length (2) and text of the batch's id, the number in the batch, then an operation with a message. */
 static uint64_t read_batch_head(struct rb_slice *data)
 {
-    struct rb_uvarints head = { *data, true };
-    struct rb_reader len = rb_reader_over(rb_uvarints_bytes(&head, 2));
-    (void)rb_uvarints_bytes(&head, rb_read_u16(&len));
-    const uint64_t number = rb_uvarints_next(&head);
-    *data = head.left;
+    struct rb_reader head = rb_reader_over(*data);
+    struct rb_reader len = rb_reader_over(rb_read_slice(&head, 2));
+    (void)rb_read_slice(&head, rb_read_u16(&len));
+    const uint64_t number = rb_read_varint(&head);
+    *data = rb_reader_rest(&head);
     return data->len > 0 ? number : 0;
 }
 
@@ -76,13 +76,14 @@ static bool is_of_batch(uint32_t op)
 /* 42, version; messages, bytes, first and last sequence, refused messages. */
 static void look_at_snapshot(struct stream_log *own, struct rb_slice data)
 {
-    struct rb_uvarints numbers = { data, data.len > 0 && data.ptr[0] == STATE_MAGIC };
-    (void)rb_uvarints_bytes(&numbers, 2);
-    const uint64_t messages = rb_uvarints_next(&numbers);
-    (void)rb_uvarints_next(&numbers);
-    const uint64_t first_seq = rb_uvarints_next(&numbers), last_seq = rb_uvarints_next(&numbers);
-    const uint64_t refused = rb_uvarints_next(&numbers);
-    if (numbers.good) {
+    struct rb_reader numbers = rb_reader_over(data);
+    numbers.ok = data.len > 0 && data.ptr[0] == STATE_MAGIC;
+    (void)rb_read_slice(&numbers, 2);
+    const uint64_t messages = rb_read_varint(&numbers);
+    (void)rb_read_varint(&numbers);
+    const uint64_t first_seq = rb_read_varint(&numbers), last_seq = rb_read_varint(&numbers);
+    const uint64_t refused = rb_read_varint(&numbers);
+    if (numbers.ok) {
         own->first_seq = first_seq;
         own->refused = own->anchored ? own->refused : refused;
         own->reading->totals->behind = messages > 0 && last_seq > own->reading->used_seq;

@@ -3,7 +3,7 @@
  *
  * sched.db and sources.db begin with 1, the number of entries (8), and the sequence after the last one at that time (8).
  */
-#include "js/archive/uvarint.h"
+#include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
 #include "proto/header.h"
 
@@ -12,16 +12,16 @@
 
 struct side_file {
     struct rb_out file;
-    struct rb_uvarints entries;
+    struct rb_reader entries;
     uint64_t count, next_seq;
 };
 
 static struct side_file load(const struct rb_natsstore_reading *reading, const char *name)
 {
     struct side_file side = { .file = { .budget = NULL } };
-    side.entries.good = rb_natsstore_load(reading->folder, name, &side.file) == 0;
-    side.entries.left = rb_out_slice(&side.file);
-    struct rb_reader head = rb_reader_over(rb_uvarints_bytes(&side.entries, HEAD_BYTES));
+    const bool loaded = rb_natsstore_load(reading->folder, name, &side.file) == 0;
+    side.entries = rb_reader_over(loaded ? rb_out_slice(&side.file) : RB_S(""));
+    struct rb_reader head = rb_reader_over(rb_read_slice(&side.entries, HEAD_BYTES));
     if (rb_read_u8(&head) == VERSION) {
         side.count = rb_read_u64(&head);
         side.next_seq = rb_read_u64(&head);
@@ -33,14 +33,14 @@ bool rb_natsstore_read_schedules(struct rb_natsstore_reading *reading)
 {
     struct side_file side = load(reading, "msgs/sched.db");
     bool goes_on = true;
-    for (uint64_t i = 0; goes_on && side.entries.good && i < side.count; i++) {
+    for (uint64_t i = 0; goes_on && side.entries.ok && i < side.count; i++) {
         struct rb_command command = { .type = RB_COMMAND_PUBLISH };
-        struct rb_reader len = rb_reader_over(rb_uvarints_bytes(&side.entries, 2));
-        command.subject = rb_uvarints_bytes(&side.entries, rb_read_u16(&len));
-        const int64_t next_ns = rb_uvarints_signed(&side.entries);
+        struct rb_reader len = rb_reader_over(rb_read_slice(&side.entries, 2));
+        command.subject = rb_read_slice(&side.entries, rb_read_u16(&len));
+        const int64_t next_ns = rb_read_signed_varint(&side.entries);
         command.time_ns = (uint64_t)next_ns;
-        command.seq = rb_uvarints_next(&side.entries);
-        goes_on = !side.entries.good || next_ns <= 0 ||
+        command.seq = rb_read_varint(&side.entries);
+        goes_on = !side.entries.ok || next_ns <= 0 ||
                   rb_natsstore_emit(reading, RB_NATSSTORE_SCHEDULE, &command);
     }
     rb_out_deinit(&side.file);

@@ -155,17 +155,17 @@ bool rb_natsstore_sources_see(struct rb_natsstore_reading *reading, uint64_t seq
 
 /* Each entry has key, position and identity. A source that the list lacks had copied nothing. */
 bool rb_natsstore_sources_list(struct rb_natsstore_reading *reading, uint64_t as_of, uint64_t count,
-                               struct rb_uvarints entries)
+                               struct rb_reader entries)
 {
     struct rb_natsstore_sources *own = &reading->sources;
     if (own->positions == NULL || count == 0) {
         return true;
     }
     for (uint64_t i = 0; i < count; i++) {
-        const struct rb_slice key = rb_uvarints_bytes(&entries, rb_uvarints_next(&entries));
-        const uint64_t seq = rb_uvarints_next(&entries);
-        const struct rb_slice identity = rb_uvarints_bytes(&entries, rb_uvarints_next(&entries));
-        if (!entries.good) {
+        const struct rb_slice key = rb_read_slice(&entries, rb_read_varint(&entries));
+        const uint64_t seq = rb_read_varint(&entries);
+        const struct rb_slice identity = rb_read_slice(&entries, rb_read_varint(&entries));
+        if (!entries.ok) {
             return true;
         }
         rb_out_put(&own->key, key);
@@ -290,7 +290,7 @@ static void say_doubt(const struct rb_natsstore_reading *reading, const struct d
         rb_out_printf(&text, "from %" PRIu64 " on", doubt->after_seq + 1);
         if (doubt->until_ns != INT64_MAX) {
             rb_out_put(&text, RB_S(" with a time up to "));
-            rb_out_plain_time(&text, doubt->until_ns);
+            rb_out_time(&text, doubt->until_ns);
         }
     }
     if (skipped_seq == UINT64_MAX || (doubt->last_seq > 0 && skipped_seq == doubt->last_seq)) {

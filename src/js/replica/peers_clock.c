@@ -9,10 +9,11 @@
  * 4. Only home 0 hears all servers in each heartbeat. The other homes take its bounds from the relay. */
 #include "js/replica/relay_inside.h"
 
-#define SECOND_NS UINT64_C(1000000000)
+#include "base/duration.h"
+
 #define JITTER_NS INT64_C(250000000)
-#define FORGET_NS (600 * SECOND_NS) /* the clock of a server that is gone */
-#define WARN_NS (60 * SECOND_NS)
+#define FORGET_NS (600 * RB_SECOND_NS) /* the clock of a server that is gone */
+#define WARN_NS (60 * RB_SECOND_NS)
 
 /* Of the others' clocks those between which the own one would be the median. */
 static void find_bounds(struct rb_js_peers *p)
@@ -50,7 +51,7 @@ void rb_js_clock_note(struct rb_js_peers *p, struct rb_js_clock *clock, uint64_t
         clock->behind_ns = behind ? p->now_ns : 0;
     }
     if (!clock->known || offset_ns > clock->offset_ns ||
-        (behind && clock->behind_ns + SECOND_NS < p->now_ns)) {
+        (behind && clock->behind_ns + RB_SECOND_NS < p->now_ns)) {
         *clock =
             (struct rb_js_clock){ .known = true, .offset_ns = offset_ns, .heard_ns = p->now_ns };
         find_bounds(p);
@@ -65,14 +66,14 @@ static int64_t error_of(const struct rb_js_peers *p, uint64_t now_ns, uint64_t w
     const int64_t high_ns = relay != NULL ? relay->high_ns : p->clocks.high_ns;
     int64_t own_ns = (int64_t)(wall_ns - now_ns);
     int64_t error_ns = own_ns > high_ns ? own_ns - high_ns : own_ns < low_ns ? own_ns - low_ns : 0;
-    return error_ns > (int64_t)SECOND_NS || error_ns < -(int64_t)SECOND_NS ? error_ns : 0;
+    return error_ns > RB_SECOND_NS || error_ns < -RB_SECOND_NS ? error_ns : 0;
 }
 
 uint64_t rb_js_peers_time(const struct rb_js_peers *p, uint64_t now_ns, uint64_t wall_ns,
                           uint64_t before_ns)
 {
     uint64_t agreed_ns = wall_ns - (uint64_t)error_of(p, now_ns, wall_ns);
-    bool was_ahead = before_ns > agreed_ns + 2 * SECOND_NS;
+    bool was_ahead = before_ns > agreed_ns + 2 * RB_SECOND_NS;
     return agreed_ns > before_ns || was_ahead ? agreed_ns : before_ns;
 }
 
@@ -92,13 +93,13 @@ void rb_js_clocks_beat(struct rb_js_peers *p)
     }
     int64_t error_ns = error_of(p, p->now_ns, env->wall_ns(env->ctx));
     if (error_ns == 0 || clocks->warn_ns == 0) { /* not for a frame that was late */
-        clocks->warn_ns = error_ns == 0 ? 0 : p->now_ns + SECOND_NS;
+        clocks->warn_ns = error_ns == 0 ? 0 : p->now_ns + RB_SECOND_NS;
     } else if (clocks->warn_ns < p->now_ns && p->options.text_log != NULL) {
         clocks->warn_ns = p->now_ns + WARN_NS;
         rb_log_wrn(p->options.text_log,
                    "JetStream cluster: this server's clock is %lld s %s the other servers'; "
                    "JetStream uses their time",
-                   (long long)((error_ns < 0 ? -error_ns : error_ns) / (int64_t)SECOND_NS),
+                   (long long)((error_ns < 0 ? -error_ns : error_ns) / RB_SECOND_NS),
                    error_ns < 0 ? "behind" : "ahead of");
     }
 }

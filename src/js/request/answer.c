@@ -28,16 +28,11 @@ static void advise_audit(struct rb_js_request *request, struct rb_slice response
     }
     struct rb_out members;
     rb_out_init(&members, request->js->budget);
-    rb_out_field(&members, "\"server\":", request->js->settings->server_name);
-    if (request->client.len > 0) {
-        rb_out_put(&members, RB_S(",\"client\":"));
-        rb_out_put(&members, request->client);
-    }
-    rb_out_field(&members, ",\"subject\":", request->subject);
-    if (request->body.len > 0) {
-        rb_out_field(&members, ",\"request\":", request->body);
-    }
-    rb_out_field(&members, ",\"response\":", response);
+    rb_json_set_string(&members, "server", request->js->settings->server_name);
+    rb_json_opt_raw(&members, "client", request->client);
+    rb_json_set_string(&members, "subject", request->subject);
+    rb_json_opt_string(&members, "request", request->body);
+    rb_json_set_string(&members, "response", response);
     rb_js_send_advisory(request->js, account, AUDIT_SUBJECT, "api_audit", &members);
 }
 
@@ -78,7 +73,7 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
                  bool failed)
 {
     struct rb_js_account *account = request->account;
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
     if (out->failed) {
         rb_out_deinit(out); /* no memory: the client's request times out */
         rb_js_request_free(request);
@@ -127,9 +122,9 @@ static void begin_error(struct rb_js_request *request, const struct rb_js_error 
                         struct rb_out *out)
 {
     rb_js_answer_begin(request, out);
-    rb_out_put(out, RB_S(",\"error\":"));
+    rb_json_key(out, "error");
     rb_js_error_write(out, error);
-    rb_out_put(out, rb_slice_text(request->endpoint->tail));
+    rb_json_raw(out, rb_slice_text(request->endpoint->tail));
 }
 
 void rb_js_answer_error(struct rb_js_request *request, const struct rb_js_error *error)
@@ -148,8 +143,9 @@ void rb_js_answer_code(struct rb_js_request *request, uint16_t code, const char 
 
 void rb_js_answer_page(struct rb_out *out, uint64_t total, uint64_t offset, uint32_t limit)
 {
-    rb_out_printf(out, ",\"total\":%" PRIu64 ",\"offset\":%" PRIu64 ",\"limit\":%" PRIu32, total,
-                  offset, limit);
+    rb_json_set_uint(out, "total", total);
+    rb_json_set_uint(out, "offset", offset);
+    rb_json_set_uint(out, "limit", limit);
 }
 
 void rb_js_answer_stream(struct rb_js_request *request, struct rb_js_stream *stream, bool creates,
@@ -157,11 +153,10 @@ void rb_js_answer_stream(struct rb_js_request *request, struct rb_js_stream *str
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(","));
     rb_js_write_info(
         &out, stream,
         &(struct rb_js_info_options){ .dynamic_metadata = true, .no_domain = creates });
-    rb_out_put(&out, did_create ? RB_S(",\"did_create\":true") : RB_S(""));
+    rb_json_opt_bool(&out, "did_create", did_create);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
@@ -169,7 +164,7 @@ void rb_js_answer_success(struct rb_js_request *request)
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
-    rb_out_put(&out, RB_S(",\"success\":true"));
+    rb_json_set_bool(&out, "success", true);
     rb_js_answer_send(request, &out, RB_S(""));
 }
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "js/request/request.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 #include "proto/header.h"
 
 struct rb_arena *rb_js_request_arena(struct rb_js_request *request)

@@ -26,13 +26,15 @@ static void put_replica(struct rb_out *out, const struct replica *replica)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(replica->server, hash);
-    rb_out_field(out, "{\"name\":", replica->server);
-    rb_out_printf(out, ",\"current\":%s%s,\"active\":%" PRIu64, replica->current ? "true" : "false",
-                  replica->offline ? ",\"offline\":true" : "", replica->active_ns);
-    if (replica->lag > 0) {
-        rb_out_printf(out, ",\"lag\":%" PRIu64, replica->lag);
-    }
-    rb_out_printf(out, ",\"peer\":\"%s\"%s}", hash, replica->pending ? ",\"pending\":true" : "");
+    rb_json_object(out);
+    rb_json_set_string(out, "name", replica->server);
+    rb_json_set_bool(out, "current", replica->current);
+    rb_json_opt_bool(out, "offline", replica->offline);
+    rb_json_set_uint(out, "active", replica->active_ns);
+    rb_json_opt_uint(out, "lag", replica->lag);
+    rb_json_set_text(out, "peer", hash);
+    rb_json_opt_bool(out, "pending", replica->pending);
+    rb_json_object_end(out);
 }
 
 /* Tools take 0 for a replica that was never heard of. */
@@ -91,7 +93,7 @@ static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_
     return count;
 }
 
-/* Writes `,"replicas":[...]` with `max` of them at most, or nothing if there are none. */
+/* Writes `"replicas":[...]` with `max` of them at most, or nothing if there are none. */
 static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream, bool with_self,
                          uint32_t max)
 {
@@ -102,11 +104,13 @@ static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream, 
     for (uint32_t i = 0; i < count && written < max; i++) {
         if (with_self || !rb_slice_equal(names[i], stream->account->js->settings->server_name)) {
             struct replica replica = look_at(stream, names[i]);
-            rb_out_put(out, written++ == 0 ? RB_S(",\"replicas\":[") : RB_S(","));
+            if (written++ == 0) {
+                rb_json_set_array(out, "replicas");
+            }
             put_replica(out, &replica);
         }
     }
-    rb_out_put(out, written > 0 ? RB_S("]") : RB_S(""));
+    rb_out_puts(out, written > 0 ? "]" : "");
 }
 
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream)
@@ -143,11 +147,17 @@ void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js)
                                          .active_ns = since(js, server->heard_ns),
                                          .lag = server->lag };
         if (server->member) {
-            rb_out_put(out, written++ == 0 ? RB_S(",\"replicas\":[") : RB_S(","));
+            if (written++ == 0) {
+                rb_json_set_array(out, "replicas");
+            }
             put_replica(out, &replica);
         }
     }
-    rb_out_put(out, written > 0 ? RB_S("]") : RB_S(",\"replicas\":null"));
+    if (written > 0) {
+        rb_json_array_end(out);
+    } else {
+        rb_json_opt_raw(out, "replicas", RB_S("null"));
+    }
 }
 
 static bool has_others(const struct rb_js_assignment *assignment)
@@ -199,30 +209,35 @@ static struct rb_slice leader_of(const struct rb_js_stream *stream)
                                       : rb_js_meta_server_name(js, node);
 }
 
-/* Writes `,"desired":{...}`: the servers that a stream is to have, and what a cancel goes back to. */
+/* Writes `"desired":{...}`: the servers that a stream is to have, and what a cancel goes back to. */
 static void put_desired(struct rb_out *out, const struct rb_js_assignment *assignment)
 {
     const struct rb_js_meta_record *doc = assignment->doc;
     const struct rb_js_servers *servers = rb_js_meta_servers(assignment->account->js);
-    rb_out_put(out, RB_S(",\"desired\":{\"created\":"));
-    rb_out_time(out, (int64_t)doc->origin->since);
-    rb_out_field(out, ",\"name\":",
-                 rb_js_cluster_of(servers, doc, assignment->account->js->settings->cluster));
-    rb_out_put(out, RB_S(",\"replicas\":["));
+    rb_json_set_object(out, "desired");
+    rb_json_set_time(out, "created", doc->origin->since);
+    rb_json_set_string(out, "name",
+                       rb_js_cluster_of(servers, doc, assignment->account->js->settings->cluster));
+    rb_json_set_array(out, "replicas");
     for (uint32_t i = 0; i < doc->members.count; i++) {
         const struct rb_js_server *server = rb_js_server_named(servers, doc->members.items[i]);
         char hash[RB_NODE_HASH_LEN + 1];
         rb_node_hash(doc->members.items[i], hash);
-        rb_out_field(out, i == 0 ? "{\"name\":" : ",{\"name\":", doc->members.items[i]);
-        rb_out_printf(out, "%s,\"peer\":\"%s\"}",
-                      server == NULL || !server->online ? ",\"offline\":true" : "", hash);
+        rb_json_object(out);
+        rb_json_set_string(out, "name", doc->members.items[i]);
+        rb_json_opt_bool(out, "offline", server == NULL || !server->online);
+        rb_json_set_text(out, "peer", hash);
+        rb_json_object_end(out);
     }
-    rb_out_printf(out, "],\"origin\":{\"replicas\":%" PRId64, doc->origin->num_replicas);
+    rb_json_array_end(out);
+    rb_json_set_object(out, "origin");
+    rb_json_set_int(out, "replicas", doc->origin->num_replicas);
     if (doc->origin->placement != NULL) {
-        rb_out_put(out, RB_S(",\"placement\":"));
+        rb_json_key(out, "placement");
         rb_doc_write(out, &rb_js_placement_type, doc->origin->placement);
     }
-    rb_out_put(out, RB_S("}}"));
+    rb_json_object_end(out);
+    rb_json_object_end(out);
 }
 
 /* Writes the members of "cluster". */
@@ -235,23 +250,21 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     struct rb_slice leader = leader_of(stream);
     uint32_t shown = replicas_shown(stream, consumer);
     bool several = has_others(assignment) && shown > 1;
-    rb_out_field(out, "\"name\":", js->settings->cluster);
+    rb_json_set_string(out, "name", js->settings->cluster);
     if (several) {
         char group[32];
         rb_js_group_name(stream, consumer, group);
-        rb_out_printf(out, ",\"raft_group\":\"%s\"", group);
+        rb_json_set_text(out, "raft_group", group);
     }
-    if (leader.len > 0) {
-        rb_out_field(out, ",\"leader\":", leader);
-    }
+    rb_json_opt_string(out, "leader", leader);
     if (several) {
         if (rb_js_stream_leads(stream)) {
-            rb_out_put(out, RB_S(",\"leader_since\":"));
-            rb_out_time(out, (int64_t)stream->led_since_ns);
+            rb_json_set_time(out, "leader_since", stream->led_since_ns);
         }
         if (policy->system_account >= 0) {
-            rb_out_field(out, ",\"system_account\":true,\"traffic_account\":",
-                         policy->accounts[policy->system_account].name);
+            rb_json_set_bool(out, "system_account", true);
+            rb_json_set_string(out, "traffic_account",
+                               policy->accounts[policy->system_account].name);
         }
         put_replicas(out, stream, leader.len == 0, shown - (leader.len > 0));
     }
@@ -263,20 +276,19 @@ static void put_cluster(struct rb_out *out, const struct rb_js_stream *stream,
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer)
 {
-    rb_out_put(out, RB_S(",\"cluster\":{"));
+    rb_json_set_object(out, "cluster");
     put_cluster(out, stream, consumer);
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name,
                           struct rb_slice cluster)
 {
-    rb_out_field(out, "{\"name\":", name);
-    if (js->settings->domain.len > 0) {
-        rb_out_field(out, ",\"domain\":", js->settings->domain);
-    }
-    rb_out_field(out, ",\"cluster\":", cluster);
-    rb_out_put(out, RB_S("}"));
+    rb_json_object(out);
+    rb_json_set_string(out, "name", name);
+    rb_json_opt_string(out, "domain", js->settings->domain);
+    rb_json_set_string(out, "cluster", cluster);
+    rb_json_object_end(out);
 }
 
 void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
@@ -295,13 +307,12 @@ void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *acco
             continue;
         }
         if (!any) {
-            rb_out_put(out, RB_S(",\"alternates\":["));
+            rb_json_set_array(out, "alternates");
             put_alternate(
                 out, js, stream,
                 origin == NULL ? own : rb_js_cluster_of(rb_js_meta_servers(js), origin->doc, own));
         }
         any = true;
-        rb_out_put(out, RB_S(","));
         put_alternate(out, js, doc->config.name,
                       rb_js_cluster_of(rb_js_meta_servers(js), doc, own));
     }
@@ -313,7 +324,7 @@ void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *s
     if (rb_js_in_cluster(stream->account->js)) {
         put_cluster(out, stream, RB_S(""));
     } else {
-        rb_out_field(out, "\"leader\":", stream->account->js->settings->server_name);
+        rb_json_set_string(out, "leader", stream->account->js->settings->server_name);
     }
 }
 

@@ -11,20 +11,6 @@
 #define METADATA_LEVEL RB_S("_nats.level")
 #define METADATA_VERSION RB_S("_nats.ver")
 
-/* ---- text ---- */
-
-static void put_number(struct rb_out *out, const char *name, uint64_t value)
-{
-    rb_out_printf(out, ",\"%s\":%" PRIu64, name, value);
-}
-
-/* Writes a time; 0: never. */
-static void put_time(struct rb_out *out, const char *name, uint64_t time_ns)
-{
-    rb_out_printf(out, ",\"%s\":", name);
-    rb_out_time(out, time_ns == 0 ? RB_DOC_NO_TIME : (int64_t)time_ns);
-}
-
 /* Writes a configuration. `map` is its metadata, which gets the keys that describe this server; both are sorted. */
 static void write_dynamic(struct rb_out *out, const struct rb_js_settings *settings,
                           const struct rb_doc_type *type, const void *config,
@@ -74,34 +60,27 @@ static void write_state_members(struct rb_out *out, struct rb_js_stream *stream,
     }
     /* A stream that never had a message has no first one either. */
     uint64_t first = state.last_seq == 0 && state.first_seq == 1 ? 0 : state.first_seq;
-    rb_out_printf(out, "\"messages\":%" PRIu64 ",\"bytes\":%" PRIu64 ",\"first_seq\":%" PRIu64,
-                  state.messages, state.bytes, state.messages > 0 ? state.first_seq : first);
-    put_time(out, "first_ts", state.messages > 0 ? state.first_ns : 0);
-    put_number(out, "last_seq", state.last_seq);
-    put_time(out, "last_ts", state.last_ns);
-    if (state.subjects > 0) {
-        put_number(out, "num_subjects", state.subjects);
-    }
-    if (options->subjects.len > 0) {
-        rb_out_put(out, RB_S(",\"subjects\":"));
-        rb_out_put(out, options->subjects);
-    }
+    rb_json_set_uint(out, "messages", state.messages);
+    rb_json_set_uint(out, "bytes", state.bytes);
+    rb_json_set_uint(out, "first_seq", state.messages > 0 ? state.first_seq : first);
+    rb_json_set_time(out, "first_ts", state.messages > 0 ? state.first_ns : 0);
+    rb_json_set_uint(out, "last_seq", state.last_seq);
+    rb_json_set_time(out, "last_ts", state.last_ns);
+    rb_json_opt_uint(out, "num_subjects", state.subjects);
+    rb_json_opt_raw(out, "subjects", options->subjects);
     if (state.deleted > 0) {
-        put_number(out, "num_deleted", state.deleted);
-        if (options->deleted.len > 0) {
-            rb_out_put(out, RB_S(",\"deleted\":"));
-            rb_out_put(out, options->deleted);
-        }
+        rb_json_set_uint(out, "num_deleted", state.deleted);
+        rb_json_opt_raw(out, "deleted", options->deleted);
     }
-    put_number(out, "consumer_count", stream->consumer_count);
+    rb_json_set_uint(out, "consumer_count", stream->consumer_count);
 }
 
 void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
                        const struct rb_js_info_options *options)
 {
-    rb_out_put(out, RB_S("{"));
+    rb_json_object(out);
     write_state_members(out, stream, options);
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
@@ -109,30 +88,31 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
 {
     const struct rb_js *js = stream->account->js;
     const struct rb_js_stream_config *config = stream->config;
-    rb_out_put(out, RB_S("\"config\":"));
+    rb_json_key(out, "config");
     write_stream_config(out, stream, options->dynamic_metadata);
-    put_time(out, "created", stream->created_ns);
-    rb_out_put(out, RB_S(",\"state\":"));
+    rb_json_set_time(out, "created", stream->created_ns);
+    rb_json_key(out, "state");
     rb_js_write_state(out, stream, options);
     if (js->settings->domain.len > 0 && !options->no_domain) {
-        rb_out_field(out, ",\"domain\":", js->settings->domain);
+        rb_json_set_string(out, "domain", js->settings->domain);
     }
     if (js->meta != NULL) {
         rb_js_write_cluster(out, stream, RB_S(""));
     } else if (options->cluster) {
-        rb_out_field(out, ",\"cluster\":{\"leader\":", js->settings->server_name);
-        rb_out_put(out, RB_S("}"));
+        rb_json_set_object(out, "cluster");
+        rb_json_set_string(out, "leader", js->settings->server_name);
+        rb_json_object_end(out);
     }
     if (config->mirror != NULL || config->sources.count > 0) {
-        rb_out_put(out, RB_S(","));
         rb_js_write_origins(out, stream);
     }
-    rb_out_put(out, options->alternates);
-    put_time(out, "ts", js->wall_ns);
+    rb_json_raw(out, options->alternates);
+    rb_json_set_time(out, "ts", js->wall_ns);
 }
 
 void rb_js_write_stream_info(struct rb_out *out, struct rb_js_stream *stream)
 {
+    rb_json_begin(out);
     rb_js_write_info(out, stream, &(struct rb_js_info_options){ .cluster = false });
 }
 
@@ -140,13 +120,15 @@ void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream)
 {
     const struct rb_js_stream_config *config = stream->config;
     if (config->mirror != NULL) {
-        rb_out_put(out, RB_S("\"mirror\":"));
+        rb_json_key(out, "mirror");
         rb_js_source_write(out, stream, 0);
     }
-    for (uint32_t i = 0; i < config->sources.count; i++) {
-        rb_out_put(out, i == 0 ? RB_S("\"sources\":[") : RB_S(","));
-        rb_js_source_write(out, stream, i);
-        rb_out_put(out, i + 1 == config->sources.count ? RB_S("]") : RB_S(""));
+    if (config->sources.count > 0) {
+        rb_json_set_array(out, "sources");
+        for (uint32_t i = 0; i < config->sources.count; i++) {
+            rb_js_source_write(out, stream, i);
+        }
+        rb_json_array_end(out);
     }
 }
 
@@ -171,12 +153,13 @@ void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9])
 static void write_place(struct rb_out *out, const char *name,
                         const struct rb_js_consumer_place *place)
 {
-    rb_out_printf(out, ",\"%s\":{\"consumer_seq\":%" PRIu64 ",\"stream_seq\":%" PRIu64, name,
-                  place->consumer_seq, place->stream_seq);
+    rb_json_set_object(out, name);
+    rb_json_set_uint(out, "consumer_seq", place->consumer_seq);
+    rb_json_set_uint(out, "stream_seq", place->stream_seq);
     if (place->last_ns != 0) {
-        put_time(out, "last_active", (uint64_t)place->last_ns);
+        rb_json_set_time(out, "last_active", (uint64_t)place->last_ns);
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 /* A number that the client chose follows the stream's, as in nats-server. */
@@ -208,15 +191,13 @@ static void write_groups(struct rb_out *out, const struct rb_js_consumer *consum
     if (groups->count == 0) {
         return;
     }
-    rb_out_put(
-        out,
-        RB_S(",\"priority_groups\":[{\"group\":")); /* of several, the first has all requests */
-    rb_out_string(out, groups->items[0]);
-    if (info->pinned_id.len > 0) {
-        rb_out_field(out, ",\"pinned_client_id\":", info->pinned_id);
-    }
-    put_time(out, "pinned_ts", info->pinned_id.len > 0 ? (uint64_t)info->pinned_ns : 0);
-    rb_out_put(out, RB_S("}]"));
+    rb_json_set_array(out, "priority_groups");
+    rb_json_object(out);
+    rb_json_set_string(out, "group", groups->items[0]); /* of several, the first has all requests */
+    rb_json_opt_string(out, "pinned_client_id", info->pinned_id);
+    rb_json_set_time(out, "pinned_ts", info->pinned_id.len > 0 ? (uint64_t)info->pinned_ns : 0);
+    rb_json_object_end(out);
+    rb_json_array_end(out);
 }
 
 void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consumer,
@@ -224,30 +205,29 @@ void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consum
 {
     struct rb_js_consumer_info info;
     rb_js_consumer_info(consumer, &info);
-    rb_out_field(out, "\"stream_name\":", consumer->stream->name);
-    rb_out_field(out, ",\"name\":", consumer->name);
-    put_time(out, "created", consumer->created_ns);
-    rb_out_put(out, RB_S(",\"config\":"));
+    rb_json_set_string(out, "stream_name", consumer->stream->name);
+    rb_json_set_string(out, "name", consumer->name);
+    rb_json_set_time(out, "created", consumer->created_ns);
+    rb_json_key(out, "config");
     write_consumer_config(out, consumer, dynamic_metadata);
     write_place(out, "delivered", &consumer->delivered);
     write_place(out, "ack_floor", &consumer->ack_floor);
-    put_number(out, "num_ack_pending", info.ack_pending);
-    put_number(out, "num_redelivered", consumer->config->max_deliver == 1 ? 0 : info.redelivered);
-    put_number(out, "num_waiting", info.waiting);
-    put_number(out, "num_pending", info.pending);
+    rb_json_set_uint(out, "num_ack_pending", info.ack_pending);
+    rb_json_set_uint(out, "num_redelivered",
+                     consumer->config->max_deliver == 1 ? 0 : info.redelivered);
+    rb_json_set_uint(out, "num_waiting", info.waiting);
+    rb_json_set_uint(out, "num_pending", info.pending);
     if (consumer->stream->account->js->meta != NULL) {
         rb_js_write_cluster(out, consumer->stream, consumer->name);
     }
-    if (info.push_bound) {
-        rb_out_put(out, RB_S(",\"push_bound\":true"));
-    }
+    rb_json_opt_bool(out, "push_bound", info.push_bound);
     if (info.paused) {
-        rb_out_put(out, RB_S(",\"paused\":true"));
+        rb_json_set_bool(out, "paused", true);
         if (info.pause_remaining_ns > 0) {
-            put_number(out, "pause_remaining", (uint64_t)info.pause_remaining_ns);
+            rb_json_set_uint(out, "pause_remaining", (uint64_t)info.pause_remaining_ns);
         }
     }
-    put_time(out, "ts", consumer->stream->account->js->wall_ns);
+    rb_json_set_time(out, "ts", consumer->stream->account->js->wall_ns);
     write_groups(out, consumer, &info);
 }
 
@@ -255,9 +235,7 @@ void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consume
 {
     char text[512];
     struct rb_slice why = rb_js_consumer_why(consumer, text, sizeof(text));
-    if (why.len > 0) {
-        rb_out_field(out, ",\"why\":", why);
-    }
+    rb_json_opt_string(out, "why", why);
 }
 
 /* ---- accounts ---- */
@@ -284,51 +262,51 @@ void rb_js_write_account_info(struct rb_out *out, struct rb_js_account *account)
 static void write_figures(struct rb_out *out, const struct rb_js_figures *figures,
                           const struct rb_js_limits *limits)
 {
-    rb_out_printf(out,
-                  "\"memory\":%" PRId64 ",\"storage\":%" PRId64 ",\"reserved_memory\":%" PRId64
-                  ",\"reserved_storage\":%" PRId64 ",\"streams\":%" PRIu64
-                  ",\"consumers\":%" PRIu64,
-                  figures->memory, figures->storage, figures->reserved_memory,
-                  figures->reserved_storage, figures->streams, figures->consumers);
-    rb_out_printf(out,
-                  ",\"limits\":{\"max_memory\":%" PRId64 ",\"max_storage\":%" PRId64
-                  ",\"max_streams\":%" PRId64 ",\"max_consumers\":%" PRId64
-                  ",\"max_ack_pending\":%" PRId64 ",\"memory_max_stream_bytes\":%" PRId64
-                  ",\"storage_max_stream_bytes\":%" PRId64 ",\"max_bytes_required\":%s}",
-                  limits->max_memory, limits->max_storage, limits->max_streams,
-                  limits->max_consumers, limits->max_ack_pending, limits->memory_max_stream_bytes,
-                  limits->storage_max_stream_bytes, limits->max_bytes_required ? "true" : "false");
+    rb_json_set_int(out, "memory", figures->memory);
+    rb_json_set_int(out, "storage", figures->storage);
+    rb_json_set_int(out, "reserved_memory", figures->reserved_memory);
+    rb_json_set_int(out, "reserved_storage", figures->reserved_storage);
+    rb_json_set_uint(out, "streams", figures->streams);
+    rb_json_set_uint(out, "consumers", figures->consumers);
+    rb_json_set_object(out, "limits");
+    rb_json_set_int(out, "max_memory", limits->max_memory);
+    rb_json_set_int(out, "max_storage", limits->max_storage);
+    rb_json_set_int(out, "max_streams", limits->max_streams);
+    rb_json_set_int(out, "max_consumers", limits->max_consumers);
+    rb_json_set_int(out, "max_ack_pending", limits->max_ack_pending);
+    rb_json_set_int(out, "memory_max_stream_bytes", limits->memory_max_stream_bytes);
+    rb_json_set_int(out, "storage_max_stream_bytes", limits->storage_max_stream_bytes);
+    rb_json_set_bool(out, "max_bytes_required", limits->max_bytes_required);
+    rb_json_object_end(out);
 }
 
 static void write_tiers(struct rb_out *out, const struct rb_js_account *account,
                         const struct rb_js_figures tiers[RB_JS_TIERS])
 {
-    const char *comma = "";
-    rb_out_put(out, RB_S(",\"tiers\":{"));
+    rb_json_set_object(out, "tiers");
     for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
         if (rb_js_has_limits(account, tier + 1) || tiers[tier].streams > 0) {
-            rb_out_printf(out, "%s\"R%u\":{", comma, tier + 1);
+            rb_json_set_object(out, (const char[]){ 'R', (char)('1' + tier), '\0' });
             write_figures(out, &tiers[tier], &account->tiers[tier]);
-            rb_out_put(out, RB_S("}"));
-            comma = ",";
+            rb_json_object_end(out);
         }
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account *account,
                                  const struct rb_js_account_figures *figures)
 {
     write_figures(out, &figures->all, &account->limits);
-    if (account->js->settings->domain.len > 0) {
-        rb_out_field(out, ",\"domain\":", account->js->settings->domain);
-    }
-    rb_out_printf(out, ",\"api\":{\"level\":%d,\"total\":%" PRIu64 ",\"errors\":%" PRIu64,
-                  RB_JS_API_LEVEL, figures->api_total, figures->api_errors);
+    rb_json_opt_string(out, "domain", account->js->settings->domain);
+    rb_json_set_object(out, "api");
+    rb_json_set_int(out, "level", RB_JS_API_LEVEL);
+    rb_json_set_uint(out, "total", figures->api_total);
+    rb_json_set_uint(out, "errors", figures->api_errors);
     if (account->requests.count > 1) {
-        put_number(out, "inflight", account->requests.count - 1);
+        rb_json_set_uint(out, "inflight", account->requests.count - 1);
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
     if (account->tiers != NULL) {
         write_tiers(out, account, figures->tiers);
     }

@@ -41,7 +41,7 @@ void rb_js_write_origins(struct rb_out *out, const struct rb_js_stream *stream);
 void rb_js_write_consumer_info(struct rb_out *out, struct rb_js_consumer *consumer,
                                bool dynamic_metadata);
 /**
- * Writes `,"why":...` while the consumer has something to deliver and does not. For the monitor
+ * Writes `"why":...` while the consumer has something to deliver and does not. For the monitor
  * only: strict clients refuse unknown keys.
  */
 void rb_js_write_consumer_why(struct rb_out *out, struct rb_js_consumer *consumer);
@@ -71,13 +71,13 @@ void rb_js_write_account_figures(struct rb_out *out, const struct rb_js_account 
 /** Identity of this incarnation of the stream: 8 letters and digits. */
 void rb_js_stream_identity(const struct rb_js_stream *stream, char out[9]);
 
-/** Writes `,"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
+/** Writes `"cluster":{...}` for a stream, or for its `consumer` if that is not empty. */
 void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer);
-/** Writes `,"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. Only the account's home knows them. */
+/** Writes `"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. Only the account's home knows them. */
 void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
                             struct rb_slice stream);
-/** Writes `,"replicas":[...]` with this server among them, or nothing if there are none. */
+/** Writes `"replicas":[...]` with this server among them, or nothing if there are none. */
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
 /** The same of the meta group. */
 void rb_js_write_meta_replicas(struct rb_out *out, struct rb_js *js);

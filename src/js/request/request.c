@@ -137,8 +137,8 @@ void rb_js_request_dropped(struct rb_js_account *account)
     if (js->now_ns - requests->dropped_told_ns >= 1000000000u || requests->dropped_told_ns == 0) {
         struct rb_out members;
         rb_out_init(&members, js->budget);
-        rb_out_field(&members, "\"server\":", js->settings->server_name);
-        rb_out_printf(&members, ",\"dropped\":%" PRIu64, requests->dropped);
+        rb_json_set_string(&members, "server", js->settings->server_name);
+        rb_json_set_uint(&members, "dropped", requests->dropped);
         rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.API.LIMIT_REACHED", "api_limit_reached",
                             &members);
         requests->dropped = 0;

@@ -19,17 +19,17 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "js/leader/leader.h"
 #include "js/source/source_inside.h"
 #include "ringbus/check.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define HEARTBEAT_MAX_NS (60 * SECOND_NS)
+#define HEARTBEAT_MAX_NS (60 * RB_SECOND_NS)
 #define SIGNS_MISSED 3u
-#define ANSWER_NS (5 * SECOND_NS)
-#define DELAY_MAX_NS (300 * SECOND_NS)
-#define BACKOFF_NS (SECOND_NS / 2)
-#define BACKOFF_MAX_NS (30 * SECOND_NS)
+#define ANSWER_NS (5 * RB_SECOND_NS)
+#define DELAY_MAX_NS (300 * RB_SECOND_NS)
+#define BACKOFF_NS (RB_SECOND_NS / 2)
+#define BACKOFF_MAX_NS (30 * RB_SECOND_NS)
 #define UNREACHED_FAILURES 2u /* so 2 s between looks at a domain whose link is down */
 #define ASKS_MAX 64u          /* origins that are asked in one turn */
 #define ASKS_NS UINT64_C(2000000)

@@ -83,13 +83,14 @@ static void put_start(struct rb_out *out, struct rb_js_source *source)
                             : start == RB_JS_START_BY_TIME ? (int64_t)from
                                                            : config->opt_start_time;
     if (seq > 0) {
-        rb_out_printf(out, ",\"deliver_policy\":\"by_start_sequence\",\"opt_start_seq\":%llu",
-                      (unsigned long long)seq);
+        rb_json_set_text(out, "deliver_policy", "by_start_sequence");
+        rb_json_set_uint(out, "opt_start_seq", seq);
     } else if (time_ns != RB_DOC_NO_TIME) {
-        rb_out_put(out, RB_S(",\"deliver_policy\":\"by_start_time\",\"opt_start_time\":"));
-        rb_out_time(out, time_ns);
+        rb_json_set_text(out, "deliver_policy", "by_start_time");
+        rb_json_key(out, "opt_start_time");
+        rb_json_time(out, time_ns);
     } else {
-        rb_out_put(out, RB_S(",\"deliver_policy\":\"all\""));
+        rb_json_set_text(out, "deliver_policy", "all");
     }
 }
 
@@ -97,50 +98,51 @@ static void put_filters(struct rb_out *out, const struct rb_js_source_config *co
 {
     uint32_t count = config->subject_transforms.count;
     if (count > 1) {
+        rb_json_set_array(out, "filter_subjects");
         for (uint32_t i = 0; i < count; i++) {
-            rb_out_put(out, i == 0 ? RB_S(",\"filter_subjects\":[") : RB_S(","));
-            rb_out_string(out, rb_js_source_filter(config, i));
+            rb_json_string(out, rb_js_source_filter(config, i));
         }
-        rb_out_put(out, RB_S("]"));
+        rb_json_array_end(out);
     } else if (rb_js_source_filter(config, 0).len > 0) {
-        rb_out_put(out, RB_S(",\"filter_subject\":"));
-        rb_out_string(out, rb_js_source_filter(config, 0));
+        rb_json_set_string(out, "filter_subject", rb_js_source_filter(config, 0));
     }
 }
 
 static void put_metadata(struct rb_out *out, const struct rb_js_source *source)
 {
-    const char *kind = source->role == RB_JS_MIRROR ? "mirror" : "src";
-    const struct rb_slice domain = rb_js_source_js(source)->settings->domain;
-    rb_out_printf(out, ",\"metadata\":{\"_nats.%s.acc\":", kind);
-    rb_out_string(out, source->stream->account->ledger->name);
-    if (domain.len > 0) {
-        rb_out_printf(out, ",\"_nats.%s.domain\":", kind);
-        rb_out_string(out, domain);
-    }
-    rb_out_printf(out, ",\"_nats.%s.stream\":", kind);
-    rb_out_string(out, source->stream->name);
-    rb_out_put(out, RB_S("}"));
+    const bool mirror = source->role == RB_JS_MIRROR;
+    rb_json_set_object(out, "metadata");
+    rb_json_set_string(out, mirror ? "_nats.mirror.acc" : "_nats.src.acc",
+                       source->stream->account->ledger->name);
+    rb_json_opt_string(out, mirror ? "_nats.mirror.domain" : "_nats.src.domain",
+                       rb_js_source_js(source)->settings->domain);
+    rb_json_set_string(out, mirror ? "_nats.mirror.stream" : "_nats.src.stream",
+                       source->stream->name);
+    rb_json_object_end(out);
 }
 
 static void put_request(struct rb_out *out, struct rb_js_source *source)
 {
-    rb_out_put(out, RB_S("{\"stream_name\":"));
-    rb_out_string(out, source->config->name);
-    rb_out_printf(out, ",\"config\":{\"name\":\"%s\",\"deliver_subject\":", source->consumer);
-    rb_out_string(out, rb_slice_text(source->deliver));
+    rb_json_object(out);
+    rb_json_set_string(out, "stream_name", source->config->name);
+    rb_json_set_object(out, "config");
+    rb_json_set_text(out, "name", source->consumer);
+    rb_json_set_text(out, "deliver_subject", source->deliver);
     put_start(out, source);
     put_filters(out, source->config);
-    rb_out_put(out, RB_S(",\"ack_policy\":\"none\",\"ack_wait\":79200000000000,\"max_deliver\":1,"
-                         "\"replay_policy\":\"instant\",\"flow_control\":true,"
-                         "\"idle_heartbeat\":1000000000,\"direct\":true"));
-    rb_out_printf(out, ",\"inactive_threshold\":%llu",
-                  (unsigned long long)rb_js_source_silence_ns(source));
-    if (!source->plain) {
-        rb_out_put(out, RB_S(",\"sourcing\":true"));
-    }
+    rb_json_set_text(out, "ack_policy", "none");
+    rb_json_set_uint(out, "ack_wait", 79200000000000);
+    rb_json_set_uint(out, "max_deliver", 1);
+    rb_json_set_text(out, "replay_policy", "instant");
+    rb_json_set_bool(out, "flow_control", true);
+    rb_json_set_uint(out, "idle_heartbeat", 1000000000);
+    rb_json_set_bool(out, "direct", true);
+    rb_json_set_uint(out, "inactive_threshold", rb_js_source_silence_ns(source));
+    rb_json_opt_bool(out, "sourcing", !source->plain);
     put_metadata(out, source);
-    rb_out_put(out, RB_S("},\"action\":\"\"}"));
+    rb_json_object_end(out);
+    rb_json_set_text(out, "action", "");
+    rb_json_object_end(out);
 }
 
 static struct rb_slice api_of(const struct rb_js_source *source)

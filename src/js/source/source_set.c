@@ -409,41 +409,36 @@ void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, u
     uint64_t lag;
     int64_t active_ns;
     (void)rb_js_source_watch(stream, n, &lag, &active_ns);
-    rb_out_put(out, RB_S("{\"name\":"));
-    rb_out_string(out, config->name);
+    rb_json_object(out);
+    rb_json_set_string(out, "name", config->name);
     if (config->external != NULL) {
-        rb_out_put(out, RB_S(",\"external\":{\"api\":"));
-        rb_out_string(out, config->external->api);
-        rb_out_put(out, RB_S(",\"deliver\":"));
-        rb_out_string(out, config->external->deliver);
-        rb_out_put(out, RB_S("}"));
+        rb_json_set_object(out, "external");
+        rb_json_set_string(out, "api", config->external->api);
+        rb_json_set_string(out, "deliver", config->external->deliver);
+        rb_json_object_end(out);
     }
-    rb_out_put(out, RB_S(",\"lag\":"));
-    rb_out_number(out, (int64_t)lag);
+    rb_json_key(out, "lag");
+    rb_json_uint(out, lag);
     uint64_t seq = role == RB_JS_MIRROR || source == NULL
                        ? 0
                        : rb_js_place_of(&stream->state->places, &source->key, NULL);
-    if (seq > 0) {
-        rb_out_printf(out, ",\"seq\":%llu", (unsigned long long)seq);
-    }
-    rb_out_put(out, RB_S(",\"active\":"));
-    rb_out_number(out, active_ns);
+    rb_json_opt_uint(out, "seq", seq);
+    rb_json_set_int(out, "active", active_ns);
     if (source != NULL && source->error.code != 0) {
-        rb_out_put(out, RB_S(",\"error\":"));
+        rb_json_key(out, "error");
         rb_js_error_write(out, &source->error);
     }
-    if (config->filter_subject.len > 0) {
-        rb_out_put(out, RB_S(",\"filter_subject\":"));
-        rb_out_string(out, config->filter_subject);
+    rb_json_opt_string(out, "filter_subject", config->filter_subject);
+    if (config->subject_transforms.count > 0) {
+        const struct rb_js_transform *const transforms = config->subject_transforms.items;
+        rb_json_set_array(out, "subject_transforms");
+        for (uint32_t i = 0; i < config->subject_transforms.count; i++) {
+            rb_json_object(out);
+            rb_json_set_string(out, "src", transforms[i].src);
+            rb_json_set_string(out, "dest", transforms[i].dest);
+            rb_json_object_end(out);
+        }
+        rb_json_array_end(out);
     }
-    for (uint32_t i = 0; i < config->subject_transforms.count; i++) {
-        const struct rb_js_transform *transform =
-            &((const struct rb_js_transform *)config->subject_transforms.items)[i];
-        rb_out_put(out, i == 0 ? RB_S(",\"subject_transforms\":[{\"src\":") : RB_S(",{\"src\":"));
-        rb_out_string(out, transform->src);
-        rb_out_put(out, RB_S(",\"dest\":"));
-        rb_out_string(out, transform->dest);
-        rb_out_put(out, i + 1 == config->subject_transforms.count ? RB_S("}]") : RB_S("}"));
-    }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }

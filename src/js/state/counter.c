@@ -271,7 +271,7 @@ static int compare_keys(const void *a, const void *b)
 static void write_json(struct rb_out *out, json_t *value)
 {
     if (json_is_string(value)) {
-        rb_out_string(out, rb_slice_of(json_string_value(value), json_string_length(value)));
+        rb_json_string(out, rb_slice_of(json_string_value(value), json_string_length(value)));
         return;
     }
     size_t count = json_object_size(value), at = 0;
@@ -289,16 +289,12 @@ static void write_json(struct rb_out *out, json_t *value)
     if (count > 0) {
         qsort(keys, count, sizeof(*keys), compare_keys);
     }
-    rb_out_put(out, RB_S("{"));
+    rb_json_object(out);
     for (at = 0; at < count; at++) {
-        if (at > 0) {
-            rb_out_put(out, RB_S(","));
-        }
-        rb_out_string(out, rb_slice_text(keys[at]));
-        rb_out_put(out, RB_S(":"));
+        rb_json_key(out, keys[at]);
         write_json(out, json_object_get(value, keys[at]));
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
     rb_free(out->budget, keys, count * sizeof(*keys));
 }
 

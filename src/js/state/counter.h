@@ -10,7 +10,7 @@
 #pragma once
 
 #include "base/map.h"
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/group/command.h"
 #include "js/group/pools.h"
 

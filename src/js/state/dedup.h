@@ -3,7 +3,7 @@
 
 #include "base/list.h"
 #include "base/map.h"
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/group/pools.h"
 
 struct rb_js_saved_place;

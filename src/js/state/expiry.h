@@ -8,7 +8,7 @@
  */
 #pragma once
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/stream/heap.h"
 #include "ringbus/msgstore.h"
 

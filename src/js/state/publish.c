@@ -24,7 +24,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer.h"
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "js/doc/msg_headers.h"
 #include "js/state/state_inside.h"
 #include "proto/header.h"
@@ -32,7 +32,6 @@
 #include "ringbus/check.h"
 
 #define RECORD_MAX (32u << 20)
-#define SECOND_NS INT64_C(1000000000)
 
 static bool wrong_sequence(struct rb_js_outcome *outcome, uint64_t actual)
 {
@@ -333,7 +332,7 @@ static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command *
         return NULL;
     }
     size_t digits_len =
-        rb_format_decimal(digits, (uint64_t)(config->subject_delete_marker_ttl / SECOND_NS));
+        rb_format_decimal(digits, (uint64_t)(config->subject_delete_marker_ttl / RB_SECOND_NS));
     size_t len = rb_header_set(copy, *ret_cap, rb_slice_of(command->text.ptr, command->header_len),
                                RB_S("Nats-TTL"), rb_slice_of(digits, digits_len));
     if (len == 0) {
@@ -664,8 +663,8 @@ void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *c
 
 void rb_js_publish_marker(struct rb_js_stream *stream, struct rb_slice subject, uint64_t time_ns)
 {
-    char duration[RB_JS_DURATION_MAX], text[160];
-    (void)rb_js_duration_format(stream->config->subject_delete_marker_ttl, duration);
+    char duration[RB_DURATION_TEXT_MAX], text[160];
+    (void)rb_duration_text(stream->config->subject_delete_marker_ttl, duration);
     int len = snprintf(text, sizeof(text),
                        "NATS/1.0\r\nNats-Marker-Reason: MaxAge\r\nNats-TTL: %s\r\n"
                        "Nats-Rollup: sub\r\n\r\n",

@@ -9,7 +9,7 @@
 #include "js/group/saved.h"
 #include "js/state/publish.h"
 #include "js/state/state_inside.h"
-#include "proto/gotime.h"
+#include "base/time_text.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 #include "ringbus/check.h"
@@ -318,7 +318,7 @@ bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *
 
 void rb_js_schedule_follow(struct rb_js_stream *stream, const struct rb_js_headers *headers)
 {
-    char error[RB_GO_TIME_ERROR_MAX];
+    char error[RB_TIME_ERROR_MAX];
     int64_t next_ns;
     bool names = rb_js_headers_has(headers, RB_JS_H_SCHEDULER) &&
                  rb_js_headers_has(headers, RB_JS_H_SCHEDULE_NEXT);
@@ -331,8 +331,8 @@ void rb_js_schedule_follow(struct rb_js_stream *stream, const struct rb_js_heade
         uint64_t seq = schedule->seq;
         rb_js_schedule_drop(schedule);
         (void)rb_msgstore_remove(stream->store, seq, false);
-    } else if (rb_go_time(headers->value[RB_JS_H_SCHEDULE_NEXT], &next_ns, error) && next_ns > 0 &&
-               schedule->next_ns != REPLACED) {
+    } else if (rb_time_parse(headers->value[RB_JS_H_SCHEDULE_NEXT], &next_ns, error) &&
+               next_ns > 0 && schedule->next_ns != REPLACED) {
         schedule->next_ns = (uint64_t)next_ns;
         note_changed(schedule);
     }

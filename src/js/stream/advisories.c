@@ -19,12 +19,9 @@ void rb_js_advise_out_of_space(struct rb_js_stream *stream)
     struct rb_js *js = stream->account->js;
     struct rb_out members;
     rb_out_init(&members, js->budget);
-    rb_out_put(&members, RB_S("\"server\":"));
-    rb_out_string(&members, js->settings->server_name);
-    rb_out_put(&members, RB_S(",\"server_id\":"));
-    rb_out_string(&members, js->settings->server_id);
-    rb_out_put(&members, RB_S(",\"stream\":"));
-    rb_out_string(&members, stream->name);
+    rb_json_set_string(&members, "server", js->settings->server_name);
+    rb_json_set_string(&members, "server_id", js->settings->server_id);
+    rb_json_set_string(&members, "stream", stream->name);
     if (!members.failed) {
         rb_js_advise_system(js, RB_S("$JS.EVENT.ADVISORY.SERVER.OUT_OF_STORAGE"),
                             RB_S("io.nats.jetstream.advisory.v1.server_out_of_space"),
@@ -45,9 +42,8 @@ void rb_js_advise_stream(struct rb_js_stream *stream, const char *action)
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.STREAM.%s.%.*s", past(action),
                    RB_S_ARG(stream->name));
     rb_out_init(&members, stream->account->js->budget);
-    rb_out_put(&members, RB_S("\"stream\":"));
-    rb_out_string(&members, stream->name);
-    rb_out_printf(&members, ",\"action\":\"%s\"", action);
+    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_text(&members, "action", action);
     advise(stream->account, subject, "io.nats.jetstream.advisory.v1.stream_action", &members);
     rb_out_deinit(&members);
 }
@@ -61,11 +57,9 @@ void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice na
     (void)snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.CONSUMER.%s.%.*s.%.*s",
                    past(action), RB_S_ARG(stream->name), RB_S_ARG(name));
     rb_out_init(&members, account->js->budget);
-    rb_out_put(&members, RB_S("\"stream\":"));
-    rb_out_string(&members, stream->name);
-    rb_out_put(&members, RB_S(",\"consumer\":"));
-    rb_out_string(&members, name);
-    rb_out_printf(&members, ",\"action\":\"%s\"", action);
+    rb_json_set_string(&members, "stream", stream->name);
+    rb_json_set_string(&members, "consumer", name);
+    rb_json_set_text(&members, "action", action);
     advise(account, subject, "io.nats.jetstream.advisory.v1.consumer_action", &members);
     rb_out_deinit(&members);
 }

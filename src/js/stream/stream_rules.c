@@ -5,7 +5,7 @@
 
 #include "base/steps.h"
 #include "base/subject_set.h"
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "js/js.h"
 #include "js/stream/metadata.h"
 #include "js/stream/rules.h"
@@ -18,7 +18,6 @@
 #define METADATA_MAX (128u << 10)
 #define WINDOW_NS (INT64_C(120) * 1000000000)
 #define SMALLEST_NS INT64_C(100000000)
-#define SECOND_NS INT64_C(1000000000)
 
 struct check {
     struct rb_js_account *account;
@@ -147,8 +146,8 @@ static bool check_window(struct check *c)
         return invalid(c, "duplicates window can not be larger then max age");
     }
     if (limit > 0 && config->duplicate_window > limit) {
-        char duration[RB_JS_DURATION_MAX], text[128];
-        (void)rb_js_duration_format(limit, duration);
+        char duration[RB_DURATION_TEXT_MAX], text[128];
+        (void)rb_duration_text(limit, duration);
         (void)snprintf(text, sizeof(text),
                        "duplicates window can not be larger then server limit of %s", duration);
         return invalid(c, text);
@@ -166,7 +165,7 @@ static bool check_marker(struct check *c)
     if (config->subject_delete_marker_ttl == 0) {
         return true;
     }
-    if (config->subject_delete_marker_ttl < SECOND_NS) {
+    if (config->subject_delete_marker_ttl < RB_SECOND_NS) {
         return invalid(c, "subject delete marker TTL must be at least 1 second");
     }
     if (config->pedantic && !config->allow_msg_ttl) {

@@ -11,7 +11,7 @@
 
 #include <xxhash.h>
 
-#include "base/folders.h"
+#include "base/files.h"
 #include "js/takeover/takeover_inside.h"
 
 #define VERSION 1
@@ -55,19 +55,18 @@ bool rb_js_marker_load(const char *directory, struct rb_js_marker *ret_marker,
 
 static bool write_file(int directory, const json_t *file)
 {
-    const int fd =
-        openat(directory, "state.tmp", O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, FILE_MODE);
-    if (fd < 0) {
-        return false;
-    }
-    char *text = json_dumps(file, JSON_INDENT(1));
-    const bool written = text != NULL && dprintf(fd, "%s\n", text) > 0 && fsync(fd) == 0;
-    const int number = errno;
+    char *const text = json_dumps(file, JSON_INDENT(1));
+    struct rb_out out = { .failed = text == NULL };
+    rb_out_put(&out, rb_slice_text(text));
+    rb_out_puts(&out, "\n");
+    errno = ENOMEM;
+    const bool written =
+        !out.failed &&
+        rb_file_replace(directory, "state.tmp", "state", FILE_MODE, rb_out_slice(&out)) &&
+        fsync(directory) == 0;
+    rb_out_deinit(&out);
     free(text);
-    (void)close(fd);
-    errno = number;
-    return written && renameat(directory, "state.tmp", directory, "state") == 0 &&
-           fsync(directory) == 0;
+    return written;
 }
 
 bool rb_js_marker_store(const char *directory, struct rb_js_marker *marker,

@@ -80,8 +80,10 @@ static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t
 {
     struct rb_out text = { .budget = NULL };
     char *state = json_dumps(json_object_get(consumer, "state"), JSON_COMPACT);
-    rb_out_printf(&text, "{\"config\":%s,\"state\":%s}", rb_natsstore_text(consumer, "config"),
-                  state == NULL ? "{}" : state);
+    rb_json_object(&text);
+    rb_json_opt_raw(&text, "config", rb_slice_text(rb_natsstore_text(consumer, "config")));
+    rb_json_opt_raw(&text, "state", rb_slice_text(state == NULL ? "{}" : state));
+    rb_json_object_end(&text);
     const struct rb_command command = { .name = with_nul(name),
                                         .time_ns = rb_natsstore_number(consumer, "created"),
                                         .value = state != NULL,

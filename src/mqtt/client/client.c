@@ -6,10 +6,10 @@
  */
 #include "mqtt/client/client.h"
 
+#include "base/duration.h"
 #include "core/client/identity.h"
 #include "core/client/shared.h"
 
-#define SECOND_NS (1000 * RB_MQTT_MS_NS)
 #define CONNECT_SMALL_BYTES (32u << 10)
 
 static void refuse(struct rb_mqtt_session *session, uint8_t type, struct rb_mqtt_fault fault)
@@ -90,7 +90,7 @@ static void take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)
         return;
     }
     rb_mqtt_session_begin(session, account);
-    rb_client_arm(conn, SECOND_NS);
+    rb_client_arm(conn, RB_SECOND_NS);
 }
 
 /* Other packets */
@@ -250,7 +250,7 @@ static void fire(struct rb_conn *conn)
         rb_client_kind.timer(conn);
         return;
     }
-    const uint64_t silence_ns = session->keep_alive_s * (SECOND_NS + SECOND_NS / 2);
+    const uint64_t silence_ns = session->keep_alive_s * (RB_SECOND_NS + RB_SECOND_NS / 2);
     if (!conn->credit || conn->paused) {
         conn->last_in_ns = core->now_ns; /* the client may have sent something that is not read */
     }
@@ -261,7 +261,7 @@ static void fire(struct rb_conn *conn)
         rb_mqtt_wake(session);
     }
     const uint64_t due_ns =
-        silence_ns == 0 ? core->now_ns + 3600 * SECOND_NS : conn->last_in_ns + silence_ns;
+        silence_ns == 0 ? core->now_ns + 3600 * RB_SECOND_NS : conn->last_in_ns + silence_ns;
     if (due_ns > core->now_ns) {
         const bool repeats = session->pubrel_ns != 0 && session->pubrel_ns < due_ns;
         rb_client_arm(conn, (repeats ? session->pubrel_ns : due_ns) - core->now_ns);

@@ -14,7 +14,7 @@
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "mqtt/wire/topic.h"
-#include "proto/json_read.h"
+#include "json/tree.h"
 
 #define SUBJECT_MAX (RB_MQTT_TOPIC_MAX + RB_MQTT_DOMAIN_MAX + 64)
 #define BATCH_MAX 1024
@@ -63,7 +63,7 @@ void rb_mqtt_js_put_subject(const struct rb_mqtt_js *js, struct rb_out *out,
                             enum rb_mqtt_stream stream, struct rb_slice key)
 {
     uint8_t subject[SUBJECT_MAX];
-    rb_out_string(out, subject_of(js, stream, key, subject));
+    rb_json_string(out, subject_of(js, stream, key, subject));
 }
 
 /* The life of a request */
@@ -520,10 +520,13 @@ void rb_mqtt_js_get(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct rb
                     uint64_t seq, uint32_t bytes_max, const struct rb_mqtt_call *call)
 {
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_printf(&body, "{\"seq\":%llu,\"batch\":%d,\"max_bytes\":%u,\"next_by_subj\":",
-                  (unsigned long long)seq, BATCH_MAX, bytes_max);
+    rb_json_object(&body);
+    rb_json_set_uint(&body, "seq", seq);
+    rb_json_set_int(&body, "batch", BATCH_MAX);
+    rb_json_set_uint(&body, "max_bytes", bytes_max);
+    rb_json_key(&body, "next_by_subj");
     rb_mqtt_js_put_subject(js, &body, stream, filter);
-    rb_out_put(&body, RB_S("}"));
+    rb_json_object_end(&body);
     send_to_api(
         &(struct rb_mqtt_request){
             .js = js, .call = *call, .kind = RB_MQTT_GET, .stream = (uint8_t)stream },
@@ -534,9 +537,11 @@ void rb_mqtt_js_find(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct r
                      uint64_t seq, const struct rb_mqtt_call *call)
 {
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_printf(&body, "{\"seq\":%llu,\"next_by_subj\":", (unsigned long long)seq);
+    rb_json_object(&body);
+    rb_json_set_uint(&body, "seq", seq);
+    rb_json_key(&body, "next_by_subj");
     rb_mqtt_js_put_subject(js, &body, stream, filter);
-    rb_out_put(&body, RB_S("}"));
+    rb_json_object_end(&body);
     rb_mqtt_js_ask(js, "STREAM.MSG.GET", stream, NULL, &body, call);
 }
 
@@ -554,10 +559,11 @@ void rb_mqtt_js_purge(struct rb_mqtt_js *js, enum rb_mqtt_stream stream, struct 
                       uint64_t last_seq, const struct rb_mqtt_call *call)
 {
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_printf(&body,
-                  "{\"seq\":%llu,\"filter\":", (unsigned long long)last_seq + (last_seq > 0));
+    rb_json_object(&body);
+    rb_json_set_uint(&body, "seq", last_seq + (last_seq > 0));
+    rb_json_key(&body, "filter");
     rb_mqtt_js_put_subject(js, &body, stream, filter);
-    rb_out_put(&body, RB_S("}"));
+    rb_json_object_end(&body);
     rb_mqtt_js_ask(js, "STREAM.PURGE", stream, NULL, &body, call);
 }
 

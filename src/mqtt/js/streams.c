@@ -11,15 +11,16 @@
 #define READ_AFTER_WRITE "ringbus.read_after_write"
 
 static const struct needs {
-    const char *fixed; /* members of a new stream's configuration; NULL: none is made */
-    bool read;         /* by direct gets, which must see all that was acknowledged */
-    bool expires;      /* its messages have lifetimes */
+    bool made;     /* if it is missing */
+    bool interest; /* its retention; otherwise it keeps one message for each subject */
+    bool read;     /* by direct gets, which must see all that was acknowledged */
+    bool expires;  /* its messages have lifetimes */
 } needs[RB_MQTT_STREAM_COUNT] = {
-    [RB_MQTT_SESSIONS] = { "\"max_msgs_per_subject\":1", true, true },
-    [RB_MQTT_MESSAGES] = { "\"retention\":\"interest\"", false, true },
-    [RB_MQTT_HELD] = { "\"max_msgs_per_subject\":1", true },
-    [RB_MQTT_RETAINED] = { "\"max_msgs_per_subject\":1", true, true },
-    [RB_MQTT_PUBRELS] = { NULL, true },
+    [RB_MQTT_SESSIONS] = { .made = true, .read = true, .expires = true },
+    [RB_MQTT_MESSAGES] = { .made = true, .interest = true, .expires = true },
+    [RB_MQTT_HELD] = { .made = true, .read = true },
+    [RB_MQTT_RETAINED] = { .made = true, .read = true, .expires = true },
+    [RB_MQTT_PUBRELS] = { .read = true },
 };
 
 /* Without the option: a replica on each server that this one knows of. Some of them may have no
@@ -50,13 +51,25 @@ static void create(struct rb_mqtt_check *check)
     struct rb_mqtt_js *js = check->js;
     const struct needs *need = &needs[check->stream];
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_printf(
-        &body, "{\"name\":\"%s\",%s,\"num_replicas\":%u%s%s,\"subjects\":[",
-        rb_mqtt_stream_name(check->stream), need->fixed, replicas_of(js),
-        need->read ? ",\"allow_direct\":true,\"metadata\":{\"" READ_AFTER_WRITE "\":\"true\"}" : "",
-        need->expires ? ",\"allow_msg_ttl\":true" : "");
+    rb_json_object(&body);
+    rb_json_set_text(&body, "name", rb_mqtt_stream_name(check->stream));
+    if (need->interest) {
+        rb_json_set_text(&body, "retention", "interest");
+    } else {
+        rb_json_set_uint(&body, "max_msgs_per_subject", 1);
+    }
+    rb_json_set_uint(&body, "num_replicas", replicas_of(js));
+    if (need->read) {
+        rb_json_set_bool(&body, "allow_direct", true);
+        rb_json_set_object(&body, "metadata");
+        rb_json_set_text(&body, READ_AFTER_WRITE, "true");
+        rb_json_object_end(&body);
+    }
+    rb_json_opt_bool(&body, "allow_msg_ttl", need->expires);
+    rb_json_set_array(&body, "subjects");
     rb_mqtt_js_put_subject(js, &body, check->stream, RB_S(">"));
-    rb_out_put(&body, RB_S("]}"));
+    rb_json_array_end(&body);
+    rb_json_object_end(&body);
     rb_mqtt_js_ask(
         js, "STREAM.CREATE", check->stream, NULL, &body,
         &(struct rb_mqtt_call){ .wait = &js->checking, .item = check, .answered = created });
@@ -120,7 +133,7 @@ static enum rb_mqtt_result described(void *item, const struct rb_mqtt_answer *an
         update(check, config);
     } else if (answer->error != RB_MQTT_E_NO_STREAM) {
         return answer->result;
-    } else if (needs[check->stream].fixed != NULL) {
+    } else if (needs[check->stream].made) {
         create(check);
     }
     return RB_MQTT_DONE;

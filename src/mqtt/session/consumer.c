@@ -25,7 +25,7 @@
 
 #include "base/steps.h"
 #include "mqtt/wire/topic.h"
-#include "proto/gotime.h"
+#include "base/time_text.h"
 
 #define DELIVER_PREFIX "$MQTT.sub."
 #define SHARED_QUEUE "mqtt"
@@ -307,9 +307,9 @@ static void note_state(struct rb_mqtt_consumer *consumer, const json_t *info)
 /* 0: the info has none. */
 static uint64_t time_of(const json_t *info)
 {
-    char why[RB_GO_TIME_ERROR_MAX];
+    char why[RB_TIME_ERROR_MAX];
     int64_t ns;
-    return rb_go_time(rb_mqtt_json_text(json_object_get(info, "ts")), &ns, why) && ns > 0
+    return rb_time_parse(rb_mqtt_json_text(json_object_get(info, "ts")), &ns, why) && ns > 0
                ? (uint64_t)ns
                : 0;
 }
@@ -356,20 +356,24 @@ static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt
     const bool shared = consumer->shared.len > 0;
     char inbox[RB_MQTT_INBOX_MAX];
     struct rb_out body = { .budget = js->core->budget };
-    rb_out_printf(
-        &body,
-        "{\"stream_name\":\"%s\",%s\"config\":{\"durable_name\":\"%s\",%s"
-        "\"deliver_subject\":\"%.*s\",\"deliver_policy\":\"new\",\"ack_policy\":\"explicit\","
-        "\"ack_wait\":%llu,\"max_ack_pending\":%u,\"inactive_threshold\":%llu,"
-        "\"mem_storage\":%s,\"filter_subject\":",
-        rb_mqtt_stream_name(RB_MQTT_MESSAGES), shared ? "\"action\":\"create\"," : "",
-        consumer->name, shared ? "\"deliver_group\":\"" SHARED_QUEUE "\"," : "",
-        RB_S_ARG(rb_mqtt_consumer_inbox(consumer, inbox)),
-        (unsigned long long)rb_mqtt_ack_wait_ns(options), rb_mqtt_max_ack_pending(options),
-        (unsigned long long)options->consumer_inactive_ns, consumer->memory ? "true" : "false");
+    rb_json_object(&body);
+    rb_json_set_text(&body, "stream_name", rb_mqtt_stream_name(RB_MQTT_MESSAGES));
+    rb_json_opt_text(&body, "action", shared ? "create" : "");
+    rb_json_set_object(&body, "config");
+    rb_json_set_text(&body, "durable_name", consumer->name);
+    rb_json_opt_text(&body, "deliver_group", shared ? SHARED_QUEUE : "");
+    rb_json_set_string(&body, "deliver_subject", rb_mqtt_consumer_inbox(consumer, inbox));
+    rb_json_set_text(&body, "deliver_policy", "new");
+    rb_json_set_text(&body, "ack_policy", "explicit");
+    rb_json_set_uint(&body, "ack_wait", rb_mqtt_ack_wait_ns(options));
+    rb_json_set_uint(&body, "max_ack_pending", rb_mqtt_max_ack_pending(options));
+    rb_json_set_uint(&body, "inactive_threshold", options->consumer_inactive_ns);
+    rb_json_set_bool(&body, "mem_storage", consumer->memory);
+    rb_json_key(&body, "filter_subject");
     rb_mqtt_js_put_subject(js, &body, RB_MQTT_MESSAGES,
                            shared ? consumer->shared : consumer->sub->subject);
-    rb_out_put(&body, RB_S("}}"));
+    rb_json_object_end(&body);
+    rb_json_object_end(&body);
     rb_mqtt_js_ask(js, "CONSUMER.DURABLE.CREATE", RB_MQTT_MESSAGES, consumer->name, &body, call);
 }
 

@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-#include "proto/json_read.h"
+#include "json/tree.h"
 #include "proto/subject.h"
 
 #define EPOCH_MAX (UINT64_MAX >> 21)
@@ -263,21 +263,20 @@ static void put_document(struct rb_out *out, const json_t *document)
 /* Leaves the object open. */
 static void put_will(struct rb_out *out, const char *key, const struct rb_mqtt_will *will)
 {
-    rb_out_printf(
-        out, ",\"%s\":{\"due\":%llu,\"epoch\":%llu,\"sent\":%d,\"header_len\":%u,\"subject\":", key,
-        (unsigned long long)will->due_ms, (unsigned long long)will->epoch,
-        (will->step != RB_MQTT_WILL_WAITS) + (will->step >= RB_MQTT_WILL_STORED),
-        will->message->header_len);
-    rb_out_string(out, will->message->subject);
-    rb_out_printf(out, ",\"expires\":%llu,\"scope\":%llu,\"by_default\":%d",
-                  (unsigned long long)will->expires_s, (unsigned long long)will->scope,
-                  will->by_default);
-    rb_out_printf(out, ",\"issued\":%llu,\"user\":", (unsigned long long)will->issued_s);
-    rb_out_string(out, will->user.len > 0 ? will->user : RB_S(""));
-    rb_out_put(out, RB_S(",\"issuer\":"));
-    rb_out_string(out, will->issuer.len > 0 ? will->issuer : RB_S(""));
-    rb_out_put(out, RB_S(",\"payload\":"));
-    rb_out_base64(out, will->message->payload);
+    rb_json_set_object(out, key);
+    rb_json_set_uint(out, "due", will->due_ms);
+    rb_json_set_uint(out, "epoch", will->epoch);
+    rb_json_set_int(out, "sent",
+                    (will->step != RB_MQTT_WILL_WAITS) + (will->step >= RB_MQTT_WILL_STORED));
+    rb_json_set_uint(out, "header_len", will->message->header_len);
+    rb_json_set_string(out, "subject", will->message->subject);
+    rb_json_set_uint(out, "expires", will->expires_s);
+    rb_json_set_uint(out, "scope", will->scope);
+    rb_json_set_int(out, "by_default", will->by_default);
+    rb_json_set_uint(out, "issued", will->issued_s);
+    rb_json_set_string(out, "user", will->user);
+    rb_json_set_string(out, "issuer", will->issuer);
+    rb_json_opt_base64(out, "payload", will->message->payload);
 }
 
 /* Ends the document. */
@@ -289,11 +288,11 @@ static void put_last_will(struct rb_out *out, const struct rb_mqtt_session *sess
     if (rb_mqtt_will_preview(session, mapped, &message, &will)) {
         put_will(out, "last_will", &will);
         if (session->will_expires) {
-            rb_out_printf(out, ",\"lifetime\":%u", session->will_expiry_s);
+            rb_json_set_uint(out, "lifetime", session->will_expiry_s);
         }
-        rb_out_put(out, RB_S("}"));
+        rb_json_object_end(out);
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 /* The last connection's will is dropped if its client is back. Else its delay begins. False: no memory. */
@@ -346,41 +345,26 @@ void rb_mqtt_record_claim(struct rb_mqtt_session *session)
     store(session, &out, header_len);
 }
 
-/* Begins the next member or item. */
-static void put_comma(struct rb_out *out)
-{
-    if (!out->failed && out->bytes[out->len - 1] != '{' && out->bytes[out->len - 1] != '[') {
-        rb_out_put(out, RB_S(","));
-    }
-}
-
-static void put_key(struct rb_out *out, struct rb_slice key)
-{
-    put_comma(out);
-    rb_out_string(out, key);
-    rb_out_put(out, RB_S(":"));
-}
-
 static void put_consumer(struct rb_out *out, struct rb_slice key,
                          const struct rb_mqtt_consumer *consumer)
 {
-    put_key(out, key);
-    rb_out_put(out, RB_S("{\"durable_name\":"));
-    rb_out_string(out, rb_slice_text(consumer->name));
+    rb_json_key_slice(out, key);
+    rb_json_object(out);
+    rb_json_set_text(out, "durable_name", consumer->name);
     if (consumer->shared.len > 0) {
-        rb_out_printf(out, ",\"member\":\"%s\",\"shared\":", consumer->token);
-        rb_out_string(out, consumer->shared);
+        rb_json_set_text(out, "member", consumer->token);
+        rb_json_set_string(out, "shared", consumer->shared);
     } else if (consumer->sub != NULL && consumer->number != 0) {
         char inbox[RB_MQTT_INBOX_MAX];
-        rb_out_put(out, RB_S(",\"deliver_subject\":"));
-        rb_out_string(out, rb_mqtt_consumer_inbox(consumer, inbox));
+        rb_json_set_string(out, "deliver_subject", rb_mqtt_consumer_inbox(consumer, inbox));
     }
-    rb_out_put(out, consumer->memory ? RB_S(",\"mem_storage\":true}") : RB_S("}"));
+    rb_json_opt_bool(out, "mem_storage", consumer->memory);
+    rb_json_object_end(out);
 }
 
 static void put_consumers(struct rb_out *out, const struct rb_mqtt_session *session)
 {
-    rb_out_put(out, RB_S(",\"cons\":{"));
+    rb_json_set_object(out, "cons");
     RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
         if (sub->consumer != NULL) {
             put_consumer(out, sub->sid, sub->consumer);
@@ -391,7 +375,7 @@ static void put_consumers(struct rb_out *out, const struct rb_mqtt_session *sess
             put_consumer(out, rb_slice_text(consumer->token), consumer);
         }
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 static uint64_t last_sent(const struct rb_mqtt_sub *sub, bool retained)
@@ -402,28 +386,29 @@ static uint64_t last_sent(const struct rb_mqtt_sub *sub, bool retained)
 
 static void put_subs(struct rb_out *out, const struct rb_mqtt_session *session, bool left)
 {
-    rb_out_put(out, RB_S(",\"subs\":{"));
+    rb_json_set_object(out, "subs");
     RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
         if (!sub->parent) {
-            put_key(out, sub->sid);
-            rb_out_number(out, rb_mqtt_sub_qos(sub));
+            rb_json_key_slice(out, sub->sid);
+            rb_json_int(out, rb_mqtt_sub_qos(sub));
         }
     }
-    rb_out_put(out, RB_S("},\"options\":{"));
+    rb_json_object_end(out);
+    rb_json_set_object(out, "options");
     RB_LIST_EACH (const struct rb_mqtt_sub, sub, &session->sub_list, link) {
         const bool progress = left && sub->consumer != NULL;
         if (progress || sub->id != 0 || sub->options > RB_MQTT_O_QOS) {
             const int64_t numbers[] = { sub->options, sub->id, (int64_t)last_sent(sub, false),
                                         (int64_t)sub->retained_seq, (int64_t)last_sent(sub, true) };
-            put_key(out, sub->sid);
+            rb_json_key_slice(out, sub->sid);
+            rb_json_array(out);
             for (size_t i = 0; i < (progress ? sizeof(numbers) / sizeof(numbers[0]) : 2); i++) {
-                rb_out_put(out, i == 0 ? RB_S("[") : RB_S(","));
-                rb_out_number(out, numbers[i]);
+                rb_json_int(out, numbers[i]);
             }
-            rb_out_put(out, RB_S("]"));
+            rb_json_array_end(out);
         }
     }
-    rb_out_put(out, RB_S("}"));
+    rb_json_object_end(out);
 }
 
 static void put_flight(struct rb_out *out, const struct rb_mqtt_delivery *flight)
@@ -434,13 +419,14 @@ static void put_flight(struct rb_out *out, const struct rb_mqtt_delivery *flight
                           : flight->state == RB_MQTT_COMPLETED ? RB_MQTT_COMPLETED
                                                                : RB_MQTT_RELEASED;
     if (flight->qos == 2 && (flight->sub != NULL || state == RB_MQTT_RELEASED)) {
-        put_comma(out);
-        rb_out_printf(out, "[%u,%u,%llu,%d,", flight->id, state, (unsigned long long)flight->seq,
-                      flight->retained);
-        rb_out_string(out, flight->sub == NULL ? RB_S("") : flight->sub->sid);
-        rb_out_put(out, RB_S(","));
-        rb_out_string(out, rb_slice_of(flight->ack, flight->acked ? 0 : flight->ack_len));
-        rb_out_put(out, RB_S("]"));
+        rb_json_array(out);
+        rb_json_uint(out, flight->id);
+        rb_json_uint(out, state);
+        rb_json_uint(out, flight->seq);
+        rb_json_int(out, flight->retained);
+        rb_json_string(out, flight->sub == NULL ? RB_S("") : flight->sub->sid);
+        rb_json_string(out, rb_slice_of(flight->ack, flight->acked ? 0 : flight->ack_len));
+        rb_json_array_end(out);
     }
 }
 
@@ -477,13 +463,13 @@ void rb_mqtt_record_save(struct rb_mqtt_session *session, bool releases)
         put_consumers(&out, session);
         if (expiry_s > 0) {
             put_subs(&out, session, session->state == RB_MQTT_LEAVE);
-            rb_out_put(&out, RB_S(",\"flights\":["));
+            rb_json_set_array(&out, "flights");
             put_flights(&out, session);
-            rb_out_put(&out, RB_S("]"));
+            rb_json_array_end(&out);
         }
         if (session->will.message != NULL) {
             put_will(&out, "will", &session->will);
-            rb_out_put(&out, RB_S("}"));
+            rb_json_object_end(&out);
         }
         put_last_will(&out, session);
     }

@@ -4,6 +4,7 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "base/base64.h"
 #include "proto/subject.h"
 
 #define WILL_HEADER_MIN 12 /* the status line and the empty one */
@@ -111,11 +112,10 @@ static bool restore_will(struct rb_mqtt_session *session, const json_t *will)
     if (text.len == 0 || !rb_out_reserve(&payload, text.len)) {
         return text.len == 0;
     }
-    const bool valid =
-        sodium_base642bin(payload.bytes, payload.cap, (const char *)text.ptr, text.len, NULL,
-                          &payload.len, NULL, sodium_base64_VARIANT_ORIGINAL) == 0 &&
-        message.header_len >= WILL_HEADER_MIN && message.header_len <= payload.len &&
-        message.subject.len <= RB_MQTT_TOPIC_MAX && rb_subject_valid(message.subject);
+    const bool valid = rb_base64_decode(text, payload.bytes, payload.cap, &payload.len) &&
+                       message.header_len >= WILL_HEADER_MIN && message.header_len <= payload.len &&
+                       message.subject.len <= RB_MQTT_TOPIC_MAX &&
+                       rb_subject_valid(message.subject);
     bool ok = true;
     if (valid) {
         message.payload = rb_out_slice(&payload);

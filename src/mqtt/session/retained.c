@@ -4,10 +4,11 @@
 
 #include <sodium.h>
 
+#include "base/base64.h"
 #include "core/client/shared.h"
+#include "json/tree.h"
 #include "mqtt/wire/sparkplug.h"
 #include "proto/header.h"
-#include "proto/json_read.h"
 
 #define H_ORIGIN "Nmqtt-ROrigin"
 #define H_SOURCE "Nmqtt-RSource"
@@ -109,8 +110,7 @@ static void deliver_document(struct rb_mqtt_sub *sub, uint64_t seq,
     size_t len = 0;
     rb_mqtt_write_header(&out, &(struct rb_mqtt_facts){ .qos = qos }, RB_S(""));
     if (text.len > 0 && rb_out_reserve(&out, text.len) &&
-        sodium_base642bin(out.bytes + out.len, text.len, (const char *)text.ptr, text.len, NULL,
-                          &len, NULL, sodium_base64_VARIANT_ORIGINAL) == 0) {
+        rb_base64_decode(text, out.bytes + out.len, text.len, &len)) {
         rb_mqtt_deliver_retained(
             sub, seq,
             &(struct rb_mqtt_message){ .subject = stored->subject,

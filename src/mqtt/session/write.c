@@ -1,6 +1,7 @@
 /* write.c - the packets that the server sends. */
 #include "mqtt/session/session.h"
 
+#include "base/varint.h"
 #include "core/account/perms.h"
 #include "mqtt/wire/sparkplug.h"
 #include "mqtt/wire/topic.h"
@@ -50,7 +51,7 @@ static void write_packet(struct rb_mqtt_session *session, uint8_t type, struct r
         return;
     }
     begin[0] = (uint8_t)(type << 4 | (type == RB_MQTT_PUBREL ? 2 : 0));
-    uint8_t *at = mempcpy(rb_mqtt_put_varint(begin + 1, len), head.ptr, head.len);
+    uint8_t *at = mempcpy(rb_varint_put(begin + 1, len), head.ptr, head.len);
     at = mempcpy(at, rest.ptr, rest.len);
     rb_conn_commit(conn, (uint32_t)(at - begin));
     rb_conn_written(conn);
@@ -191,7 +192,7 @@ static void put_properties(struct rb_out *out, const struct rb_mqtt_message *mes
     }
     if (sending->sub->id != 0) {
         *at = RB_MQTT_P_SUBSCRIPTION_ID;
-        at = rb_mqtt_put_varint(at + 1, sending->sub->id);
+        at = rb_varint_put(at + 1, sending->sub->id);
     }
     rb_out_put(out, rb_slice_of(bytes, (size_t)(at - bytes)));
     const struct rb_slice response = rb_mqtt_topic_of(message->reply, bytes);
@@ -245,13 +246,13 @@ static bool put_publish(struct rb_mqtt_session *session, const struct rb_mqtt_me
         return false;
     }
     begin[0] = first_byte(message, sending);
-    uint8_t *at = rb_mqtt_put_u16(rb_mqtt_put_varint(begin + 1, parts->len), parts->topic.len);
+    uint8_t *at = rb_mqtt_put_u16(rb_varint_put(begin + 1, parts->len), parts->topic.len);
     at = mempcpy(at, parts->topic.ptr, parts->topic.len);
     if (sending->qos > 0) {
         at = rb_mqtt_put_u16(at, sending->id);
     }
     if (session->version == RB_MQTT_V5) {
-        at = rb_mqtt_put_varint(at, parts->properties.len);
+        at = rb_varint_put(at, parts->properties.len);
     }
     if (parts->properties.len > 0) {
         at = mempcpy(at, parts->properties.ptr, parts->properties.len);

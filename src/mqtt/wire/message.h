@@ -3,7 +3,7 @@
 #pragma once
 
 #include "mqtt/wire/packet.h"
-#include "proto/out.h"
+#include "base/out.h"
 
 /* Names of headers. All that begin with "Nmqtt-" are hidden from MQTT clients. */
 #define RB_MQTT_H_QOS "Nmqtt-Pub"

@@ -1,7 +1,8 @@
 /* packet.c - see packet.h. The first fault stays, and every read after it yields nothing. */
 #include "mqtt/wire/packet.h"
 
-#include "proto/json.h"
+#include "base/utf8.h"
+#include "json/write.h"
 
 struct reader {
     struct rb_slice rest;

@@ -171,16 +171,6 @@ static inline uint8_t *rb_mqtt_put_u32(uint8_t *at, uint32_t value)
     return rb_mqtt_put_u16(rb_mqtt_put_u16(at, value >> 16), value);
 }
 
-/** Writes a variable byte integer, which is also the varint of protocol buffers. */
-static inline uint8_t *rb_mqtt_put_varint(uint8_t *at, uint64_t value)
-{
-    for (; value >= 0x80; value >>= 7) {
-        *at++ = (uint8_t)(value | 0x80);
-    }
-    *at++ = (uint8_t)value;
-    return at;
-}
-
 static inline size_t rb_mqtt_varint_len(size_t value)
 {
     return value < 1u << 7 ? 1 : value < 1u << 14 ? 2 : value < 1u << 21 ? 3 : 4;

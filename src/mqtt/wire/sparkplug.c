@@ -1,6 +1,7 @@
 /* sparkplug.c - see sparkplug.h. */
 #include "mqtt/wire/sparkplug.h"
 
+#include "base/varint.h"
 #include "mqtt/wire/packet.h"
 
 enum { VARINT = 0, FIXED64 = 1, SIZED = 2, FIXED32 = 5 }; /* wire types of protocol buffers */
@@ -25,25 +26,11 @@ enum rb_sparkplug rb_sparkplug_kind(struct rb_slice subject)
                                                    : RB_SPARKPLUG_OTHER;
 }
 
-static uint64_t read_varint(struct rb_reader *reader)
-{
-    uint64_t value = 0;
-    for (uint32_t shift = 0; shift < 64; shift += 7) {
-        const uint8_t byte = rb_read_u8(reader);
-        value |= (uint64_t)(byte & 0x7f) << shift;
-        if (byte < 0x80) {
-            return value;
-        }
-    }
-    reader->ok = false;
-    return 0;
-}
-
 /* Skips a field, and returns its key. */
 static uint64_t skip_field(struct rb_reader *reader)
 {
-    const uint64_t key = read_varint(reader), type = key & 7;
-    const uint64_t number = type == VARINT || type == SIZED ? read_varint(reader) : 0;
+    const uint64_t key = rb_read_varint(reader), type = key & 7;
+    const uint64_t number = type == VARINT || type == SIZED ? rb_read_varint(reader) : 0;
     (void)rb_read_slice(reader, type == SIZED     ? number
                                 : type == FIXED64 ? 8
                                 : type == FIXED32 ? 4
@@ -64,7 +51,7 @@ bool rb_sparkplug_stamp(struct rb_out *out, struct rb_slice body, uint64_t now_m
     }
     uint8_t stamp[11] = { TIMESTAMP_KEY };
     rb_out_put(out, rb_slice_of(body.ptr, (size_t)(field - body.ptr)));
-    rb_out_put(out, rb_slice_of(stamp, (size_t)(rb_mqtt_put_varint(stamp + 1, now_ms) - stamp)));
+    rb_out_put(out, rb_slice_of(stamp, (size_t)(rb_varint_put(stamp + 1, now_ms) - stamp)));
     rb_out_put(out, rb_slice_of(reader.at, (size_t)(reader.end - reader.at)));
     return !out->failed;
 }

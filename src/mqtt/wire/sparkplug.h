@@ -2,7 +2,7 @@
  * retains birth messages as certificates, and gives death messages the time of their delivery. */
 #pragma once
 
-#include "proto/out.h"
+#include "base/out.h"
 
 #define RB_SPARKPLUG_CERTIFICATES "$sparkplug.certificates."
 

@@ -317,12 +317,12 @@ static uint32_t step_subs(struct rb_core *core, struct rb_report *report,
 static void copy_urls(struct rb_report *report, const struct rb_info *info,
                       struct rb_report_url *out)
 {
-    if (out->count > 0 || info->connect_url_count == 0) {
+    if (out->count > 0 || info->connect_urls.count == 0) {
         return;
     }
-    out->list = rb_report_take(report, info->connect_url_count * sizeof(*out->list));
-    for (uint32_t i = 0; out->list != NULL && i < info->connect_url_count; i++) {
-        out->list[out->count++] = rb_report_text(report, info->connect_urls[i]);
+    out->list = rb_report_take(report, info->connect_urls.count * sizeof(*out->list));
+    for (uint32_t i = 0; out->list != NULL && i < info->connect_urls.count; i++) {
+        out->list[out->count++] = rb_report_text(report, info->connect_urls.items[i]);
     }
 }
 

@@ -176,9 +176,9 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
         to->config = keep(report, &out);
         rb_out_init(&out, js->budget);
-        rb_out_put(&out, RB_S("{"));
+        rb_json_object(&out);
         rb_js_write_stream_state(&out, stream);
-        rb_out_put(&out, RB_S("}"));
+        rb_json_object_end(&out);
         to->state = keep(report, &out);
         rb_out_init(&out, js->budget);
         rb_js_write_stream_cluster(&out, stream);

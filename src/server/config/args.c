@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "ringbus/check.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 #include "server/config/args_inside.h"
 
 enum kind { KIND_BOOL, KIND_INT, KIND_TEXT };

@@ -83,8 +83,8 @@ static bool check_limits(const struct rb_config *config, char *error)
         return refuse(
             error,
             "lame duck grace period (%s) should be strictly lower than lame duck duration (%s)",
-            rb_config_show_duration((int64_t)config->lame_duck_grace_ns, grace),
-            rb_config_show_duration((int64_t)config->lame_duck_duration_ns, duration));
+            rb_duration_text((int64_t)config->lame_duck_grace_ns, grace),
+            rb_duration_text((int64_t)config->lame_duck_duration_ns, duration));
     }
     if (config->shards > RB_SHARDS_MAX) {
         return refuse(error, "shards %u is not between 1 and %d", config->shards, RB_SHARDS_MAX);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/number.h"
 #include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
@@ -297,7 +298,7 @@ bool rb_config_settle_cluster(struct rb_config *config)
         options->tls_map = tls->map;
         options->tls_known_urls = tls->known_urls;
     }
-    options->auth_timeout_ns = or_default(options->auth_timeout_ns, auth_timeout_of(tls));
+    options->auth_timeout_ns = rb_or_default(options->auth_timeout_ns, auth_timeout_of(tls));
     if (options->ping_interval_ns == 0) {
         options->ping_interval_ns = config->ping_interval_ns;
     }

@@ -132,7 +132,7 @@ static const char *show(const struct rb_field *field, const void *value, char ou
         return out;
     default:
         if (unit != NULL && strcmp(unit, "_ns") == 0) {
-            return rb_config_show_duration(*(const int64_t *)value, out);
+            return rb_duration_text(*(const int64_t *)value, out);
         }
         (void)snprintf(out, SHOWN_MAX, "%" PRId64, *(const int64_t *)value);
         return out;

@@ -1,6 +1,7 @@
 /* config_gateway.c - `gateway {}`: value tree -> struct rb_config_gateway. */
 #include <string.h>
 
+#include "base/number.h"
 #include "cluster/members/options.h"
 #include "ringbus/bounds.h"
 #include "server/config/config_cluster.h"
@@ -126,8 +127,8 @@ static void read_remotes(struct rb_load *load, const struct rb_conf_entry *entry
                             block.remote.name);
         }
         block.remote.tls_timeout_ns =
-            or_default((uint64_t)(block.tls.set ? block.tls : gateway->tls).timeout_ns,
-                       RB_TLS_TIMEOUT_DEFAULT_NS);
+            rb_or_default((uint64_t)(block.tls.set ? block.tls : gateway->tls).timeout_ns,
+                          RB_TLS_TIMEOUT_DEFAULT_NS);
         remotes[at] = block.remote;
         gateway->remote_tls[at] = block.tls;
         options->remote_count += at == options->remote_count;
@@ -317,15 +318,16 @@ bool rb_config_settle_gateway(struct rb_config *config)
     }
     struct rb_gateway_options *options = &gateway->options;
     const struct rb_tls_config *tls = &gateway->tls;
-    uint64_t ping_ns = or_default(options->ping_interval_ns, config->ping_interval_ns);
+    uint64_t ping_ns = rb_or_default(options->ping_interval_ns, config->ping_interval_ns);
     gateway->given = *options;
-    options->auth_timeout_ns = or_default(options->auth_timeout_ns, auth_timeout_of(tls));
-    options->tls_timeout_ns = or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
+    options->auth_timeout_ns = rb_or_default(options->auth_timeout_ns, auth_timeout_of(tls));
+    options->tls_timeout_ns = rb_or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
     options->tls_map = tls->map;
     options->tls_known_urls = tls->known_urls;
     options->ping_interval_ns = ping_ns < PING_MAX_NS ? ping_ns : PING_MAX_NS;
-    options->ping_max = (uint32_t)or_default(options->ping_max, config->ping_max);
-    options->write_deadline_ns = or_default(options->write_deadline_ns, config->write_deadline_ns);
+    options->ping_max = (uint32_t)rb_or_default(options->ping_max, config->ping_max);
+    options->write_deadline_ns =
+        rb_or_default(options->write_deadline_ns, config->write_deadline_ns);
 
     struct rb_cluster_options *cluster = rb_config_own_cluster(config);
     if (cluster != NULL && none_if_empty(cluster->name) == NULL) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "auth/nkey.h"
+#include "base/number.h"
 #include "server/config/config_link.h"
 
 /** The block while it is read. */
@@ -347,15 +348,16 @@ void rb_config_settle_leaf(struct rb_config *config)
     }
     struct rb_leaf_options *options = &leaf->options;
     const struct rb_tls_config *tls = &leaf->tls;
-    options->reconnect_ns = or_default(options->reconnect_ns, RB_SECOND_NS);
+    options->reconnect_ns = rb_or_default(options->reconnect_ns, RB_SECOND_NS);
     leaf->given = *options;
-    options->auth_timeout_ns = or_default(options->auth_timeout_ns, auth_timeout_of(tls));
-    options->tls_timeout_ns = or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
+    options->auth_timeout_ns = rb_or_default(options->auth_timeout_ns, auth_timeout_of(tls));
+    options->tls_timeout_ns = rb_or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
     options->tls_verify = tls->verify;
     options->tls_map = tls->map;
     options->tls_first = tls->handshake_first;
     options->tls_first_fallback_ns = (uint64_t)tls->handshake_first_fallback_ns;
-    options->ping_interval_ns = or_default(options->ping_interval_ns, config->ping_interval_ns);
-    options->ping_max = (uint32_t)or_default(options->ping_max, config->ping_max);
-    options->write_deadline_ns = or_default(options->write_deadline_ns, config->write_deadline_ns);
+    options->ping_interval_ns = rb_or_default(options->ping_interval_ns, config->ping_interval_ns);
+    options->ping_max = (uint32_t)rb_or_default(options->ping_max, config->ping_max);
+    options->write_deadline_ns =
+        rb_or_default(options->write_deadline_ns, config->write_deadline_ns);
 }

@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "auth/nkey.h"
+#include "base/number.h"
+#include "base/out.h"
 #include "proto/transform.h"
 #include "server/config/config_link.h"
 #include "server/text/text.h"
@@ -240,10 +242,10 @@ static void finish_proxy(struct rb_load *load, struct remote_block *block)
     proxy->host = url.host;
     proxy->port = (uint16_t)url.port;
     proxy->tls = strcmp(url.scheme, "https") == 0;
-    proxy->timeout_ns = or_default(proxy->timeout_ns, block->remote.dial_timeout_ns);
+    proxy->timeout_ns = rb_or_default(proxy->timeout_ns, block->remote.dial_timeout_ns);
     if (proxy->tls) { /* one deadline covers the handshake, too */
         proxy->timeout_ns +=
-            or_default((uint64_t)block->rest.proxy_tls.timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
+            rb_or_default((uint64_t)block->rest.proxy_tls.timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
     }
     struct rb_link_proxy *kept = rb_load_take(load, sizeof(*kept));
     if (kept != NULL && check_proxy(load, block, &url)) {
@@ -345,19 +347,18 @@ static const struct rb_option remote_options[] = {
 /** Formats the remote as nats-server's messages have it. */
 static const char *name_of(struct rb_load *load, const struct rb_leaf_remote *remote)
 {
-    struct rb_text text;
-    rb_text_init(&text, NAME_BYTES_MAX);
+    struct rb_out text = { .max = NAME_BYTES_MAX };
     for (uint32_t i = 0; i < remote->url_count; i++) {
-        rb_text_printf(&text, "%s\"%s\"", i == 0 ? "urls=[" : " ", remote->urls[i].shown);
+        rb_out_printf(&text, "%s\"%s\"", i == 0 ? "urls=[" : " ", remote->urls[i].shown);
     }
-    rb_text_printf(&text, "], account=\"%s\"", remote->account);
+    rb_out_printf(&text, "], account=\"%s\"", remote->account);
     if (remote->credentials != NULL) {
-        rb_text_printf(&text, ", credentials=\"%s\"", remote->credentials);
+        rb_out_printf(&text, ", credentials=\"%s\"", remote->credentials);
     } else if (remote->nkey_seed != NULL) {
-        rb_text_puts(&text, ", nkey=\"[REDACTED]\"");
+        rb_out_puts(&text, ", nkey=\"[REDACTED]\"");
     }
-    struct rb_slice name = rb_load_copy(load, rb_slice_of(text.ptr, text.len));
-    rb_text_deinit(&text);
+    struct rb_slice name = rb_load_copy(load, rb_out_slice(&text));
+    rb_out_deinit(&text);
     return (const char *)name.ptr;
 }
 
@@ -429,10 +430,10 @@ static bool read_remote(struct rb_load *load, const struct rb_conf_entry *entry,
     }
     remote->tls = tls->set;
     remote->tls_first = tls->handshake_first;
-    remote->tls_timeout_ns = or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
-    remote->first_info_timeout_ns = or_default(remote->first_info_timeout_ns, RB_SECOND_NS);
+    remote->tls_timeout_ns = rb_or_default((uint64_t)tls->timeout_ns, RB_TLS_TIMEOUT_DEFAULT_NS);
+    remote->first_info_timeout_ns = rb_or_default(remote->first_info_timeout_ns, RB_SECOND_NS);
     remote->dial_timeout_ns =
-        or_default(remote->dial_timeout_ns, or_default(dial_timeout_ns, RB_SECOND_NS));
+        rb_or_default(remote->dial_timeout_ns, rb_or_default(dial_timeout_ns, RB_SECOND_NS));
     remote->key = key_of(remote);
     block->rest.name = name_of(load, remote);
     if (block->proxy_entry != NULL) {

@@ -262,7 +262,7 @@ static const char *show_thresholds(const struct compression *block, char *out, s
     int len = 0;
     for (uint32_t i = 0; i < block->threshold_count; i++) {
         len += snprintf(out + len, cap - (size_t)len, "%s%s", i == 0 ? "[" : " ",
-                        rb_config_show_duration(block->thresholds[i], text));
+                        rb_duration_text(block->thresholds[i], text));
     }
     snprintf(out + len, cap - (size_t)len, "]");
     return out;
@@ -320,7 +320,7 @@ static void set_thresholds(struct rb_load *load, const struct rb_conf_entry *ent
         if (!rb_load_text(load, &item, text, sizeof(text))) {
             return;
         }
-        if (!rb_config_parse_duration(text, next, problem, sizeof(problem))) {
+        if (!rb_duration_read(rb_slice_text(text), next, problem, sizeof(problem))) {
             rb_load_error(load, entry, "%s", problem);
             return;
         }

@@ -1,6 +1,7 @@
 /* config_link.h - shared by the readers of `cluster`, `leafnodes` and `gateway` (config*.c only). */
 #pragma once
 
+#include "base/duration.h"
 #include "cluster/link/options.h"
 #include "server/config/config_load.h"
 #include "server/config/route_url.h"
@@ -11,12 +12,6 @@
 static inline const char *none_if_empty(const char *text)
 {
     return text != NULL && text[0] != 0 ? text : NULL;
-}
-
-/** Returns `given`, or for 0 the default. */
-static inline uint64_t or_default(uint64_t given, uint64_t fallback)
-{
-    return given != 0 ? given : fallback;
 }
 
 /** The default time for a login includes the TLS handshake. */

@@ -11,13 +11,13 @@
 #include <stdint.h>
 
 #include "auth/nkey.h"
+#include "base/duration.h"
 #include "jwt/token.h"
 #include "ringbus/mem.h"
 #include "server/config/option.h"
 #include "server/grammar/conf.h"
 #include "server/config/config.h"
 
-#define RB_SECOND_NS 1000000000ull
 #define RB_PORT_DEFAULT 4222
 #define RB_PAYLOAD_DEFAULT (1024u * 1024)
 #define RB_CLOSED_CLIENTS_DEFAULT 10000u
@@ -140,11 +140,6 @@ bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *ent
 /** Reads text like "25%" or "25". False without an error when it is not. */
 bool rb_load_percent_text(struct rb_slice text, int64_t *ret_percent);
 
-/** Reads a Go duration ("1h30m", "-2ms"). False: `problem` has the reason. */
-bool rb_config_parse_duration(const char *text, int64_t *ret_ns, char *problem, size_t problem_cap);
-/** Puts a duration as Go prints it ("2m0s", "1.5s", "250ms") into `out`. */
-#define RB_DURATION_TEXT_MAX 40
-const char *rb_config_show_duration(int64_t ns, char out[RB_DURATION_TEXT_MAX]);
 /** Splits "host:port", "[v6]:port", ":port". False when a colon is missing or misplaced. */
 bool rb_config_split_host_port(const char *text, struct rb_slice *ret_host, const char **ret_port);
 bool rb_config_parse_port(const char *text, int64_t *ret_port);

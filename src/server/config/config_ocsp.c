@@ -148,8 +148,7 @@ static void set_save_interval(struct rb_load *load, const struct rb_conf_entry *
     if (!is_negative(entry->value)) {
         set_seconds(load, entry, &ns);
     }
-    ((struct rb_config_ocsp *)base)->save_interval_ns =
-        ns < (int64_t)RB_SECOND_NS ? (int64_t)RB_SECOND_NS : ns;
+    ((struct rb_config_ocsp *)base)->save_interval_ns = ns < RB_SECOND_NS ? RB_SECOND_NS : ns;
 }
 
 static const struct rb_option cache_options[] = {

@@ -111,7 +111,7 @@ static enum rb_err seal_logins(struct rb_config *config, struct rb_policy *polic
     mqtt->overrides = mqtt->user.len > 0 || mqtt->token.len > 0 || mqtt->no_auth_user >= 0;
     if (websocket->timeout_ns == 0) {
         websocket->timeout_ns = lists->websocket_tls.set
-                                    ? lists->websocket_tls.timeout_ns + (int64_t)RB_SECOND_NS
+                                    ? lists->websocket_tls.timeout_ns + RB_SECOND_NS
                                     : (int64_t)RB_AUTH_TIMEOUT_DEFAULT_NS;
     }
     return RB_OK;

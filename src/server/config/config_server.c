@@ -176,7 +176,7 @@ static void set_lame_duck_duration(struct rb_load *load, const struct rb_conf_en
     }
     if (ns < LAME_DUCK_DURATION_MIN_NS) {
         rb_load_error(load, entry, "invalid lame_duck_duration of %s, minimum is 30 seconds",
-                      rb_config_show_duration(ns, shown));
+                      rb_duration_text(ns, shown));
         return;
     }
     load->config->lame_duck_duration_ns = (uint64_t)ns;

@@ -112,7 +112,7 @@ static void read_threshold(struct rb_load *load, const struct rb_conf_entry *ent
     if (!rb_load_text(load, entry, text, sizeof(text))) {
         return;
     }
-    if (!rb_config_parse_duration(text, &export->threshold_ns, problem, sizeof(problem)) ||
+    if (!rb_duration_read(rb_slice_text(text), &export->threshold_ns, problem, sizeof(problem)) ||
         export->threshold_ns < 0) {
         rb_load_error(load, entry,
                       "Expected response threshold to be a parseable time duration, got \"%s\"",

@@ -224,7 +224,7 @@ static void read_handshake_first(struct rb_load *load, const struct rb_conf_entr
     } else if (strcasecmp(text, "auto") == 0 || strcasecmp(text, "auto_fallback") == 0) {
         tls->handshake_first = true;
         tls->handshake_first_fallback_ns = HANDSHAKE_FIRST_AUTO_NS;
-    } else if (rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
+    } else if (rb_duration_read(rb_slice_text(text), &ns, problem, sizeof(problem))) {
         tls->handshake_first = true;
         tls->handshake_first_fallback_ns = ns < 0 ? 0 : ns;
     } else {
@@ -315,7 +315,7 @@ static void note_handshake_first(const struct rb_diff *diff)
     }
     if (a->handshake_first_fallback_ns != b->handshake_first_fallback_ns) {
         rb_diff_note(diff, "Reloaded: Client TLS handshake first fallback delay: %s",
-                     rb_config_show_duration(b->handshake_first_fallback_ns, text));
+                     rb_duration_text(b->handshake_first_fallback_ns, text));
     }
 }
 

@@ -140,7 +140,7 @@ static void set_idle_max(struct rb_load *load, const struct rb_conf_entry *entry
     }
     if (ns != 0 && (ns < IDLE_MAX_MIN_NS || ns > IDLE_MAX_MAX_NS)) {
         rb_load_error(load, entry, "%.*s %s is not between 1us and 10ms", RB_KEY(entry),
-                      rb_config_show_duration((int64_t)ns, shown));
+                      rb_duration_text((int64_t)ns, shown));
         return;
     }
     ((struct rb_config_dpdk *)base)->idle_max_ns = ns;

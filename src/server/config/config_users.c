@@ -141,7 +141,7 @@ static void read_responses_ttl(struct rb_load *load, const struct rb_conf_entry 
         rb_load_error(load, entry, "error parsing expires, not a duration string");
     } else if (!rb_load_text(load, entry, text, sizeof(text))) {
         return;
-    } else if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
+    } else if (!rb_duration_read(rb_slice_text(text), &ns, problem, sizeof(problem))) {
         rb_load_error(load, entry, "error parsing expires: %s", problem);
     } else {
         permissions->responses_ttl_ns = ns < 0 ? -1 : ns == 0 ? RB_RESPONSES_TTL_DEFAULT_NS : ns;

@@ -13,21 +13,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "server/text/json_out.h"
+#include "base/utf8.h"
+#include "json/write.h"
 
 #define WORD_SHOWN_MAX 1024   /* of a message: longer runs without a blank lose their middle */
 #define REASON_SHOWN_MAX 3072 /* so that one message with the longest path has room */
 
 /* ------------------------------------------------------------------ messages */
-
-/** Returns a position in `text` near `at` where a character begins. */
-static size_t character_at(const char *text, size_t at)
-{
-    while (at > 0 && ((unsigned char)text[at] & 0xc0) == 0x80) {
-        at--;
-    }
-    return at;
-}
 
 /**
  * Removes the middle of text[begin..end) and keeps beginning and end. Returns the number of bytes
@@ -36,7 +28,8 @@ static size_t character_at(const char *text, size_t at)
 static size_t take_middle(char *text, size_t begin, size_t end, size_t left)
 {
     static const char dots[] = "...";
-    size_t from = character_at(text, begin + left / 2), to = character_at(text, end - left / 2);
+    size_t from = rb_utf8_boundary(text, begin + left / 2),
+           to = rb_utf8_boundary(text, end - left / 2);
     memcpy(text + from, dots, sizeof(dots) - 1);
     from += sizeof(dots) - 1;
     memmove(text + from, text + to, strlen(text + to) + 1);
@@ -350,68 +343,6 @@ bool rb_load_percent_text(struct rb_slice text, int64_t *ret_percent)
 
 /* ------------------------------------------------------------------ durations */
 
-/**
- * Reads one "number unit" of a duration at *at; false when it is not one. Sums in long double: 64
- * bits of fraction.
- */
-static bool read_duration_part(const char **at, long double *sum, const char **ret_problem)
-{
-    static const struct {
-        const char *name;
-        long double ns;
-    } units[] = { { "ns", 1 },    { "us", 1e3L }, { "\xc2\xb5s", 1e3L }, { "\xce\xbcs", 1e3L },
-                  { "ms", 1e6L }, { "s", 1e9L },  { "m", 60e9L },        { "h", 3600e9L } };
-    const char *begin = *at;
-    size_t whole = strspn(begin, "0123456789"), fraction = 0;
-    const char *unit = begin + whole;
-    if (*unit == '.') {
-        fraction = strspn(unit + 1, "0123456789");
-        unit += 1 + fraction;
-    }
-    size_t unit_len = strcspn(unit, ".0123456789");
-    *ret_problem = whole + fraction == 0 ? "invalid" : unit_len == 0 ? "missing unit in" : NULL;
-    if (*ret_problem != NULL) {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
-        if (strlen(units[i].name) == unit_len && memcmp(units[i].name, unit, unit_len) == 0) {
-            *sum += strtold(begin, NULL) * units[i].ns;
-            *at = unit + unit_len;
-            return true;
-        }
-    }
-    *at = unit;
-    return false;
-}
-
-bool rb_config_parse_duration(const char *text, int64_t *ret_ns, char *problem, size_t problem_cap)
-{
-    const char *at = text + (*text == '-' || *text == '+');
-    const char *word = *at == 0 ? "invalid" : NULL;
-    long double sum = 0;
-    if (strcmp(at, "0") == 0) {
-        *ret_ns = 0;
-        return true;
-    }
-    while (word == NULL && *at != 0) {
-        if (!read_duration_part(&at, &sum, &word) && word == NULL) {
-            snprintf(problem, problem_cap, "time: unknown unit \"%.*s\" in duration \"%.64s\"",
-                     (int)(strcspn(at, ".0123456789") < 32 ? strcspn(at, ".0123456789") : 32), at,
-                     text);
-            return false;
-        }
-    }
-    if (word == NULL && sum >= 9223372036854775807.0L) {
-        word = "invalid";
-    }
-    if (word != NULL) {
-        snprintf(problem, problem_cap, "time: %s duration \"%.64s\"", word, text);
-        return false;
-    }
-    *ret_ns = *text == '-' ? -(int64_t)sum : (int64_t)sum;
-    return true;
-}
-
 bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *entry, bool named,
                            int64_t *ret_ns)
 {
@@ -419,7 +350,7 @@ bool rb_load_duration_text(struct rb_load *load, const struct rb_conf_entry *ent
     if (!rb_load_text(load, entry, text, sizeof(text))) {
         return false;
     }
-    if (rb_config_parse_duration(text, ret_ns, problem, sizeof(problem))) {
+    if (rb_duration_read(rb_slice_text(text), ret_ns, problem, sizeof(problem))) {
         return true;
     }
     return named ? rb_load_error(load, entry, "error parsing %.*s: %s", RB_KEY(entry), problem)
@@ -441,7 +372,7 @@ bool rb_load_duration(struct rb_load *load, const struct rb_conf_entry *entry, u
         if (!rb_load_int(load, entry, &seconds)) {
             return false;
         }
-        if (__builtin_mul_overflow(seconds, (int64_t)RB_SECOND_NS, &ns)) {
+        if (__builtin_mul_overflow(seconds, RB_SECOND_NS, &ns)) {
             return rb_load_error(load, entry, "%.*s value is too big", RB_KEY(entry));
         }
     }
@@ -471,7 +402,7 @@ static bool read_seconds(struct rb_load *load, const struct rb_conf_entry *entry
         if (!rb_load_text(load, entry, text, sizeof(text))) {
             return false;
         }
-        if (!rb_config_parse_duration(text, &ns, problem, sizeof(problem))) {
+        if (!rb_duration_read(rb_slice_text(text), &ns, problem, sizeof(problem))) {
             return rb_load_error(load, entry, "%s, 'timeout' %s", what, problem);
         }
         *ret_seconds = (double)ns / 1e9;
@@ -503,14 +434,6 @@ bool rb_load_timeout(struct rb_load *load, const struct rb_conf_entry *entry, co
     }
     *ret_ns = (int64_t)(seconds * 1e9);
     return true;
-}
-
-const char *rb_config_show_duration(int64_t ns, char out[RB_DURATION_TEXT_MAX])
-{
-    char text[RB_UPTIME_TEXT_MAX];
-    snprintf(out, RB_DURATION_TEXT_MAX, "%s%.32s", ns < 0 ? "-" : "",
-             rb_duration_text(ns < 0 ? 0 - (uint64_t)ns : (uint64_t)ns, text));
-    return out;
 }
 
 /* ------------------------------------------------------------------ addresses */

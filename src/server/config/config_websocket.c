@@ -35,7 +35,7 @@ static void set_ws_handshake_timeout(struct rb_load *load, const struct rb_conf_
         if (!rb_load_size(load, entry, INT32_MAX, &ns)) {
             return;
         }
-        ns *= (int64_t)RB_SECOND_NS;
+        ns *= RB_SECOND_NS;
     } else if (!rb_load_duration_text(load, entry, false, &ns)) {
         return;
     }

@@ -7,7 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "proto/json.h"
+#include "base/utf8.h"
+#include "json/write.h"
 
 struct range {
     uint32_t first, last;
@@ -58,32 +59,13 @@ static const struct range *range_of(uint32_t code)
 
 struct rb_char rb_char_at(const uint8_t *at, size_t left)
 {
-    static const uint8_t bits[] = { 0, 0x7f, 0x1f, 0x0f, 0x07 }; /* of the first byte */
-    size_t len = at[0] < 0x80 ? 1 : rb_utf8_len(at, left);
+    uint32_t code;
+    const size_t len = rb_utf8_decode(at, left, &code);
     if (len == 0) {
         return (struct rb_char){ RB_CHAR_BROKEN, 1, at[0] };
     }
-    struct rb_char c = { RB_CHAR_TEXT, (uint8_t)len, at[0] & bits[len] };
-    for (size_t i = 1; i < len; i++) {
-        c.code = c.code << 6 | (at[i] & 0x3f);
-    }
-    const struct range *range = c.code < 0x80 ? NULL : range_of(c.code);
-    c.kind = range == NULL ? RB_CHAR_TEXT : range->kind;
-    return c;
-}
-
-static size_t write_utf8(uint32_t code, uint8_t *out)
-{
-    if (code < 0x80) {
-        out[0] = (uint8_t)code;
-        return 1;
-    }
-    size_t len = code < 0x800 ? 2 : code < 0x10000 ? 3 : 4;
-    for (size_t i = len; i-- > 1; code >>= 6) {
-        out[i] = (uint8_t)(0x80 | (code & 0x3f));
-    }
-    out[0] = (uint8_t)(0xf00 >> len | code);
-    return len;
+    const struct range *const range = code < 0x80 ? NULL : range_of(code);
+    return (struct rb_char){ range == NULL ? RB_CHAR_TEXT : range->kind, (uint8_t)len, code };
 }
 
 const char *rb_char_show(struct rb_char c, char out[RB_CHAR_SHOWN_MAX])
@@ -94,7 +76,7 @@ const char *rb_char_show(struct rb_char c, char out[RB_CHAR_SHOWN_MAX])
     } else if (c.kind != RB_CHAR_TEXT && range != NULL && range->name != NULL) {
         snprintf(out, RB_CHAR_SHOWN_MAX, "U+%04X (%s)", c.code, range->name);
     } else {
-        out[write_utf8(c.code, (uint8_t *)out)] = 0;
+        out[rb_utf8_encode(c.code, (uint8_t *)out)] = 0;
     }
     return out;
 }
@@ -122,7 +104,7 @@ static enum rb_err decode_utf16(struct rb_arena *arena, struct rb_slice text, bo
             unit = 0x10000 + ((unit - 0xd800) << 10) + (low - 0xdc00);
             i++;
         }
-        len += write_utf8(unit, out + len);
+        len += rb_utf8_encode(unit, out + len);
     }
     *ret_text = rb_slice_of(out, len);
     return RB_OK;

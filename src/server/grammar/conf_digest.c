@@ -14,8 +14,8 @@
 #include <openssl/evp.h>
 
 #include "ringbus/check.h"
-#include "proto/json.h"
-#include "server/text/json_out.h"
+#include "json/write.h"
+#include "json/write.h"
 
 struct digest {
     EVP_MD_CTX *md;
@@ -32,19 +32,13 @@ static void digest_text(struct digest *digest, const char *text)
     digest_bytes(digest, text, strlen(text));
 }
 
-/** A JSON string as Go writes it: "<", ">", "&", U+2028 and U+2029 escaped, bad bytes replaced. */
 static void digest_string(struct digest *digest, struct rb_slice text)
 {
-    digest_text(digest, "\"");
-    for (size_t i = 0; i < text.len;) {
-        uint8_t piece[512];
-        struct rb_writer writer = rb_writer_over(piece, sizeof(piece));
-        while (i < text.len && rb_writer_len(&writer) + RB_JSON_CHAR_MAX <= sizeof(piece)) {
-            i += rb_json_char(&writer, text.ptr + i, text.len - i);
-        }
-        digest_bytes(digest, piece, rb_writer_len(&writer));
-    }
-    digest_text(digest, "\"");
+    struct rb_out json = { 0 };
+    rb_json_string(&json, text);
+    digest_bytes(digest, json.bytes, json.len);
+    digest->ok &= !json.failed;
+    rb_out_deinit(&json);
 }
 
 /**

@@ -5,7 +5,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "proto/gotime.h"
+#include "base/time_text.h"
 #include "server/grammar/conf.h"
 #include "server/grammar/conf_chars.h"
 
@@ -126,9 +126,9 @@ static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t b
         rb_conf_advance(p);
     }
     struct rb_slice text = rb_conf_slice_from(p, begin);
-    char problem[RB_GO_TIME_ERROR_MAX];
+    char problem[RB_TIME_ERROR_MAX];
     int64_t ns;
-    if (!rb_go_time(text, &ns, problem)) {
+    if (!rb_time_parse(text, &ns, problem)) {
         rb_conf_fail_here(p, "expected Zulu formatted DateTime, but got '%.*s'", RB_S_ARG(text));
         return NULL;
     }

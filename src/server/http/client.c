@@ -3,13 +3,15 @@
 
 #include <stdio.h>
 
+#include "base/out.h"
+
 #define REDIRECTS_MAX 10
 #define REQUEST_BYTES_MAX (8 * RB_HTTP_URL_BYTES_MAX)
 
 /** What a redirect changes. */
 struct target {
     struct rb_http_url url;
-    struct rb_text text; /* of `url`, after a redirect */
+    struct rb_out text; /* of `url`, after a redirect */
     bool posts;
 };
 
@@ -23,21 +25,19 @@ static enum rb_http_outcome fail(struct rb_http_call *call, enum rb_http_outcome
 static void send_request(struct rb_http_stream *stream, const struct target *target)
 {
     const struct rb_http_call *call = stream->call;
-    struct rb_text text;
-    rb_text_init(&text, REQUEST_BYTES_MAX);
+    struct rb_out text = { .max = REQUEST_BYTES_MAX };
     rb_http_url_request(&target->url, target->posts ? "POST" : "GET", &text);
-    rb_text_puts(&text,
-                 "User-Agent: ringbus\r\nAccept-Encoding: identity\r\nConnection: close\r\n");
+    rb_out_puts(&text, "User-Agent: ringbus\r\nAccept-Encoding: identity\r\nConnection: close\r\n");
     if (target->posts) {
-        rb_text_printf(&text, "Content-Type: %s\r\nContent-Length: %zu\r\n\r\n", call->post_type,
-                       call->post.len);
+        rb_out_printf(&text, "Content-Type: %s\r\nContent-Length: %zu\r\n\r\n", call->post_type,
+                      call->post.len);
     }
-    rb_text_slice(&text, target->posts ? call->post : RB_S("\r\n"));
+    rb_out_put(&text, target->posts ? call->post : RB_S("\r\n"));
     if (text.failed) {
         rb_http_stream_fail(stream, RB_HTTP_STARVED, "out of memory");
     }
-    rb_http_stream_send(stream, rb_slice_of(text.ptr, text.len));
-    rb_text_deinit(&text);
+    rb_http_stream_send(stream, rb_out_slice(&text));
+    rb_out_deinit(&text);
 }
 
 static enum rb_http_outcome exchange(struct rb_http_call *call, const struct target *target,
@@ -63,21 +63,20 @@ static enum rb_http_outcome follow(struct rb_http_call *call, struct target *tar
 {
     const bool keeps_method = reply->status == 307 || reply->status == 308;
     const bool was_secure = target->url.secure;
-    const struct rb_slice location = rb_slice_of(reply->location->ptr, reply->location->len);
+    const struct rb_slice location = rb_out_slice(reply->location);
     if (location.len == 0 || (!keeps_method && (reply->status < 301 || reply->status > 303))) {
         (void)snprintf(call->why, sizeof(call->why), "http status %u", reply->status);
         return RB_HTTP_UNANSWERED;
     }
-    struct rb_text next;
-    rb_text_init(&next, 2 * RB_HTTP_URL_BYTES_MAX);
+    struct rb_out next = { .max = 2 * RB_HTTP_URL_BYTES_MAX };
     rb_http_url_follow(&target->url, location, &next);
-    rb_text_deinit(&target->text);
+    rb_out_deinit(&target->text);
     target->text = next;
     target->posts &= keeps_method;
     if (next.failed) {
         return fail(call, RB_HTTP_OVERSIZED, "no room for the URL of a redirect");
     }
-    if (!rb_http_url_parse(rb_slice_of(next.ptr, next.len), &target->url)) {
+    if (!rb_http_url_parse(rb_out_slice(&next), &target->url)) {
         return fail(call, RB_HTTP_UNANSWERED, "a redirect to an invalid URL");
     }
     return call->stays_secure && was_secure && !target->url.secure
@@ -85,14 +84,14 @@ static enum rb_http_outcome follow(struct rb_http_call *call, struct target *tar
                : RB_HTTP_ANSWERED;
 }
 
-enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_text *body)
+enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_out *body)
 {
     struct target target = { .posts = call->post_type != NULL };
     if (!rb_http_url_parse(rb_slice_text(call->url), &target.url)) {
         return fail(call, RB_HTTP_UNANSWERED, "no valid host and port");
     }
     struct rb_http_stream stream;
-    struct rb_text location;
+    struct rb_out location;
     struct rb_http_reply reply = {
         .receive = rb_http_stream_receive, .ctx = &stream, .location = &location, .body = body
     };
@@ -100,14 +99,14 @@ enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_text *bo
     body->len = 0;
     body->failed = false;
     for (uint32_t i = 0; outcome == RB_HTTP_ANSWERED && reply.status != 200; i++) {
-        rb_text_init(&location, RB_HTTP_URL_BYTES_MAX);
+        location = (struct rb_out){ .max = RB_HTTP_URL_BYTES_MAX };
         outcome = i > REDIRECTS_MAX ? fail(call, RB_HTTP_UNANSWERED, "too many redirects")
                                     : exchange(call, &target, &reply);
         if (outcome == RB_HTTP_ANSWERED && reply.status != 200) {
             outcome = follow(call, &target, &reply);
         }
-        rb_text_deinit(&location);
+        rb_out_deinit(&location);
     }
-    rb_text_deinit(&target.text);
+    rb_out_deinit(&target.text);
     return outcome;
 }

@@ -1,6 +1,7 @@
 /* http_inside.h - shared by the files of this folder. */
 #pragma once
 
+#include "base/out.h"
 #include "ringbus/env.h"
 #include "server/http/client.h"
 
@@ -20,9 +21,9 @@ struct rb_http_url {
 RB_MUST_CHECK bool rb_http_url_parse(struct rb_slice text, struct rb_http_url *ret_url);
 /** Writes the URL that a redirect from `base` names. The login stays within its origin. Source: RFC 3986, 5.2. */
 void rb_http_url_follow(const struct rb_http_url *base, struct rb_slice location,
-                        struct rb_text *out);
+                        struct rb_out *out);
 /** Writes the request line and the headers that come from the URL. */
-void rb_http_url_request(const struct rb_http_url *url, const char *method, struct rb_text *out);
+void rb_http_url_request(const struct rb_http_url *url, const char *method, struct rb_out *out);
 
 /* reply.c */
 
@@ -30,7 +31,7 @@ struct rb_http_reply {
     /** Gives the next bytes, and lends them until its next call. Empty: there are no more. */
     struct rb_slice (*receive)(void *ctx);
     void *ctx;
-    struct rb_text *location, *body; /* empty ones; only status 200 gives a body */
+    struct rb_out *location, *body; /* empty ones; only status 200 gives a body */
     uint32_t status;
 };
 /** ANSWERED: a reply of any status was whole. Source: RFC 9112, 4 to 7. */

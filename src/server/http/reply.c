@@ -7,6 +7,7 @@
 #include "server/http/http_inside.h"
 
 #include "base/ascii.h"
+#include "base/out.h"
 #include "proto/http.h"
 
 #define NO_LENGTH UINT64_MAX
@@ -17,7 +18,7 @@
 struct reader {
     struct rb_http_reply *reply;
     struct rb_slice unread;
-    struct rb_text line;
+    struct rb_out line;
     uint64_t length;
     bool chunked;
     enum rb_http_outcome failure; /* what it means when a function returns false */
@@ -39,9 +40,9 @@ static struct rb_slice take(struct reader *reader, uint64_t len_max)
     return rb_slice_of(all.ptr, len);
 }
 
-static bool append(struct reader *reader, struct rb_text *text, struct rb_slice bytes)
+static bool append(struct reader *reader, struct rb_out *text, struct rb_slice bytes)
 {
-    rb_text_slice(text, bytes);
+    rb_out_put(text, bytes);
     if (text->failed) {
         reader->failure = bytes.len > text->max - text->len ? RB_HTTP_OVERSIZED : RB_HTTP_STARVED;
     }
@@ -51,13 +52,13 @@ static bool append(struct reader *reader, struct rb_text *text, struct rb_slice 
 /* Gives the front of the next line, without its end. */
 static bool read_line(struct reader *reader, struct rb_slice *ret_line)
 {
-    struct rb_text *line = &reader->line;
+    struct rb_out *line = &reader->line;
     line->len = 0;
     while (has_more(reader)) {
         const struct rb_slice byte = take(reader, 1);
         if (byte.ptr[0] == '\n') {
-            const bool cr = line->len > 0 && line->ptr[line->len - 1] == '\r';
-            *ret_line = rb_slice_of(line->ptr, line->len - cr);
+            const bool cr = line->len > 0 && line->bytes[line->len - 1] == '\r';
+            *ret_line = rb_slice_of(line->bytes, line->len - cr);
             return true;
         }
         if (line->len < line->max && !append(reader, line, byte)) {
@@ -151,12 +152,12 @@ static bool read_chunks(struct reader *reader)
 enum rb_http_outcome rb_http_reply_read(struct rb_http_reply *reply)
 {
     struct reader reader = { .reply = reply, .length = NO_LENGTH, .failure = RB_HTTP_UNANSWERED };
-    rb_text_init(&reader.line, LINE_BYTES_KEPT);
+    reader.line = (struct rb_out){ .max = LINE_BYTES_KEPT };
     bool whole = read_head(&reader);
     if (whole && reply->status == 200) {
         whole = append(&reader, reply->body, RB_S("")) && /* an empty body has a pointer too */
                 (reader.chunked ? read_chunks(&reader) : read_bytes(&reader, reader.length));
     }
-    rb_text_deinit(&reader.line);
+    rb_out_deinit(&reader.line);
     return whole ? RB_HTTP_ANSWERED : reader.failure;
 }

@@ -6,6 +6,7 @@
 #include <openssl/evp.h>
 
 #include "base/ascii.h"
+#include "base/out.h"
 #include "proto/http.h"
 
 /* Takes the front of *rest, up to one of `stops`. */
@@ -94,29 +95,29 @@ const char *rb_http_url_text(struct rb_slice url, char out[RB_HTTP_WHY_MAX])
 }
 
 /* Appends `path` to a text that ends with a slash. ".." leaves the first `root_len` bytes. */
-static void add_segments(struct rb_text *out, size_t root_len, struct rb_slice path)
+static void add_segments(struct rb_out *out, size_t root_len, struct rb_slice path)
 {
     struct rb_slice segment;
     (void)skip(&path, "/");
     while (!out->failed && rb_slice_next_part(&path, '/', &segment)) {
         if (rb_slice_equal(segment, RB_S(".."))) {
-            const size_t len = through_last(rb_slice_of(out->ptr, out->len - 1), '/').len;
+            const size_t len = through_last(rb_slice_of(out->bytes, out->len - 1), '/').len;
             out->len = len < root_len ? root_len : len;
         } else if (!rb_slice_equal(segment, RB_S("."))) {
-            rb_text_slice(out, segment);
-            rb_text_puts(out, path.ptr != NULL ? "/" : "");
+            rb_out_put(out, segment);
+            rb_out_puts(out, path.ptr != NULL ? "/" : "");
         }
     }
 }
 
 void rb_http_url_follow(const struct rb_http_url *base, struct rb_slice location,
-                        struct rb_text *out)
+                        struct rb_out *out)
 {
     struct rb_http_url url = *base;
     struct rb_slice rest = location;
     const bool has_host = split(location, &url);
     if (!has_host && through_last(take_until(&rest, "/?#"), ':').len > 0) {
-        rb_text_slice(out, location); /* another scheme, which will not parse */
+        rb_out_put(out, location); /* another scheme, which will not parse */
         return;
     }
     if (!has_host && url.path.len == 0) {
@@ -127,56 +128,52 @@ void rb_http_url_follow(const struct rb_http_url *base, struct rb_slice location
         rb_slice_equal_fold(url.authority, base->authority)) {
         url.login = base->login;
     }
-    rb_text_puts(out, scheme_of(&url));
-    rb_text_slice(out, url.login);
-    rb_text_slice(out, url.authority);
-    rb_text_puts(out, "/");
+    rb_out_puts(out, scheme_of(&url));
+    rb_out_put(out, url.login);
+    rb_out_put(out, url.authority);
+    rb_out_puts(out, "/");
     const size_t root_len = out->len;
     if (!has_host && !rb_slice_starts(url.path, RB_S("/"))) {
         add_segments(out, root_len, through_last(base->path, '/'));
     }
     add_segments(out, root_len, url.path);
-    rb_text_slice(out, url.query);
+    rb_out_put(out, url.query);
 }
 
-static void add_escaped(struct rb_text *out, struct rb_slice text)
+static void add_escaped(struct rb_out *out, struct rb_slice text)
 {
     for (size_t i = 0; i < text.len; i++) {
-        rb_text_printf(out, text.ptr[i] <= ' ' || text.ptr[i] >= 0x7f ? "%%%02X" : "%c",
-                       text.ptr[i]);
+        rb_out_printf(out, text.ptr[i] <= ' ' || text.ptr[i] >= 0x7f ? "%%%02X" : "%c",
+                      text.ptr[i]);
     }
 }
 
 /* Source: RFC 7617. */
-static void add_login(struct rb_text *out, struct rb_slice login)
+static void add_login(struct rb_out *out, struct rb_slice login)
 {
-    struct rb_text plain;
-    rb_text_init(&plain, login.len + 1);
+    struct rb_out plain = { .max = login.len + 1 };
     for (size_t i = 0; i < login.len; i++) {
         const bool escape = login.ptr[i] == '%' && i + 2 < login.len;
         const int high = escape ? rb_hex_value(login.ptr[i + 1]) : -1;
         const int low = high < 0 ? -1 : rb_hex_value(login.ptr[i + 2]);
         const uint8_t byte = low < 0 ? login.ptr[i] : (uint8_t)(high * 16 + low);
-        rb_text_add(&plain, &byte, 1);
+        rb_out_add(&plain, &byte, 1);
         i += low < 0 ? 0 : 2;
     }
-    rb_text_puts(&plain, through_last(login, ':').len == 0 ? ":" : "");
+    rb_out_puts(&plain, through_last(login, ':').len == 0 ? ":" : "");
     out->failed |= plain.failed;
-    rb_text_puts(out, "Authorization: Basic ");
-    if (rb_text_reserve(out, (plain.len + 2) / 3 * 4)) {
-        out->len += (size_t)EVP_EncodeBlock((uint8_t *)out->ptr + out->len,
-                                            (const uint8_t *)plain.ptr, (int)plain.len);
-    }
-    rb_text_puts(out, "\r\n");
-    rb_text_deinit(&plain);
+    rb_out_puts(out, "Authorization: Basic ");
+    rb_out_base64(out, rb_out_slice(&plain));
+    rb_out_puts(out, "\r\n");
+    rb_out_deinit(&plain);
 }
 
-void rb_http_url_request(const struct rb_http_url *url, const char *method, struct rb_text *out)
+void rb_http_url_request(const struct rb_http_url *url, const char *method, struct rb_out *out)
 {
-    rb_text_printf(out, "%s %s", method, url->path.len == 0 ? "/" : "");
+    rb_out_printf(out, "%s %s", method, url->path.len == 0 ? "/" : "");
     add_escaped(out, url->path);
     add_escaped(out, url->query);
-    rb_text_printf(out, " HTTP/1.1\r\nHost: %.*s\r\n", RB_S_ARG(url->authority));
+    rb_out_printf(out, " HTTP/1.1\r\nHost: %.*s\r\n", RB_S_ARG(url->authority));
     if (url->login.len > 0) {
         add_login(out, rb_slice_of(url->login.ptr, url->login.len - 1));
     }

@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/files.h"
 #include "js/backup/archiver.h"
 #include "js/request/documents.h"
 #include "server/jetstream/jetstream_inside.h"
@@ -141,15 +142,9 @@ static int make_folder(int target_fd, const struct rb_js_stream *stream, char pa
 static bool write_out(int fd, struct rb_out *out)
 {
     errno = ENOMEM;
-    for (size_t at = 0; at < out->len && !out->failed;) {
-        const ssize_t count = write(fd, out->bytes + at, out->len - at);
-        if (count < 0 && errno != EINTR) {
-            return false;
-        }
-        at += count < 0 ? 0 : (size_t)count;
-    }
+    const bool written = !out->failed && rb_file_write(fd, rb_out_slice(out));
     out->len = 0;
-    return !out->failed;
+    return written;
 }
 
 static int create_file(int folder_fd, const char *name)
@@ -177,11 +172,13 @@ static bool write_description(int folder_fd, struct rb_js_stream *stream)
     }
     config.storage = RB_JS_FILE;
     rb_out_init(&out, stream->account->js->budget);
-    rb_out_put(&out, RB_S("{\"config\":"));
+    rb_json_object(&out);
+    rb_json_key(&out, "config");
     rb_doc_write(&out, &rb_js_stream_config_type, &config);
-    rb_out_put(&out, RB_S(",\"state\":"));
+    rb_json_key(&out, "state");
     rb_js_write_state(&out, stream, &(struct rb_js_info_options){ .cluster = false });
-    rb_out_put(&out, RB_S("}\n"));
+    rb_json_object_end(&out);
+    rb_out_puts(&out, "\n");
     const bool good = end_file(fd, write_out(fd, &out));
     rb_out_deinit(&out);
     return good;

@@ -14,7 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "base/folders.h"
+#include "base/files.h"
 #include "base/machine.h"
 #include "js/meta/meta.h"
 #include "js/takeover/takeover.h"

@@ -8,10 +8,11 @@
 #include <openssl/evp.h>
 
 #include "base/ascii.h"
+#include "base/base64.h"
 #include "core/account/account.h"
 #include "core/conn/visit.h"
 #include "proto/subject.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
@@ -62,23 +63,12 @@ bool rb_count_from_text(struct rb_slice body, uint32_t account, struct rb_count_
 
 static bool take_queue(const char *base64, struct rb_count_question *question)
 {
-    size_t len = strlen(base64);
     uint8_t bytes[RB_COUNT_SUBJECT_MAX];
-    if (len == 0) {
-        return true;
-    }
-    if (len % 4 != 0 || len / 4 * 3 > sizeof(bytes)) {
-        return false;
-    }
-    int count = EVP_DecodeBlock(bytes, (const unsigned char *)base64, (int)len);
-    if (count < 0) {
-        return false;
-    }
-    for (size_t i = len; i > 0 && base64[i - 1] == '='; i--) {
-        count--;
-    }
-    question->queued = true;
-    return keep(question->queue, rb_slice_of(bytes, (size_t)count));
+    size_t len;
+    question->queued = base64[0] != '\0';
+    return !question->queued ||
+           (rb_base64_decode(rb_slice_text(base64), bytes, sizeof(bytes), &len) &&
+            keep(question->queue, rb_slice_of(bytes, len)));
 }
 
 bool rb_count_from_json(struct rb_slice body, const struct rb_policy *policy,

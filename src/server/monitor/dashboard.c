@@ -53,97 +53,97 @@ static uint32_t merge_top(const struct rb_monitor_view *view, struct rb_top_subj
     return merged;
 }
 
-static void set_top(const struct rb_monitor_view *view, struct rb_json_out *json)
+static void set_top(const struct rb_monitor_view *view, struct rb_out *json)
 {
     struct rb_top_subject *list =
         calloc((size_t)view->shard_count * RB_TOP_SUBJECTS_MAX + 1, sizeof(*list));
     if (list == NULL) {
-        json->out->failed = true;
+        json->failed = true;
         return;
     }
     uint32_t count = merge_top(view, list);
-    rb_json_out_set_array(json, "subjects");
+    rb_json_set_array(json, "subjects");
     for (uint32_t i = 0; i < count && i < TOP_SHOWN; i++) {
-        rb_json_out_object(json);
-        rb_json_out_set_string(json, "subject", list[i].subject);
-        rb_json_out_set_uint(json, "msgs", list[i].msgs);
-        rb_json_out_set_uint(json, "bytes", list[i].bytes);
-        rb_json_out_object_end(json);
+        rb_json_object(json);
+        rb_json_set_string(json, "subject", list[i].subject);
+        rb_json_set_uint(json, "msgs", list[i].msgs);
+        rb_json_set_uint(json, "bytes", list[i].bytes);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
     free(list);
 }
 
-static void set_quantiles(struct rb_json_out *json, const char *key, const struct rb_histogram *h)
+static void set_quantiles(struct rb_out *json, const char *key, const struct rb_histogram *h)
 {
     if (h == NULL) {
         return;
     }
-    rb_json_out_set_object(json, key);
-    rb_json_out_set_uint(json, "p50", rb_histogram_quantile(h, 0.5));
-    rb_json_out_set_uint(json, "p99", rb_histogram_quantile(h, 0.99));
-    rb_json_out_set_uint(json, "p999", rb_histogram_quantile(h, 0.999));
-    rb_json_out_set_uint(json, "count", rb_counter_get(&h->count));
-    rb_json_out_object_end(json);
+    rb_json_set_object(json, key);
+    rb_json_set_uint(json, "p50", rb_histogram_quantile(h, 0.5));
+    rb_json_set_uint(json, "p99", rb_histogram_quantile(h, 0.99));
+    rb_json_set_uint(json, "p999", rb_histogram_quantile(h, 0.999));
+    rb_json_set_uint(json, "count", rb_counter_get(&h->count));
+    rb_json_object_end(json);
 }
 
-static void add_shard(const struct rb_monitor_shard *shard, struct rb_json_out *json)
+static void add_shard(const struct rb_monitor_shard *shard, struct rb_out *json)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_uint(json, "connections", shard->conns);
-    rb_json_out_set_uint(json, "subscriptions", shard->subs);
-    rb_json_out_set_uint(json, "in_msgs", shard->in_msgs);
-    rb_json_out_set_uint(json, "out_msgs", shard->out_msgs);
-    rb_json_out_set_uint(json, "in_bytes", shard->in_bytes);
-    rb_json_out_set_uint(json, "out_bytes", shard->out_bytes);
-    rb_json_out_set_uint(json, "slow_consumers", shard->slow_consumers);
-    rb_json_out_set_uint(json, "memory_used", shard->memory_used_bytes);
-    rb_json_out_set_uint(json, "memory_limit", shard->memory_limit_bytes);
+    rb_json_object(json);
+    rb_json_set_uint(json, "connections", shard->conns);
+    rb_json_set_uint(json, "subscriptions", shard->subs);
+    rb_json_set_uint(json, "in_msgs", shard->in_msgs);
+    rb_json_set_uint(json, "out_msgs", shard->out_msgs);
+    rb_json_set_uint(json, "in_bytes", shard->in_bytes);
+    rb_json_set_uint(json, "out_bytes", shard->out_bytes);
+    rb_json_set_uint(json, "slow_consumers", shard->slow_consumers);
+    rb_json_set_uint(json, "memory_used", shard->memory_used_bytes);
+    rb_json_set_uint(json, "memory_limit", shard->memory_limit_bytes);
     set_quantiles(json, "loop_ns", shard->turn_ns);
     set_quantiles(json, "delivery_ns", shard->delivery_ns);
     set_quantiles(json, "pending_bytes", shard->pending_bytes);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-static void set_missing_remotes(const struct rb_monitor_view *view, struct rb_json_out *json)
+static void set_missing_remotes(const struct rb_monitor_view *view, struct rb_out *json)
 {
     const struct rb_config_leaf *leaf = view->config->lists->leaf;
     if (leaf == NULL) {
         return;
     }
-    rb_json_out_set_array(json, "missing_remotes");
+    rb_json_set_array(json, "missing_remotes");
     for (uint32_t i = 0; i < leaf->options.remote_count; i++) {
         const struct rb_leaf_remote *remote = &leaf->options.remotes[i];
         if (!remote->disabled && !view->remotes[i].connected) {
-            rb_json_out_object(json);
-            rb_json_out_set_text(json, "url", remote->urls[0].shown);
-            rb_json_out_set_text(json, "account", remote->account);
-            rb_json_out_opt_text(json, "why", view->remotes[i].why);
-            rb_json_out_object_end(json);
+            rb_json_object(json);
+            rb_json_set_text(json, "url", remote->urls[0].shown);
+            rb_json_set_text(json, "account", remote->account);
+            rb_json_opt_text(json, "why", view->remotes[i].why);
+            rb_json_object_end(json);
         }
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
-bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *json)
+bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_out *json)
 {
-    rb_json_out_object(json);
+    rb_json_object(json);
     rb_doc_head(view, json);
-    rb_json_out_set_text(json, "ringbus_version", view->ringbus_version);
-    rb_json_out_set_bool(json, "accepting", view->accepting);
-    rb_json_out_opt_text(json, "missing_routes", view->missing_routes);
+    rb_json_set_text(json, "ringbus_version", view->ringbus_version);
+    rb_json_set_bool(json, "accepting", view->accepting);
+    rb_json_opt_text(json, "missing_routes", view->missing_routes);
     set_missing_remotes(view, json);
-    rb_json_out_set_array(json, "shards");
+    rb_json_set_array(json, "shards");
     for (uint32_t i = 0; i < view->shard_count; i++) {
         add_shard(&view->shards[i], json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
     set_top(view, json);
     rb_doc_js_glance(view, json);
     if (view->history != NULL) {
-        rb_json_out_key(json, "history");
+        rb_json_key(json, "history");
         rb_history_write(view->history, json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     return true;
 }

@@ -84,71 +84,71 @@ static void fill(const struct rb_report *report, struct table *streams, struct t
     }
 }
 
-static void add_replicas(const struct rb_report_stream *stream, struct rb_json_out *json)
+static void add_replicas(const struct rb_report_stream *stream, struct rb_out *json)
 {
     if (stream->replica_count == 0) {
         return;
     }
-    rb_json_out_set_array(json, "replicas");
+    rb_json_set_array(json, "replicas");
     for (uint32_t i = 0; i < stream->replica_count; i++) {
         const struct rb_report_replica *replica = &stream->replicas[i];
-        rb_json_out_object(json);
-        rb_json_out_set_string(json, "name", replica->server);
-        rb_json_out_opt_bool(json, "offline", replica->offline);
+        rb_json_object(json);
+        rb_json_set_string(json, "name", replica->server);
+        rb_json_opt_bool(json, "offline", replica->offline);
         if (stream->leads) {
-            rb_json_out_set_bool(json, "current", replica->current);
-            rb_json_out_set_uint(json, "lag", replica->lag);
+            rb_json_set_bool(json, "current", replica->current);
+            rb_json_set_uint(json, "lag", replica->lag);
         }
-        rb_json_out_object_end(json);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
-static void add_row(const struct row *row, struct rb_json_out *json)
+static void add_row(const struct row *row, struct rb_out *json)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "account", row->account->name);
-    rb_json_out_set_string(json, "stream", row->stream->name);
+    rb_json_object(json);
+    rb_json_set_string(json, "account", row->account->name);
+    rb_json_set_string(json, "stream", row->stream->name);
     if (row->consumer == NULL) {
-        rb_json_out_set_uint(json, "messages", row->stream->messages);
-        rb_json_out_set_uint(json, "bytes", row->stream->bytes);
-        rb_json_out_set_uint(json, "consumers", row->stream->consumer_count);
-        rb_json_out_set_string(json, "leader", row->stream->leader);
+        rb_json_set_uint(json, "messages", row->stream->messages);
+        rb_json_set_uint(json, "bytes", row->stream->bytes);
+        rb_json_set_uint(json, "consumers", row->stream->consumer_count);
+        rb_json_set_string(json, "leader", row->stream->leader);
         add_replicas(row->stream, json);
     } else {
-        rb_json_out_set_string(json, "name", row->consumer->name);
-        rb_json_out_set_uint(json, "pending", row->consumer->pending);
-        rb_json_out_set_uint(json, "ack_pending", row->consumer->ack_pending);
-        rb_json_out_set_int(json, "delivered_ago_ns", row->consumer->delivered_ago_ns);
+        rb_json_set_string(json, "name", row->consumer->name);
+        rb_json_set_uint(json, "pending", row->consumer->pending);
+        rb_json_set_uint(json, "ack_pending", row->consumer->ack_pending);
+        rb_json_set_int(json, "delivered_ago_ns", row->consumer->delivered_ago_ns);
     }
-    rb_json_out_opt_string(json, "why", reason(row));
-    rb_json_out_object_end(json);
+    rb_json_opt_string(json, "why", reason(row));
+    rb_json_object_end(json);
 }
 
-static void add_table(const struct table *table, const char *key, struct rb_json_out *json)
+static void add_table(const struct table *table, const char *key, struct rb_out *json)
 {
-    rb_json_out_set_array(json, key);
+    rb_json_set_array(json, key);
     for (uint32_t i = 0; i < table->count; i++) {
         add_row(&table->rows[i], json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
 /* Every server lists the other members here; in nats-server's documents only the leader does. */
-static void add_meta(const struct rb_jetstream_meta *meta, struct rb_json_out *json)
+static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *json)
 {
     if (meta->cluster == NULL) {
         return;
     }
-    rb_json_out_set_object(json, "meta");
-    rb_json_out_opt_text(json, "leader", meta->leader);
-    rb_json_out_set_uint(json, "lag", meta->lag);
-    rb_json_out_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
+    rb_json_set_object(json, "meta");
+    rb_json_opt_text(json, "leader", meta->leader);
+    rb_json_set_uint(json, "lag", meta->lag);
+    rb_json_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
     rb_doc_js_members(meta, json);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *json)
+void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_out *json)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
     struct table streams = { .count = 0 }, consumers = { .count = 0 };
@@ -157,19 +157,19 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *js
         return;
     }
     fill(view->report, &streams, &consumers, &backlog);
-    rb_json_out_set_object(json, "jetstream");
-    rb_json_out_set_uint(json, "streams", js->streams);
-    rb_json_out_set_uint(json, "consumers", js->consumers);
-    rb_json_out_set_uint(json, "messages", js->messages);
-    rb_json_out_set_uint(json, "storage", js->storage);
-    rb_json_out_set_int(json, "max_storage", js->max_storage);
-    rb_json_out_set_uint(json, "memory", js->memory);
-    rb_json_out_set_uint(json, "pending", backlog.pending);
-    rb_json_out_set_uint(json, "ack_pending", backlog.ack_pending);
-    rb_json_out_set_uint(json, "stalled", backlog.stalled);
-    rb_json_out_opt_string(json, "failure", view->report->js_failure);
+    rb_json_set_object(json, "jetstream");
+    rb_json_set_uint(json, "streams", js->streams);
+    rb_json_set_uint(json, "consumers", js->consumers);
+    rb_json_set_uint(json, "messages", js->messages);
+    rb_json_set_uint(json, "storage", js->storage);
+    rb_json_set_int(json, "max_storage", js->max_storage);
+    rb_json_set_uint(json, "memory", js->memory);
+    rb_json_set_uint(json, "pending", backlog.pending);
+    rb_json_set_uint(json, "ack_pending", backlog.ack_pending);
+    rb_json_set_uint(json, "stalled", backlog.stalled);
+    rb_json_opt_string(json, "failure", view->report->js_failure);
     add_meta(&js->meta, json);
     add_table(&streams, "largest", json);
     add_table(&consumers, "waiting", json);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }

@@ -6,50 +6,50 @@
 
 #include "core/account/records.h"
 
-void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json)
+void rb_doc_head(const struct rb_monitor_view *view, struct rb_out *json)
 {
-    rb_json_out_set_text(json, "server_id", view->server_id);
-    rb_json_out_set_time(json, "now", view->now_wall_ns, false);
+    rb_json_set_text(json, "server_id", view->server_id);
+    rb_json_set_time(json, "now", view->now_wall_ns);
 }
 
-void rb_doc_by_kind(struct rb_json_out *json, const char *key, const struct rb_by_kind *counts)
+void rb_doc_by_kind(struct rb_out *json, const char *key, const struct rb_by_kind *counts)
 {
-    rb_json_out_set_object(json, key);
-    rb_json_out_set_uint(json, "clients", counts->clients);
-    rb_json_out_set_uint(json, "routes", counts->routes);
-    rb_json_out_set_uint(json, "gateways", counts->gateways);
-    rb_json_out_set_uint(json, "leafs", counts->leafs);
-    rb_json_out_object_end(json);
+    rb_json_set_object(json, key);
+    rb_json_set_uint(json, "clients", counts->clients);
+    rb_json_set_uint(json, "routes", counts->routes);
+    rb_json_set_uint(json, "gateways", counts->gateways);
+    rb_json_set_uint(json, "leafs", counts->leafs);
+    rb_json_object_end(json);
 }
 
 /** The object stays open. */
-static void begin_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes)
+static void begin_traffic(struct rb_out *json, const char *key, uint64_t msgs, uint64_t bytes)
 {
-    rb_json_out_set_object(json, key);
-    rb_json_out_set_uint(json, "msgs", msgs);
-    rb_json_out_set_uint(json, "bytes", bytes);
+    rb_json_set_object(json, key);
+    rb_json_set_uint(json, "msgs", msgs);
+    rb_json_set_uint(json, "bytes", bytes);
 }
 
-void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes)
+void rb_doc_traffic(struct rb_out *json, const char *key, uint64_t msgs, uint64_t bytes)
 {
     begin_traffic(json, key, msgs, bytes);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-void rb_doc_account_stats(struct rb_json_out *json, const struct rb_account_sum *sum)
+void rb_doc_account_stats(struct rb_out *json, const struct rb_account_sum *sum)
 {
-    rb_json_out_set_uint(json, "num_subscriptions", sum->subs);
+    rb_json_set_uint(json, "num_subscriptions", sum->subs);
     begin_traffic(json, "sent", sum->out_msgs, sum->out_bytes);
     rb_doc_traffic(json, "gateways", sum->gateways.out_msgs, sum->gateways.out_bytes);
     rb_doc_traffic(json, "routes", sum->routes.out_msgs, sum->routes.out_bytes);
     rb_doc_traffic(json, "leafs", sum->leafs.out_msgs, sum->leafs.out_bytes);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     begin_traffic(json, "received", sum->in_msgs, sum->in_bytes);
     rb_doc_traffic(json, "gateways", sum->gateways.in_msgs, sum->gateways.in_bytes);
     rb_doc_traffic(json, "routes", sum->routes.in_msgs, sum->routes.in_bytes);
     rb_doc_traffic(json, "leafs", sum->leafs.in_msgs, sum->leafs.in_bytes);
-    rb_json_out_object_end(json);
-    rb_json_out_set_uint(json, "slow_consumers", sum->slow_consumers);
+    rb_json_object_end(json);
+    rb_json_set_uint(json, "slow_consumers", sum->slow_consumers);
 }
 
 static void add_traffic(struct rb_traffic_sum *sum, const struct rb_traffic_sum *part)
@@ -184,45 +184,45 @@ struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view
 
 /* Subscriptions */
 
-void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_report_account *sum)
+void rb_doc_sublist_stats(struct rb_out *json, const struct rb_report_account *sum)
 {
-    rb_json_out_set_uint(json, "num_subscriptions", sum->subs);
-    rb_json_out_set_uint(json, "num_cache", sum->cache_count);
-    rb_json_out_set_uint(json, "num_inserts", sum->insert_count);
-    rb_json_out_set_uint(json, "num_removes", sum->remove_count);
-    rb_json_out_set_uint(json, "num_matches", sum->match_count);
-    rb_json_out_set_float(
+    rb_json_set_uint(json, "num_subscriptions", sum->subs);
+    rb_json_set_uint(json, "num_cache", sum->cache_count);
+    rb_json_set_uint(json, "num_inserts", sum->insert_count);
+    rb_json_set_uint(json, "num_removes", sum->remove_count);
+    rb_json_set_uint(json, "num_matches", sum->match_count);
+    rb_json_set_float(
         json, "cache_hit_rate",
         sum->match_count == 0 ? 0 : (double)sum->cache_hit_count / (double)sum->match_count);
-    rb_json_out_set_uint(json, "max_fanout", sum->max_fanout);
-    rb_json_out_set_float(
-        json, "avg_fanout",
-        sum->fanout_count == 0 ? 0 : (double)sum->fanout_sum / (double)sum->fanout_count);
+    rb_json_set_uint(json, "max_fanout", sum->max_fanout);
+    rb_json_set_float(json, "avg_fanout",
+                      sum->fanout_count == 0 ? 0
+                                             : (double)sum->fanout_sum / (double)sum->fanout_count);
 }
 
-void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_report_sub *sub,
+void rb_doc_sub_detail(struct rb_out *json, const struct rb_report_sub *sub,
                        struct rb_slice account)
 {
-    rb_json_out_object(json);
-    rb_json_out_opt_string(json, "account", account);
-    rb_json_out_opt_string(json, "account_tag", account);
-    rb_json_out_set_string(json, "subject", sub->subject);
-    rb_json_out_opt_string(json, "qgroup", sub->queue);
-    rb_json_out_set_string(json, "sid", sub->sid);
-    rb_json_out_set_uint(json, "msgs", sub->msgs);
-    rb_json_out_opt_uint(json, "max", sub->max);
-    rb_json_out_set_uint(json, "cid", sub->cid);
-    rb_json_out_object_end(json);
+    rb_json_object(json);
+    rb_json_opt_string(json, "account", account);
+    rb_json_opt_string(json, "account_tag", account);
+    rb_json_set_string(json, "subject", sub->subject);
+    rb_json_opt_string(json, "qgroup", sub->queue);
+    rb_json_set_string(json, "sid", sub->sid);
+    rb_json_set_uint(json, "msgs", sub->msgs);
+    rb_json_opt_uint(json, "max", sub->max);
+    rb_json_set_uint(json, "cid", sub->cid);
+    rb_json_object_end(json);
 }
 
-void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *conn,
+void rb_doc_sub_lists(struct rb_out *json, const struct rb_report_conn *conn,
                       const struct rb_doc_options *options)
 {
     if ((!options->subs && !options->subs_detail) || conn->subs == NULL || conn->sub_count == 0) {
         return;
     }
-    rb_json_out_set_array(json, options->subs_detail ? "subscriptions_list_detail"
-                                                     : "subscriptions_list");
+    rb_json_set_array(json,
+                      options->subs_detail ? "subscriptions_list_detail" : "subscriptions_list");
     for (uint32_t i = 0; i < conn->sub_count; i++) {
         if (options->subs_detail) {
             /* nats-server names the account for closed connections only. */
@@ -230,10 +230,10 @@ void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *con
                 conn->stop_wall_ns != 0 ? conn->account_name : (struct rb_slice){ 0 };
             rb_doc_sub_detail(json, &conn->subs[i], account);
         } else {
-            rb_json_out_string(json, conn->subs[i].subject);
+            rb_json_string(json, conn->subs[i].subject);
         }
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
 /* Plans */
@@ -335,7 +335,7 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
 }
 
 bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
-                  const struct rb_doc_options *options, bool system, struct rb_json_out *json,
+                  const struct rb_doc_options *options, bool system, struct rb_out *json,
                   struct rb_doc_error *error)
 {
     *error = (struct rb_doc_error){ .status = 200 };

@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 #include "server/monitor/monitor.h"
-#include "server/text/json_out.h"
+#include "json/write.h"
 
 #define RB_DOC_TEXT_MAX RB_ACCOUNT_NAME_MAX /* longest text option; longer ones are refused */
 #define RB_DOC_LIMIT_DEFAULT 1024
@@ -100,67 +100,67 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
  * status_code).
  */
 bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
-                  const struct rb_doc_options *options, bool system, struct rb_json_out *json,
+                  const struct rb_doc_options *options, bool system, struct rb_out *json,
                   struct rb_doc_error *error);
 
 /* Builders called by rb_doc_build; one family per file. */
-bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_json_out *json);
+bool rb_doc_varz(const struct rb_monitor_view *view, struct rb_out *json);
 bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  struct rb_json_out *json, struct rb_doc_error *error);
+                  struct rb_out *json, struct rb_doc_error *error);
 bool rb_doc_routez(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                   struct rb_json_out *json);
+                   struct rb_out *json);
 bool rb_doc_gatewayz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                     struct rb_json_out *json);
+                     struct rb_out *json);
 bool rb_doc_leafz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  struct rb_json_out *json);
+                  struct rb_out *json);
 bool rb_doc_subsz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  struct rb_json_out *json, struct rb_doc_error *error);
+                  struct rb_out *json, struct rb_doc_error *error);
 bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                     struct rb_json_out *json, struct rb_doc_error *error);
+                     struct rb_out *json, struct rb_doc_error *error);
 /** Writes only the account's own object, for system requests. */
-bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name,
-                         struct rb_json_out *json, struct rb_doc_error *error);
+bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name, struct rb_out *json,
+                         struct rb_doc_error *error);
 bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                     struct rb_json_out *json, struct rb_doc_error *error);
+                     struct rb_out *json, struct rb_doc_error *error);
 bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                struct rb_json_out *json, struct rb_doc_error *error);
+                struct rb_out *json, struct rb_doc_error *error);
 /** The status is error->status even when it is 200; the body is written in any case. */
 bool rb_doc_healthz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                    bool system, struct rb_json_out *json, struct rb_doc_error *error);
+                    bool system, struct rb_out *json, struct rb_doc_error *error);
 /** Writes the account's own object, for requests of an account. */
 bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                        struct rb_json_out *json, struct rb_doc_error *error);
+                        struct rb_out *json, struct rb_doc_error *error);
 /** Member "jetstream" of /varz. */
 void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config_jetstream *config,
-                    struct rb_json_out *json);
+                    struct rb_out *json);
 /** Member "replicas": the other members of the meta group; nothing if there are none. */
-void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json);
+void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_out *json);
 
 /** Returns the result of /healthz without options: true is 200. */
 bool rb_doc_health_check(const struct rb_monitor_view *view);
-bool rb_doc_ipqueuesz(struct rb_json_out *json);
+bool rb_doc_ipqueuesz(struct rb_out *json);
 bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  bool system, struct rb_json_out *json, struct rb_doc_error *error);
-bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json);
+                  bool system, struct rb_out *json, struct rb_doc_error *error);
+bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_out *json);
 /** Member "jetstream" of /dashboardz; nothing without JetStream. */
-void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_json_out *json);
-bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_json_out *json);
+void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_out *json);
+bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_out *json);
 
 /* Pages that are not JSON documents. */
-void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_text *out);
-void rb_page_stacksz(struct rb_text *out);
-void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out);
+void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_out *out);
+void rb_page_stacksz(struct rb_out *out);
+void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out);
 /** The dashboard's HTML, static. */
 struct rb_slice rb_page_dashboard(void);
 
 /* Functions shared by the families. */
-void rb_doc_head(const struct rb_monitor_view *view, struct rb_json_out *json); /* server_id, now */
+void rb_doc_head(const struct rb_monitor_view *view, struct rb_out *json); /* server_id, now */
 /** An object without members under `key`. */
-void rb_doc_empty(struct rb_json_out *json, const char *key);
+void rb_doc_empty(struct rb_out *json, const char *key);
 /** The claims of a token that has been checked, as a value. */
-void rb_doc_claims(struct rb_json_out *json, struct rb_slice token);
+void rb_doc_claims(struct rb_out *json, struct rb_slice token);
 /** Members "tags" and "metadata", where there are any. */
-void rb_doc_tags(struct rb_json_out *json, const struct rb_config_lists *lists);
+void rb_doc_tags(struct rb_out *json, const struct rb_config_lists *lists);
 
 static inline uint64_t rb_doc_since(uint64_t later_ns, uint64_t earlier_ns)
 {
@@ -168,16 +168,16 @@ static inline uint64_t rb_doc_since(uint64_t later_ns, uint64_t earlier_ns)
 }
 
 /** Writes a count by kind of connection under `key`. */
-void rb_doc_by_kind(struct rb_json_out *json, const char *key, const struct rb_by_kind *counts);
+void rb_doc_by_kind(struct rb_out *json, const char *key, const struct rb_by_kind *counts);
 /** Writes members "msgs" and "bytes" under `key`. */
-void rb_doc_traffic(struct rb_json_out *json, const char *key, uint64_t msgs, uint64_t bytes);
+void rb_doc_traffic(struct rb_out *json, const char *key, uint64_t msgs, uint64_t bytes);
 /** Members "num_subscriptions" to "slow_consumers" of an account's statistics. */
-void rb_doc_account_stats(struct rb_json_out *json, const struct rb_account_sum *sum);
+void rb_doc_account_stats(struct rb_out *json, const struct rb_account_sum *sum);
 /** One connection as /connz shows it. */
-void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
+void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
                  const struct rb_report_conn *conn, const struct rb_doc_options *options);
 /** Member "proxy", if the connection came through one. */
-void rb_doc_proxy(struct rb_json_out *json, const struct rb_report_conn *conn);
+void rb_doc_proxy(struct rb_out *json, const struct rb_report_conn *conn);
 /**
  * Sums an account's parts over the shards; `id` -1: all accounts together. False: not on any shard.
  */
@@ -188,12 +188,12 @@ bool rb_doc_account_sum(const struct rb_report *report, int64_t id,
  */
 struct rb_report_account *rb_doc_account_sums(const struct rb_monitor_view *view);
 /** Members num_subscriptions to avg_fanout. */
-void rb_doc_sublist_stats(struct rb_json_out *json, const struct rb_report_account *sum);
+void rb_doc_sublist_stats(struct rb_out *json, const struct rb_report_account *sum);
 /** One subscription as nats-server's SubDetail; `account` empty: left out. */
-void rb_doc_sub_detail(struct rb_json_out *json, const struct rb_report_sub *sub,
+void rb_doc_sub_detail(struct rb_out *json, const struct rb_report_sub *sub,
                        struct rb_slice account);
 /** subscriptions_list or subscriptions_list_detail, when they are asked for. */
-void rb_doc_sub_lists(struct rb_json_out *json, const struct rb_report_conn *conn,
+void rb_doc_sub_lists(struct rb_out *json, const struct rb_report_conn *conn,
                       const struct rb_doc_options *options);
 /** Id of a named account of the policy; -1 when unknown. */
 int64_t rb_doc_account_id(const struct rb_monitor_view *view, const char *name);

@@ -2,6 +2,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "base/time_text.h"
 #include "proto/subject.h"
 #include "jwt/account.h"
 #include "server/monitor/docs.h"
@@ -22,43 +23,43 @@ static const char *response_text(enum rb_response_type type)
     }
 }
 
-static void set_latency(struct rb_json_out *json, const char *key, const struct rb_export *exported)
+static void set_latency(struct rb_out *json, const char *key, const struct rb_export *exported)
 {
     if (exported->latency_subject.len == 0) {
         return;
     }
-    rb_json_out_set_object(json, key);
+    rb_json_set_object(json, key);
     if (exported->latency_sampling == 0) {
-        rb_json_out_set_text(json, "sampling",
-                             "headers"); /* as nats-server's JSON of a sampling rate of 0 */
+        rb_json_set_text(json, "sampling",
+                         "headers"); /* as nats-server's JSON of a sampling rate of 0 */
     } else {
-        rb_json_out_set_int(json, "sampling", exported->latency_sampling);
+        rb_json_set_int(json, "sampling", exported->latency_sampling);
     }
-    rb_json_out_set_string(json, "results", exported->latency_subject);
-    rb_json_out_object_end(json);
+    rb_json_set_string(json, "results", exported->latency_subject);
+    rb_json_object_end(json);
 }
 
 static void add_export(const struct rb_policy *policy, const struct rb_export *exported,
-                       struct rb_json_out *json)
+                       struct rb_out *json)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "subject", exported->subject);
-    rb_json_out_set_text(json, "type", exported->service ? "service" : "stream");
-    rb_json_out_opt_bool(json, "token_req",
-                         exported->restricted && exported->account_token_position == 0 &&
-                             policy->accounts[0].claims != NULL);
+    rb_json_object(json);
+    rb_json_set_string(json, "subject", exported->subject);
+    rb_json_set_text(json, "type", exported->service ? "service" : "stream");
+    rb_json_opt_bool(json, "token_req",
+                     exported->restricted && exported->account_token_position == 0 &&
+                         policy->accounts[0].claims != NULL);
     if (exported->service) {
-        rb_json_out_set_text(json, "response_type", response_text(exported->response));
+        rb_json_set_text(json, "response_type", response_text(exported->response));
         set_latency(json, "service_latency", exported);
     }
     if (exported->account_count > 0) {
-        rb_json_out_set_array(json, "approved_accounts");
+        rb_json_set_array(json, "approved_accounts");
         for (uint32_t i = 0; i < exported->account_count; i++) {
-            rb_json_out_string(json, policy->accounts[exported->accounts[i]].name);
+            rb_json_string(json, policy->accounts[exported->accounts[i]].name);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 /* Returns the export that serves `import`; NULL when there is none. */
@@ -76,60 +77,59 @@ static const struct rb_export *export_of(const struct rb_policy *policy,
 }
 
 /* Writes the pattern subscribed to for "loc.$1" and "loc.{{wildcard(1)}}": "loc.*". */
-static void add_pattern(struct rb_text *out, struct rb_slice to)
+static void add_pattern(struct rb_out *out, struct rb_slice to)
 {
     struct rb_tokens tokens = rb_tokens_over(to);
     struct rb_slice token;
     for (bool first = true; rb_tokens_next(&tokens, &token); first = false) {
         bool stands_for = token.len > 1 && ((token.ptr[0] == '$' && isdigit(token.ptr[1])) ||
                                             (token.ptr[0] == '{' && token.ptr[1] == '{'));
-        rb_text_puts(out, first ? "" : ".");
-        rb_text_slice(out, stands_for ? RB_S("*") : token);
+        rb_out_puts(out, first ? "" : ".");
+        rb_out_put(out, stands_for ? RB_S("*") : token);
     }
 }
 
 /* Writes the pattern that an importer subscribes or publishes to. */
-static void set_pattern(struct rb_json_out *json, const char *key, const struct rb_import *import,
+static void set_pattern(struct rb_out *json, const char *key, const struct rb_import *import,
                         struct rb_slice prefix)
 {
-    struct rb_text local;
-    rb_text_init(&local, SUBJECT_BYTES_MAX);
+    struct rb_out local = { .max = SUBJECT_BYTES_MAX };
     if (prefix.len > 0) {
-        rb_text_slice(&local, prefix);
-        rb_text_puts(&local, prefix.ptr[prefix.len - 1] == '.' ? "" : ".");
+        rb_out_put(&local, prefix);
+        rb_out_puts(&local, prefix.ptr[prefix.len - 1] == '.' ? "" : ".");
     }
     if (import->to.len > 0 && !rb_subject_has_wildcard(import->subject)) {
-        rb_text_slice(&local, import->to);
+        rb_out_put(&local, import->to);
     } else if (import->to.len > 0) {
         add_pattern(&local, import->to);
     } else {
-        rb_text_slice(&local, import->subject);
+        rb_out_put(&local, import->subject);
     }
-    json->out->failed |= local.failed;
-    rb_json_out_set_string(json, key, rb_slice_of(local.ptr, local.len));
-    rb_text_deinit(&local);
+    json->failed |= local.failed;
+    rb_json_set_string(json, key, rb_out_slice(&local));
+    rb_out_deinit(&local);
 }
 
 static void add_import(const struct rb_policy *policy, const struct rb_import *import,
-                       struct rb_json_out *json)
+                       struct rb_out *json)
 {
     const struct rb_export *exported = export_of(policy, import);
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "subject", import->subject);
-    rb_json_out_set_string(json, "account", policy->accounts[import->account].name);
+    rb_json_object(json);
+    rb_json_set_string(json, "subject", import->subject);
+    rb_json_set_string(json, "account", policy->accounts[import->account].name);
     if (import->service) {
         set_pattern(json, "to", import, (struct rb_slice){ 0 });
     }
     set_pattern(json, "local_subject", import,
                 import->service ? (struct rb_slice){ 0 } : import->prefix);
-    rb_json_out_set_text(json, "type", import->service ? "service" : "stream");
-    rb_json_out_set_bool(json, "invalid", false);
-    rb_json_out_set_bool(json, "share", import->share);
-    rb_json_out_set_bool(json, "tracking", false);
+    rb_json_set_text(json, "type", import->service ? "service" : "stream");
+    rb_json_set_bool(json, "invalid", false);
+    rb_json_set_bool(json, "share", import->share);
+    rb_json_set_bool(json, "tracking", false);
     if (import->service && exported != NULL) {
         set_latency(json, "latency", exported);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 struct weighted {
@@ -176,11 +176,11 @@ static uint32_t add_remainders(const struct rb_mapping *mapping, struct weighted
 
 /* Writes a mapping as nats-server shows it: per cluster, lightest target first, each weight with
  * those before it added. */
-static void add_mapping(const struct rb_mapping *mapping, struct rb_json_out *json)
+static void add_mapping(const struct rb_mapping *mapping, struct rb_out *json)
 {
     struct weighted *list = calloc(2 * (size_t)mapping->target_count + 1, sizeof(*list));
     if (list == NULL) {
-        json->out->failed = true;
+        json->failed = true;
         return;
     }
     for (uint32_t i = 0; i < mapping->target_count; i++) {
@@ -189,19 +189,19 @@ static void add_mapping(const struct rb_mapping *mapping, struct rb_json_out *js
     }
     uint32_t count = add_remainders(mapping, list, mapping->target_count);
     qsort(list, count, sizeof(*list), by_cluster_and_weight);
-    rb_json_out_key_slice(json, mapping->source);
-    rb_json_out_array(json);
+    rb_json_key_slice(json, mapping->source);
+    rb_json_array(json);
     uint32_t weight = 0;
     for (uint32_t i = 0; i < count; i++) {
         bool same = i > 0 && rb_slice_equal(list[i].cluster, list[i - 1].cluster);
         weight = list[i].weight + (same ? weight : 0);
-        rb_json_out_object(json);
-        rb_json_out_set_string(json, "subject", list[i].subject);
-        rb_json_out_set_uint(json, "weight", weight);
-        rb_json_out_opt_string(json, "cluster", list[i].cluster);
-        rb_json_out_object_end(json);
+        rb_json_object(json);
+        rb_json_set_string(json, "subject", list[i].subject);
+        rb_json_set_uint(json, "weight", weight);
+        rb_json_opt_string(json, "cluster", list[i].cluster);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
     free(list);
 }
 
@@ -212,25 +212,25 @@ static int by_source(const void *left, const void *right)
     return rb_slice_order(a, b);
 }
 
-static void set_mappings(const struct rb_policy_account *account, struct rb_json_out *json)
+static void set_mappings(const struct rb_policy_account *account, struct rb_out *json)
 {
     if (account->mapping_count == 0) {
         return;
     }
     const struct rb_mapping **list = calloc(account->mapping_count, sizeof(*list));
     if (list == NULL) {
-        json->out->failed = true;
+        json->failed = true;
         return;
     }
     for (uint32_t i = 0; i < account->mapping_count; i++) {
         list[i] = &account->mappings[i];
     }
     qsort(list, account->mapping_count, sizeof(*list), by_source); /* a Go map: sorted by key */
-    rb_json_out_set_object(json, "mappings");
+    rb_json_set_object(json, "mappings");
     for (uint32_t i = 0; i < account->mapping_count; i++) {
         add_mapping(list[i], json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     free(list);
 }
 
@@ -242,29 +242,29 @@ static bool has_jetstream(const struct rb_monitor_view *view,
            rb_policy_jetstream_of(policy, (uint32_t)(account - policy->accounts)) != NULL;
 }
 
-static void set_claims(const struct rb_jwt_account *claims, struct rb_json_out *json)
+static void set_claims(const struct rb_jwt_account *claims, struct rb_out *json)
 {
     const struct rb_jwt *jwt = &claims->jwt;
-    rb_json_out_set_string(json, "jwt", jwt->text);
-    rb_json_out_set_string(json, "issuer_key", jwt->issuer);
-    rb_json_out_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
-    rb_json_out_key(json, "decoded_jwt");
+    rb_json_set_string(json, "jwt", jwt->text);
+    rb_json_set_string(json, "issuer_key", jwt->issuer);
+    rb_json_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
+    rb_json_key(json, "decoded_jwt");
     rb_doc_claims(json, jwt->text);
     if (claims->revocations != NULL) {
-        rb_json_out_set_object(json, "revoked_user");
+        rb_json_set_object(json, "revoked_user");
         for (uint32_t i = 0; i < claims->revocations->count; i++) {
             const struct rb_jwt_revocation *revocation = &claims->revocations->items[i];
             char text[RB_TIME_TEXT_MAX];
-            rb_json_out_key_slice(json, revocation->key);
-            rb_json_out_string(json, rb_slice_text(rb_time_text(
-                                         (uint64_t)revocation->until_s * 1000000000, true, text)));
+            rb_json_key_slice(json, revocation->key);
+            rb_json_string(json, rb_slice_text(rb_time_text(
+                                     (uint64_t)revocation->until_s * 1000000000, true, text)));
         }
-        rb_json_out_object_end(json);
+        rb_json_object_end(json);
     }
 }
 
 static void write_detail(const struct rb_monitor_view *view,
-                         const struct rb_policy_account *account, struct rb_json_out *json)
+                         const struct rb_policy_account *account, struct rb_out *json)
 {
     const struct rb_policy *policy = rb_view_accounts(view);
     const struct rb_policy *own =
@@ -274,47 +274,47 @@ static void write_detail(const struct rb_monitor_view *view,
     (void)rb_doc_account_sum(view->report, account->id, &sum);
     bool is_system =
         policy->system_account >= 0 && account == &policy->accounts[policy->system_account];
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "account_name", account->name);
-    rb_json_out_set_time(json, "update_time", view->config_load_wall_ns, false);
-    rb_json_out_opt_bool(json, "is_system", is_system);
-    rb_json_out_set_bool(
+    rb_json_object(json);
+    rb_json_set_string(json, "account_name", account->name);
+    rb_json_set_time(json, "update_time", view->config_load_wall_ns);
+    rb_json_opt_bool(json, "is_system", is_system);
+    rb_json_set_bool(
         json, "expired",
         claims != NULL &&
             rb_jwt_has_expired(&claims->jwt, (int64_t)(view->now_wall_ns / 1000000000)));
-    rb_json_out_set_bool(json, "complete",
-                         claims == NULL || claims->import_count == account->import_count);
-    rb_json_out_set_bool(json, "jetstream_enabled", has_jetstream(view, account));
-    rb_json_out_set_uint(json, "leafnode_connections", sum.leafnodes);
-    rb_json_out_set_uint(json, "client_connections", sum.conns);
-    rb_json_out_set_uint(json, "subscriptions", sum.subs);
+    rb_json_set_bool(json, "complete",
+                     claims == NULL || claims->import_count == account->import_count);
+    rb_json_set_bool(json, "jetstream_enabled", has_jetstream(view, account));
+    rb_json_set_uint(json, "leafnode_connections", sum.leafnodes);
+    rb_json_set_uint(json, "client_connections", sum.conns);
+    rb_json_set_uint(json, "subscriptions", sum.subs);
     set_mappings(account, json);
     if (account->export_count > 0) {
-        rb_json_out_set_array(json, "exports");
+        rb_json_set_array(json, "exports");
         for (uint32_t i = 0; i < account->export_count; i++) {
             add_export(own, &account->exports[i], json);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
     if (account->import_count > 0) {
-        rb_json_out_set_array(json, "imports");
+        rb_json_set_array(json, "imports");
         for (uint32_t i = 0; i < account->import_count; i++) {
             add_import(own, &account->imports[i], json);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
     if (claims != NULL) {
         set_claims(claims, json);
     }
-    rb_json_out_set_string(json, "name_tag", rb_jwt_account_label(account));
-    rb_json_out_set_object(json, "sublist_stats");
+    rb_json_set_string(json, "name_tag", rb_jwt_account_label(account));
+    rb_json_set_object(json, "sublist_stats");
     rb_doc_sublist_stats(json, &sum);
-    rb_json_out_object_end(json);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
+    rb_json_object_end(json);
 }
 
-bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name,
-                         struct rb_json_out *json, struct rb_doc_error *error)
+bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name, struct rb_out *json,
+                         struct rb_doc_error *error)
 {
     const struct rb_policy *policy = rb_view_accounts(view);
     int32_t index = rb_policy_account_by_name(policy, rb_slice_text(name));
@@ -326,7 +326,7 @@ bool rb_doc_account_info(const struct rb_monitor_view *view, const char *name,
 }
 
 bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                     struct rb_json_out *json, struct rb_doc_error *error)
+                     struct rb_out *json, struct rb_doc_error *error)
 {
     const struct rb_policy *policy = rb_view_accounts(view);
     int32_t index = -1;
@@ -336,23 +336,22 @@ bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_opt
             return rb_doc_fail(error, 400, "Account %s does not exist", options->account);
         }
     }
-    rb_json_out_object(json);
+    rb_json_object(json);
     rb_doc_head(view, json);
     if (policy->system_account >= 0) {
-        rb_json_out_opt_string(json, "system_account",
-                               policy->accounts[policy->system_account].name);
+        rb_json_opt_string(json, "system_account", policy->accounts[policy->system_account].name);
     }
     if (index >= 0) {
-        rb_json_out_key(json, "account_detail");
+        rb_json_key(json, "account_detail");
         write_detail(view, &policy->accounts[index], json);
     } else {
-        rb_json_out_set_array(json, "accounts");
+        rb_json_set_array(json, "accounts");
         for (uint32_t i = 0; i < policy->account_count; i++) {
-            rb_json_out_string(json, policy->accounts[i].name);
+            rb_json_string(json, policy->accounts[i].name);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     return true;
 }
 
@@ -372,29 +371,29 @@ static bool is_asked(const struct rb_doc_options *options, struct rb_slice name)
 }
 
 bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                     struct rb_json_out *json, struct rb_doc_error *error)
+                     struct rb_out *json, struct rb_doc_error *error)
 {
     const struct rb_policy *policy = rb_view_accounts(view);
     struct rb_report_account *sums = rb_doc_account_sums(view);
     if (sums == NULL) {
         return rb_doc_fail(error, 500, "out of memory");
     }
-    rb_json_out_object(json);
+    rb_json_object(json);
     rb_doc_head(view, json);
-    rb_json_out_set_array(json, "account_statz");
-    for (uint32_t i = 0; i < policy->account_count && !json->out->failed; i++) {
+    rb_json_set_array(json, "account_statz");
+    for (uint32_t i = 0; i < policy->account_count && !json->failed; i++) {
         const struct rb_policy_account *account = &policy->accounts[i];
         const struct rb_report_account sum = sums[i];
         if (!is_asked(options, account->name) ||
             (!options->unused && sum.conns == 0 && sum.leafnodes == 0)) {
             continue;
         }
-        rb_json_out_object(json);
-        rb_json_out_set_string(json, "acc", account->name);
-        rb_json_out_set_string(json, "name", rb_jwt_account_label(account));
-        rb_json_out_set_uint(json, "conns", sum.conns);
-        rb_json_out_set_uint(json, "leafnodes", sum.leafnodes);
-        rb_json_out_set_uint(json, "total_conns", sum.conns + sum.leafnodes);
+        rb_json_object(json);
+        rb_json_set_string(json, "acc", account->name);
+        rb_json_set_string(json, "name", rb_jwt_account_label(account));
+        rb_json_set_uint(json, "conns", sum.conns);
+        rb_json_set_uint(json, "leafnodes", sum.leafnodes);
+        rb_json_set_uint(json, "total_conns", sum.conns + sum.leafnodes);
         rb_doc_account_stats(json, &(struct rb_account_sum){ .subs = sum.subs,
                                                              .in_msgs = sum.in_msgs,
                                                              .in_bytes = sum.in_bytes,
@@ -404,10 +403,10 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
                                                              .routes = sum.routes,
                                                              .leafs = sum.leafs,
                                                              .gateways = sum.gateways });
-        rb_json_out_object_end(json);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
-    rb_json_out_object_end(json);
+    rb_json_array_end(json);
+    rb_json_object_end(json);
     free(sums);
     return true;
 }

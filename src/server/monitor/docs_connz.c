@@ -4,6 +4,7 @@
 
 #include "proto/subject.h"
 #include "server/monitor/docs.h"
+#include "server/text/text.h"
 
 /* Order */
 
@@ -112,49 +113,48 @@ static bool wanted(const struct rb_report_conn *conn, const struct rb_doc_option
 
 /* One connection */
 
-static void set_certs(struct rb_json_out *json, const struct rb_report_conn *conn)
+static void set_certs(struct rb_out *json, const struct rb_report_conn *conn)
 {
     if (conn->cert_count == 0) {
         return;
     }
-    rb_json_out_set_array(json, "tls_peer_certs");
+    rb_json_set_array(json, "tls_peer_certs");
     for (uint32_t i = 0; i < conn->cert_count; i++) {
-        rb_json_out_object(json);
-        rb_json_out_opt_string(json, "subject", conn->certs[i].subject);
-        rb_json_out_opt_text(json, "spki_sha256", conn->certs[i].spki_sha256);
-        rb_json_out_opt_text(json, "cert_sha256", conn->certs[i].cert_sha256);
-        rb_json_out_object_end(json);
+        rb_json_object(json);
+        rb_json_opt_string(json, "subject", conn->certs[i].subject);
+        rb_json_opt_text(json, "spki_sha256", conn->certs[i].spki_sha256);
+        rb_json_opt_text(json, "cert_sha256", conn->certs[i].cert_sha256);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
-static void set_times(struct rb_json_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
+static void set_times(struct rb_out *json, const struct rb_report_conn *conn, uint64_t now_ns)
 {
     char text[RB_UPTIME_TEXT_MAX];
     uint64_t stop_ns = stop_of(conn, now_ns);
-    rb_json_out_set_time(json, "start", conn->start_wall_ns, true);
-    rb_json_out_set_time(json, "last_activity", conn->last_wall_ns, false);
+    rb_json_set_local_time(json, "start", conn->start_wall_ns);
+    rb_json_set_time(json, "last_activity", conn->last_wall_ns);
     if (conn->stop_wall_ns != 0) {
-        rb_json_out_set_time(json, "stop", conn->stop_wall_ns, false);
-        rb_json_out_opt_text(json, "reason", conn->reason);
+        rb_json_set_time(json, "stop", conn->stop_wall_ns);
+        rb_json_opt_text(json, "reason", conn->reason);
     }
-    rb_json_out_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
-    rb_json_out_set_text(json, "uptime",
-                         rb_uptime_text(rb_doc_since(stop_ns, conn->start_wall_ns), text));
-    rb_json_out_set_text(json, "idle",
-                         rb_uptime_text(rb_doc_since(stop_ns, conn->last_wall_ns), text));
+    rb_json_set_text(json, "rtt", rb_rtt_text(conn->rtt_ns, text));
+    rb_json_set_text(json, "uptime",
+                     rb_uptime_text(rb_doc_since(stop_ns, conn->start_wall_ns), text));
+    rb_json_set_text(json, "idle", rb_uptime_text(rb_doc_since(stop_ns, conn->last_wall_ns), text));
 }
 
-void rb_doc_proxy(struct rb_json_out *json, const struct rb_report_conn *conn)
+void rb_doc_proxy(struct rb_out *json, const struct rb_report_conn *conn)
 {
     if (conn->proxy_key.len > 0) {
-        rb_json_out_set_object(json, "proxy");
-        rb_json_out_set_string(json, "key", conn->proxy_key);
-        rb_json_out_object_end(json);
+        rb_json_set_object(json, "proxy");
+        rb_json_set_string(json, "key", conn->proxy_key);
+        rb_json_object_end(json);
     }
 }
 
-void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
+void rb_doc_conn(const struct rb_monitor_view *view, struct rb_out *json,
                  const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
     char ip[RB_ADDR_TEXT_MAX] = "";
@@ -164,50 +164,50 @@ void rb_doc_conn(const struct rb_monitor_view *view, struct rb_json_out *json,
     const char *type = (conn->type & (RB_TYPE_LEAF | RB_TYPE_GATEWAY)) != 0
                            ? NULL
                            : rb_client_type_name(conn->type);
-    rb_json_out_object(json);
-    rb_json_out_set_uint(json, "cid", conn->cid);
-    rb_json_out_set_text(json, "kind",
-                         type != NULL                    ? "Client"
-                         : conn->type == RB_TYPE_GATEWAY ? "Gateway"
-                                                         : "Leafnode");
-    rb_json_out_opt_text(json, "type", type);
-    rb_json_out_set_text(json, "ip", ip);
-    rb_json_out_set_uint(json, "port", conn->peer.port);
+    rb_json_object(json);
+    rb_json_set_uint(json, "cid", conn->cid);
+    rb_json_set_text(json, "kind",
+                     type != NULL                    ? "Client"
+                     : conn->type == RB_TYPE_GATEWAY ? "Gateway"
+                                                     : "Leafnode");
+    rb_json_opt_text(json, "type", type);
+    rb_json_set_text(json, "ip", ip);
+    rb_json_set_uint(json, "port", conn->peer.port);
     set_times(json, conn, view->now_wall_ns);
-    rb_json_out_set_uint(json, "pending_bytes", conn->pending_bytes);
-    rb_json_out_set_uint(json, "in_msgs", conn->in_msgs);
-    rb_json_out_set_uint(json, "out_msgs", conn->out_msgs);
-    rb_json_out_set_uint(json, "in_bytes", conn->in_bytes);
-    rb_json_out_set_uint(json, "out_bytes", conn->out_bytes);
-    rb_json_out_opt_uint(json, "stalls", conn->stalls);
-    rb_json_out_set_uint(json, "subscriptions", conn->sub_count);
-    rb_json_out_opt_string(json, "name", conn->name);
-    rb_json_out_opt_string(json, "lang", conn->lang);
-    rb_json_out_opt_string(json, "version", conn->version);
-    rb_json_out_opt_text(json, "tls_version", conn->tls_version);
-    rb_json_out_opt_text(json, "tls_cipher_suite", conn->tls_cipher);
-    rb_json_out_opt_bool(json, "tls_first", conn->tls_first);
+    rb_json_set_uint(json, "pending_bytes", conn->pending_bytes);
+    rb_json_set_uint(json, "in_msgs", conn->in_msgs);
+    rb_json_set_uint(json, "out_msgs", conn->out_msgs);
+    rb_json_set_uint(json, "in_bytes", conn->in_bytes);
+    rb_json_set_uint(json, "out_bytes", conn->out_bytes);
+    rb_json_opt_uint(json, "stalls", conn->stalls);
+    rb_json_set_uint(json, "subscriptions", conn->sub_count);
+    rb_json_opt_string(json, "name", conn->name);
+    rb_json_opt_string(json, "lang", conn->lang);
+    rb_json_opt_string(json, "version", conn->version);
+    rb_json_opt_text(json, "tls_version", conn->tls_version);
+    rb_json_opt_text(json, "tls_cipher_suite", conn->tls_cipher);
+    rb_json_opt_bool(json, "tls_first", conn->tls_first);
     if (options->auth) {
         set_certs(json, conn);
-        rb_json_out_opt_string(json, "authorized_user", conn->user);
+        rb_json_opt_string(json, "authorized_user", conn->user);
         if (conn->account != 0) { /* id 0 is "$G", which nats-server leaves out */
-            rb_json_out_opt_string(json, "account", conn->account_name);
+            rb_json_opt_string(json, "account", conn->account_name);
         }
     }
     rb_doc_sub_lists(json, conn, options);
     if (options->auth) {
-        rb_json_out_opt_string(json, "jwt", conn->jwt);
-        rb_json_out_opt_string(json, "issuer_key", conn->issuer_key);
-        rb_json_out_opt_string(json, "name_tag",
-                               conn->name_tag.len > 0 ? conn->name_tag : conn->account_name);
+        rb_json_opt_string(json, "jwt", conn->jwt);
+        rb_json_opt_string(json, "issuer_key", conn->issuer_key);
+        rb_json_opt_string(json, "name_tag",
+                           conn->name_tag.len > 0 ? conn->name_tag : conn->account_name);
     }
     if (options->auth && conn->tags_json.len > 0) {
-        rb_json_out_key(json, "tags");
-        rb_json_out_raw(json, conn->tags_json);
+        rb_json_key(json, "tags");
+        rb_json_raw(json, conn->tags_json);
     }
-    rb_json_out_opt_string(json, "mqtt_client", conn->mqtt_id);
+    rb_json_opt_string(json, "mqtt_client", conn->mqtt_id);
     rb_doc_proxy(json, conn);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 /* The page */
@@ -248,20 +248,20 @@ static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc
     return true;
 }
 
-static void set_head(const struct rb_monitor_view *view, struct rb_json_out *json, bool known,
+static void set_head(const struct rb_monitor_view *view, struct rb_out *json, bool known,
                      uint64_t count, uint64_t total, uint64_t offset, uint64_t limit)
 {
-    rb_json_out_set_text(json, "server_id", known ? view->server_id : "");
-    rb_json_out_set_time(json, "now", view->now_wall_ns, false);
-    rb_json_out_set_uint(json, "num_connections", count);
-    rb_json_out_set_uint(json, "total", total);
-    rb_json_out_set_uint(json, "offset", offset);
-    rb_json_out_set_uint(json, "limit", limit);
-    rb_json_out_key(json, "connections");
+    rb_json_set_text(json, "server_id", known ? view->server_id : "");
+    rb_json_set_time(json, "now", view->now_wall_ns);
+    rb_json_set_uint(json, "num_connections", count);
+    rb_json_set_uint(json, "total", total);
+    rb_json_set_uint(json, "offset", offset);
+    rb_json_set_uint(json, "limit", limit);
+    rb_json_key(json, "connections");
 }
 
 bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  struct rb_json_out *json, struct rb_doc_error *error)
+                  struct rb_out *json, struct rb_doc_error *error)
 {
     if (!check_options(options, error)) {
         return false;
@@ -270,10 +270,10 @@ bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_option
     uint64_t limit = options->limit <= 0 ? RB_DOC_LIMIT_DEFAULT : (uint64_t)options->limit;
     limit = options->cid != 0 ? 1 : limit;
     if (options->account[0] != '\0' && rb_doc_account_id(view, options->account) < 0) {
-        rb_json_out_object(json);
+        rb_json_object(json);
         set_head(view, json, false, 0, 0, offset, limit);
-        rb_json_out_null(json);
-        rb_json_out_object_end(json);
+        rb_json_null(json);
+        rb_json_object_end(json);
         return true;
     }
     const struct rb_report_conn **list;
@@ -283,14 +283,14 @@ bool rb_doc_connz(const struct rb_monitor_view *view, const struct rb_doc_option
     }
     uint64_t begin = offset < count ? offset : count;
     uint64_t shown = limit < count - begin ? limit : count - begin;
-    rb_json_out_object(json);
+    rb_json_object(json);
     set_head(view, json, true, shown, count, offset, limit);
-    rb_json_out_array(json);
-    for (uint64_t i = begin; i < begin + shown && !json->out->failed; i++) {
+    rb_json_array(json);
+    for (uint64_t i = begin; i < begin + shown && !json->failed; i++) {
         rb_doc_conn(view, json, list[i], options);
     }
-    rb_json_out_array_end(json);
-    rb_json_out_object_end(json);
+    rb_json_array_end(json);
+    rb_json_object_end(json);
     free(list);
     return true;
 }

@@ -197,20 +197,20 @@ static void examine_jetstream(struct examination *e)
     examine_named(e, report->js_account_count > 0, stream_seen, consumer_seen);
 }
 
-static void add_details(const struct examination *e, struct rb_json_out *json)
+static void add_details(const struct examination *e, struct rb_out *json)
 {
-    rb_json_out_set_array(json, "errors");
+    rb_json_set_array(json, "errors");
     for (uint32_t i = 0; i < e->count; i++) {
         const struct finding *finding = &e->findings[i];
-        rb_json_out_object(json);
-        rb_json_out_set_text(json, "type", finding->type);
-        rb_json_out_opt_string(json, "account", finding->account);
-        rb_json_out_opt_string(json, "stream", finding->stream);
-        rb_json_out_opt_string(json, "consumer", finding->consumer);
-        rb_json_out_set_text(json, "error", finding->text);
-        rb_json_out_object_end(json);
+        rb_json_object(json);
+        rb_json_set_text(json, "type", finding->type);
+        rb_json_opt_string(json, "account", finding->account);
+        rb_json_opt_string(json, "stream", finding->stream);
+        rb_json_opt_string(json, "consumer", finding->consumer);
+        rb_json_set_text(json, "error", finding->text);
+        rb_json_object_end(json);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
 bool rb_doc_health_check(const struct rb_monitor_view *view)
@@ -224,7 +224,7 @@ bool rb_doc_health_check(const struct rb_monitor_view *view)
 }
 
 bool rb_doc_healthz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                    bool system, struct rb_json_out *json, struct rb_doc_error *error)
+                    bool system, struct rb_out *json, struct rb_doc_error *error)
 {
     struct examination e = { .view = view, .options = options };
     if (examine_server(&e) && examine_meta(&e)) {
@@ -234,19 +234,19 @@ bool rb_doc_healthz(const struct rb_monitor_view *view, const struct rb_doc_opti
     if (first != NULL) {
         (void)rb_doc_fail(error, first->status, "%.500s", first->text); /* for the log */
     }
-    rb_json_out_object(json);
-    rb_json_out_set_text(json, "status",
-                         first == NULL                             ? "ok"
-                         : options->details || !first->unavailable ? "error"
-                                                                   : "unavailable");
+    rb_json_object(json);
+    rb_json_set_text(json, "status",
+                     first == NULL                             ? "ok"
+                     : options->details || !first->unavailable ? "error"
+                                                               : "unavailable");
     if (system) {
-        rb_json_out_set_int(json, "status_code", first == NULL ? 200 : first->status);
+        rb_json_set_int(json, "status_code", first == NULL ? 200 : first->status);
     }
     if (first != NULL && options->details) {
         add_details(&e, json);
     } else if (first != NULL) {
-        rb_json_out_set_text(json, "error", first->text);
+        rb_json_set_text(json, "error", first->text);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     return true;
 }

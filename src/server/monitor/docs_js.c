@@ -13,13 +13,13 @@
 
 /* Server */
 
-static void set_api(struct rb_json_out *json, uint64_t level, uint64_t total, uint64_t errors)
+static void set_api(struct rb_out *json, uint64_t level, uint64_t total, uint64_t errors)
 {
-    rb_json_out_set_object(json, "api");
-    rb_json_out_set_uint(json, "level", level);
-    rb_json_out_set_uint(json, "total", total);
-    rb_json_out_set_uint(json, "errors", errors);
-    rb_json_out_object_end(json);
+    rb_json_set_object(json, "api");
+    rb_json_set_uint(json, "level", level);
+    rb_json_set_uint(json, "total", total);
+    rb_json_set_uint(json, "errors", errors);
+    rb_json_object_end(json);
 }
 
 static uint64_t account_count(const struct rb_monitor_view *view)
@@ -27,97 +27,96 @@ static uint64_t account_count(const struct rb_monitor_view *view)
     return view->report == NULL ? 0 : view->report->js_account_count;
 }
 
-static void add_stats(const struct rb_jetstream_totals *js, struct rb_json_out *json)
+static void add_stats(const struct rb_jetstream_totals *js, struct rb_out *json)
 {
-    rb_json_out_set_uint(json, "memory", js->memory);
-    rb_json_out_set_uint(json, "storage", js->storage);
-    rb_json_out_set_uint(json, "reserved_memory", js->reserved_memory);
-    rb_json_out_set_uint(json, "reserved_storage", js->reserved_storage);
-    rb_json_out_set_uint(json, "accounts", js->accounts);
-    rb_json_out_set_uint(json, "ha_assets", js->meta.ha_assets);
+    rb_json_set_uint(json, "memory", js->memory);
+    rb_json_set_uint(json, "storage", js->storage);
+    rb_json_set_uint(json, "reserved_memory", js->reserved_memory);
+    rb_json_set_uint(json, "reserved_storage", js->reserved_storage);
+    rb_json_set_uint(json, "accounts", js->accounts);
+    rb_json_set_uint(json, "ha_assets", js->meta.ha_assets);
     set_api(json, js->enabled ? API_LEVEL : 0, js->api_total, js->api_errors);
 }
 
-static void set_peer(struct rb_json_out *json, const char *name)
+static void set_peer(struct rb_out *json, const char *name)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(rb_slice_text(name), hash);
-    rb_json_out_set_text(json, "peer", hash);
+    rb_json_set_text(json, "peer", hash);
 }
 
-static void add_member(struct rb_json_out *json, const struct rb_jetstream_member *member)
+static void add_member(struct rb_out *json, const struct rb_jetstream_member *member)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_text(json, "name", member->name);
-    rb_json_out_set_bool(json, "current", member->current);
-    rb_json_out_opt_bool(json, "offline", !member->online);
-    rb_json_out_set_uint(json, "active", member->silent_ns);
-    rb_json_out_opt_uint(json, "lag", member->lag);
+    rb_json_object(json);
+    rb_json_set_text(json, "name", member->name);
+    rb_json_set_bool(json, "current", member->current);
+    rb_json_opt_bool(json, "offline", !member->online);
+    rb_json_set_uint(json, "active", member->silent_ns);
+    rb_json_opt_uint(json, "lag", member->lag);
     set_peer(json, member->name);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_json_out *json)
+void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_out *json)
 {
     if (meta->other_count > 0) {
-        rb_json_out_set_array(json, "replicas");
+        rb_json_set_array(json, "replicas");
         for (uint32_t i = 0; i < meta->other_count; i++) {
             add_member(json, &meta->others[i]);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
 }
 
-static void add_meta(const struct rb_jetstream_meta *meta, const char *key,
-                     struct rb_json_out *json)
+static void add_meta(const struct rb_jetstream_meta *meta, const char *key, struct rb_out *json)
 {
     if (meta->cluster == NULL) {
         return;
     }
-    rb_json_out_set_object(json, key);
-    rb_json_out_set_text(json, "name", meta->cluster);
+    rb_json_set_object(json, key);
+    rb_json_set_text(json, "name", meta->cluster);
     if (meta->leader[0] != '\0') {
-        rb_json_out_set_text(json, "leader", meta->leader);
+        rb_json_set_text(json, "leader", meta->leader);
         set_peer(json, meta->leader);
     }
     if (meta->leads) {
         rb_doc_js_members(meta, json);
     }
-    rb_json_out_set_uint(json, "cluster_size", meta->size);
-    rb_json_out_set_uint(json, "quorum_needed", meta->quorum);
-    rb_json_out_opt_bool(json, "rescue", meta->rescues);
-    rb_json_out_set_uint(json, "pending", meta->lag);
-    rb_json_out_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
-    rb_json_out_object_end(json);
+    rb_json_set_uint(json, "cluster_size", meta->size);
+    rb_json_set_uint(json, "quorum_needed", meta->quorum);
+    rb_json_opt_bool(json, "rescue", meta->rescues);
+    rb_json_set_uint(json, "pending", meta->lag);
+    rb_json_opt_uint(json, "incomplete_groups", meta->incomplete_groups);
+    rb_json_object_end(json);
 }
 
 static void add_config(const struct rb_jetstream_totals *js,
-                       const struct rb_config_jetstream *config, struct rb_json_out *json)
+                       const struct rb_config_jetstream *config, struct rb_out *json)
 {
-    rb_json_out_set_object(json, "config");
-    rb_json_out_set_int(json, "max_memory", js->enabled ? js->max_memory : 0);
-    rb_json_out_set_int(json, "max_storage", js->enabled ? js->max_storage : 0);
+    rb_json_set_object(json, "config");
+    rb_json_set_int(json, "max_memory", js->enabled ? js->max_memory : 0);
+    rb_json_set_int(json, "max_storage", js->enabled ? js->max_storage : 0);
     if (js->enabled) {
-        rb_json_out_opt_text(json, "store_dir", js->directory);
-        rb_json_out_opt_uint(json, "sync_interval",
-                             config->lazy ? config->sync_interval_ns : SYNC_INTERVAL_NS);
-        rb_json_out_opt_bool(json, "sync_always", !config->lazy);
-        rb_json_out_opt_text(json, "domain", config->domain);
-        rb_json_out_opt_bool(json, "strict", !config->lenient);
+        rb_json_opt_text(json, "store_dir", js->directory);
+        rb_json_opt_uint(json, "sync_interval",
+                         config->lazy ? config->sync_interval_ns : SYNC_INTERVAL_NS);
+        rb_json_opt_bool(json, "sync_always", !config->lazy);
+        rb_json_opt_text(json, "domain", config->domain);
+        rb_json_opt_bool(json, "strict", !config->lenient);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-static void opt_positive(struct rb_json_out *json, const char *key, int64_t value)
+static void opt_positive(struct rb_out *json, const char *key, int64_t value)
 {
     if (value != 0) {
-        rb_json_out_set_int(json, key, value);
+        rb_json_set_int(json, key, value);
     }
 }
 
-static void add_limits(const struct rb_config_jetstream *config, struct rb_json_out *json)
+static void add_limits(const struct rb_config_jetstream *config, struct rb_out *json)
 {
-    rb_json_out_set_object(json, "limits");
+    rb_json_set_object(json, "limits");
     opt_positive(json, "max_request_batch", config->max_request_batch);
     opt_positive(json, "max_ack_pending", config->max_ack_pending);
     opt_positive(json, "max_duplicate_window", config->duplicate_window_ns);
@@ -128,28 +127,28 @@ static void add_limits(const struct rb_config_jetstream *config, struct rb_json_
     opt_positive(json, "default_max_consumers",
                  config->default_max_consumers != 0 ? config->default_max_consumers
                                                     : RB_JS_CONSUMERS_MAX);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config_jetstream *config,
-                    struct rb_json_out *json)
+                    struct rb_out *json)
 {
-    rb_json_out_set_object(json, "jetstream");
+    rb_json_set_object(json, "jetstream");
     if (js->enabled) {
         add_config(js, config, json);
-        rb_json_out_set_object(json, "stats");
+        rb_json_set_object(json, "stats");
         add_stats(js, json);
-        rb_json_out_object_end(json);
+        rb_json_object_end(json);
         add_meta(&js->meta, "meta", json);
         add_limits(config, json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 /* Accounts */
 
 static void add_consumers(const struct rb_report_stream *stream, bool direct, bool config,
-                          struct rb_json_out *json)
+                          struct rb_out *json)
 {
     bool any = false;
     for (uint32_t i = 0; i < stream->listed_count; i++) {
@@ -158,67 +157,66 @@ static void add_consumers(const struct rb_report_stream *stream, bool direct, bo
             continue;
         }
         if (!any) {
-            rb_json_out_set_array(json, direct ? "direct_consumer_detail" : "consumer_detail");
+            rb_json_set_array(json, direct ? "direct_consumer_detail" : "consumer_detail");
             any = true;
         }
-        rb_json_out_object(json);
-        rb_json_out_raw_members(json, consumer->info, config ? NULL : "config");
-        rb_json_out_object_end(json);
+        rb_json_object(json);
+        rb_json_raw_except(json, consumer->info, config ? NULL : "config");
+        rb_json_object_end(json);
     }
     if (any) {
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
 }
 
-static void add_groups(const struct rb_report_stream *stream, bool consumers,
-                       struct rb_json_out *json)
+static void add_groups(const struct rb_report_stream *stream, bool consumers, struct rb_out *json)
 {
-    rb_json_out_set_string(json, "stream_raft_group", stream->group);
+    rb_json_set_string(json, "stream_raft_group", stream->group);
     if (!consumers || stream->listed_count == 0) {
         return;
     }
-    rb_json_out_set_array(json, "consumer_raft_groups");
+    rb_json_set_array(json, "consumer_raft_groups");
     for (uint32_t i = 0; i < stream->listed_count; i++) {
         if (!stream->consumers[i].direct) {
-            rb_json_out_object(json);
-            rb_json_out_set_string(json, "name", stream->consumers[i].name);
-            rb_json_out_opt_string(json, "raft_group", stream->consumers[i].group);
-            rb_json_out_object_end(json);
+            rb_json_object(json);
+            rb_json_set_string(json, "name", stream->consumers[i].name);
+            rb_json_opt_string(json, "raft_group", stream->consumers[i].group);
+            rb_json_object_end(json);
         }
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
 static void add_stream(const struct rb_doc_options *options, const struct rb_report_stream *stream,
-                       struct rb_json_out *json)
+                       struct rb_out *json)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "name", stream->name);
-    rb_json_out_set_time(json, "created", stream->created_ns, false);
-    rb_json_out_set_object(json, "cluster");
-    rb_json_out_raw_members(json, stream->cluster, NULL);
-    rb_json_out_object_end(json);
+    rb_json_object(json);
+    rb_json_set_string(json, "name", stream->name);
+    rb_json_set_time(json, "created", stream->created_ns);
+    rb_json_set_object(json, "cluster");
+    rb_json_raw(json, stream->cluster);
+    rb_json_object_end(json);
     if (options->config) {
-        rb_json_out_key(json, "config");
-        rb_json_out_raw(json, stream->config);
+        rb_json_key(json, "config");
+        rb_json_raw(json, stream->config);
     }
-    rb_json_out_key(json, "state");
-    rb_json_out_raw(json, stream->state);
+    rb_json_key(json, "state");
+    rb_json_raw(json, stream->state);
     if (options->consumers) {
         add_consumers(stream, false, options->config, json);
     }
     if (options->consumers && options->direct_consumers) {
         add_consumers(stream, true, options->config, json);
     }
-    rb_json_out_raw_members(json, stream->origins, NULL);
+    rb_json_raw(json, stream->origins);
     if (options->raft && stream->group.len > 0) {
         add_groups(stream, options->consumers, json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 static void add_streams(const struct rb_doc_options *options,
-                        const struct rb_report_js_account *account, struct rb_json_out *json)
+                        const struct rb_report_js_account *account, struct rb_out *json)
 {
     bool any = false;
     for (uint32_t i = 0; i < account->listed_count; i++) {
@@ -229,33 +227,33 @@ static void add_streams(const struct rb_doc_options *options,
             continue;
         }
         if (!any) {
-            rb_json_out_set_array(json, "stream_detail");
+            rb_json_set_array(json, "stream_detail");
             any = true;
         }
         add_stream(options, &account->streams[i], json);
     }
     if (any) {
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
 }
 
 static void add_account(const struct rb_doc_options *options,
-                        const struct rb_report_js_account *account, struct rb_json_out *json)
+                        const struct rb_report_js_account *account, struct rb_out *json)
 {
-    rb_json_out_object(json);
-    rb_json_out_set_string(json, "name", account->label.len > 0 ? account->label : account->name);
-    rb_json_out_set_string(json, "id", account->name);
-    rb_json_out_set_int(json, "memory", account->memory);
-    rb_json_out_set_int(json, "storage", account->storage);
-    rb_json_out_set_uint(json, "reserved_memory", (uint64_t)account->max_memory);
-    rb_json_out_set_uint(json, "reserved_storage", (uint64_t)account->max_storage);
-    rb_json_out_set_uint(json, "accounts", 0);
-    rb_json_out_set_uint(json, "ha_assets", 0);
+    rb_json_object(json);
+    rb_json_set_string(json, "name", account->label.len > 0 ? account->label : account->name);
+    rb_json_set_string(json, "id", account->name);
+    rb_json_set_int(json, "memory", account->memory);
+    rb_json_set_int(json, "storage", account->storage);
+    rb_json_set_uint(json, "reserved_memory", (uint64_t)account->max_memory);
+    rb_json_set_uint(json, "reserved_storage", (uint64_t)account->max_storage);
+    rb_json_set_uint(json, "accounts", 0);
+    rb_json_set_uint(json, "ha_assets", 0);
     set_api(json, 0, account->api_total, account->api_errors);
     if (options->streams || options->consumers) {
         add_streams(options, account, json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
 static int by_name(const void *left, const void *right)
@@ -303,7 +301,7 @@ static const struct rb_report_js_account **choose_accounts(const struct rb_monit
 }
 
 static bool add_accounts(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                         struct rb_json_out *json)
+                         struct rb_out *json)
 {
     uint32_t count = 0;
     const struct rb_report_js_account **chosen = choose_accounts(view, options, &count);
@@ -311,11 +309,11 @@ static bool add_accounts(const struct rb_monitor_view *view, const struct rb_doc
         return false;
     }
     if (count > 0) {
-        rb_json_out_set_array(json, "account_details");
+        rb_json_set_array(json, "account_details");
         for (uint32_t i = 0; i < count; i++) {
             add_account(options, chosen[i], json);
         }
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
     free(chosen);
     return true;
@@ -338,42 +336,42 @@ static uint64_t count_led(const struct rb_monitor_view *view, bool consumers)
 /* The documents */
 
 bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                struct rb_json_out *json, struct rb_doc_error *error)
+                struct rb_out *json, struct rb_doc_error *error)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
     if (options->leader_only && (!js->enabled || (js->meta.cluster != NULL && !js->meta.leads))) {
         error->silent = true;
         return rb_doc_fail(error, 400, "filtered response: not leader");
     }
-    rb_json_out_object(json);
+    rb_json_object(json);
     add_stats(js, json);
     rb_doc_head(view, json);
-    rb_json_out_opt_bool(json, "disabled", !js->enabled);
+    rb_json_opt_bool(json, "disabled", !js->enabled);
     add_config(js, &view->config->jetstream, json);
     if (js->enabled) {
         add_limits(&view->config->jetstream, json);
     }
-    rb_json_out_set_uint(json, "streams", js->streams);
+    rb_json_set_uint(json, "streams", js->streams);
     if (options->raft) {
-        rb_json_out_opt_uint(json, "streams_leader", count_led(view, false));
+        rb_json_opt_uint(json, "streams_leader", count_led(view, false));
     }
-    rb_json_out_set_uint(json, "consumers", js->consumers);
+    rb_json_set_uint(json, "consumers", js->consumers);
     if (options->raft) {
-        rb_json_out_opt_uint(json, "consumers_leader", count_led(view, true));
+        rb_json_opt_uint(json, "consumers_leader", count_led(view, true));
     }
-    rb_json_out_set_uint(json, "messages", js->messages);
-    rb_json_out_set_uint(json, "bytes", js->memory + js->storage);
+    rb_json_set_uint(json, "messages", js->messages);
+    rb_json_set_uint(json, "bytes", js->memory + js->storage);
     add_meta(&js->meta, "meta_cluster", json);
     if (!add_accounts(view, options, json)) {
         return rb_doc_fail(error, 500, "out of memory");
     }
-    rb_json_out_set_uint(json, "total", js->accounts);
-    rb_json_out_object_end(json);
+    rb_json_set_uint(json, "total", js->accounts);
+    rb_json_object_end(json);
     return true;
 }
 
 bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                        struct rb_json_out *json, struct rb_doc_error *error)
+                        struct rb_out *json, struct rb_doc_error *error)
 {
     for (uint32_t i = 0; i < account_count(view); i++) {
         const struct rb_report_js_account *account = &view->report->js_accounts[i];
@@ -392,7 +390,7 @@ bool rb_doc_jsz_account(const struct rb_monitor_view *view, const struct rb_doc_
 
 /* The groups of one account in /raftz. Its object begins with the first of them. */
 struct raft_list {
-    struct rb_json_out *json;
+    struct rb_out *json;
     const char *account, *only; /* only: the name of a group; empty: all */
     bool begun;
 };
@@ -407,11 +405,11 @@ static void add_raft_group(struct raft_list *list, struct rb_slice name, struct 
     }
     if (!list->begun) {
         list->begun = true;
-        rb_json_out_set_object(list->json, list->account);
+        rb_json_set_object(list->json, list->account);
     }
-    rb_json_out_set_object(list->json, key);
-    rb_json_out_raw_members(list->json, members, NULL);
-    rb_json_out_object_end(list->json);
+    rb_json_set_object(list->json, key);
+    rb_json_raw(list->json, members);
+    rb_json_object_end(list->json);
 }
 
 /* Consumers belong to their stream's group, which is therefore shown under the names that their infos have, too. */
@@ -429,7 +427,7 @@ static void add_raft_groups(struct raft_list *list, const struct rb_report_js_ac
 }
 
 bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  bool system, struct rb_json_out *json, struct rb_doc_error *error)
+                  bool system, struct rb_out *json, struct rb_doc_error *error)
 {
     bool clustered = view->jetstream.meta.cluster != NULL && view->report != NULL;
     if (!system && !clustered) {
@@ -448,7 +446,7 @@ bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_option
     if (!system && list.account[0] == '\0') {
         return rb_doc_fail(error, 404, "No Raft nodes returned, check supplied filters");
     }
-    rb_json_out_object(json);
+    rb_json_object(json);
     if (system_name[0] != '\0' && strcmp(list.account, system_name) == 0) {
         add_raft_group(&list, RB_S(RB_JS_META_STREAM), view->report->js_meta_raft);
     }
@@ -456,15 +454,15 @@ bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_option
         add_raft_groups(&list, &view->report->js_accounts[i]);
     }
     if (list.begun) {
-        rb_json_out_object_end(json);
+        rb_json_object_end(json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     return true;
 }
 
-bool rb_doc_ipqueuesz(struct rb_json_out *json)
+bool rb_doc_ipqueuesz(struct rb_out *json)
 {
-    rb_json_out_object(json); /* shards' mail is bounded rings, not queues with names */
-    rb_json_out_object_end(json);
+    rb_json_object(json); /* shards' mail is bounded rings, not queues with names */
+    rb_json_object_end(json);
     return true;
 }

@@ -12,7 +12,7 @@
 
 #include "proto/http.h"
 #include "server/monitor/docs.h"
-#include "proto/gojson.h"
+#include "json/syntax.h"
 
 enum kind { BOOL, INT, UINT, TEXT, SORT, STATE, SUBS };
 

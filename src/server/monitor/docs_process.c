@@ -8,9 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/duration.h"
 #include "server/monitor/docs.h"
 
-#define NS_PER_S UINT64_C(1000000000)
 #define STAT_BYTES 1024
 #define THREADS_MAX 1024
 
@@ -74,7 +74,7 @@ void rb_process_usage_read(struct rb_process_usage *usage, uint64_t now_ns)
         char uptime[STAT_BYTES];
         double up = read_file("/proc/uptime", uptime) ? strtod(uptime, NULL) : 0;
         seconds = up - (double)line.field[STAT_START] / per_second;
-    } else if (now_ns < usage->at_ns + NS_PER_S) {
+    } else if (now_ns < usage->at_ns + RB_SECOND_NS) {
         return;
     } else {
         seconds = (double)(now_ns - usage->at_ns) / 1e9;
@@ -88,11 +88,11 @@ void rb_process_usage_read(struct rb_process_usage *usage, uint64_t now_ns)
 
 /* /stacksz: threads instead of goroutines */
 
-void rb_page_stacksz(struct rb_text *out)
+void rb_page_stacksz(struct rb_out *out)
 {
     DIR *dir = opendir("/proc/self/task");
     if (dir == NULL) {
-        rb_text_puts(out, "threads are not known: /proc is not mounted\n");
+        rb_out_puts(out, "threads are not known: /proc is not mounted\n");
         return;
     }
     struct dirent *entry;
@@ -105,9 +105,9 @@ void rb_page_stacksz(struct rb_text *out)
             continue;
         }
         double per_second = (double)sysconf(_SC_CLK_TCK);
-        rb_text_printf(out, "thread %s [%c] %s user %.2fs system %.2fs\n", entry->d_name,
-                       line.state, line.name, (double)line.field[STAT_UTIME] / per_second,
-                       (double)line.field[STAT_STIME] / per_second);
+        rb_out_printf(out, "thread %s [%c] %s user %.2fs system %.2fs\n", entry->d_name, line.state,
+                      line.name, (double)line.field[STAT_UTIME] / per_second,
+                      (double)line.field[STAT_STIME] / per_second);
         count++;
     }
     (void)closedir(dir);
@@ -115,7 +115,7 @@ void rb_page_stacksz(struct rb_text *out)
 
 /* /debug/vars */
 
-bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json)
+bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_out *json)
 {
     char name[STAT_BYTES];
     /* The program only: its arguments may hold a password, and an embedding program's are
@@ -130,19 +130,19 @@ bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_json_out *json
     /* musl's allocator has no statistics. */
     const uint64_t used_bytes = view->rss_bytes, idle_bytes = 0;
 #endif
-    rb_json_out_object(json);
-    rb_json_out_set_array(json, "cmdline");
-    rb_json_out_string(json, rb_slice_text(name));
-    rb_json_out_array_end(json);
-    rb_json_out_set_object(json, "memstats");
-    rb_json_out_set_uint(json, "Alloc", used_bytes);
-    rb_json_out_set_uint(json, "Sys", view->rss_bytes);
-    rb_json_out_set_uint(json, "HeapAlloc", used_bytes);
-    rb_json_out_set_uint(json, "HeapSys", used_bytes + idle_bytes);
-    rb_json_out_set_uint(json, "HeapIdle", idle_bytes);
-    rb_json_out_set_uint(json, "HeapInuse", used_bytes);
-    rb_json_out_object_end(json);
-    rb_json_out_object_end(json);
+    rb_json_object(json);
+    rb_json_set_array(json, "cmdline");
+    rb_json_string(json, rb_slice_text(name));
+    rb_json_array_end(json);
+    rb_json_set_object(json, "memstats");
+    rb_json_set_uint(json, "Alloc", used_bytes);
+    rb_json_set_uint(json, "Sys", view->rss_bytes);
+    rb_json_set_uint(json, "HeapAlloc", used_bytes);
+    rb_json_set_uint(json, "HeapSys", used_bytes + idle_bytes);
+    rb_json_set_uint(json, "HeapIdle", idle_bytes);
+    rb_json_set_uint(json, "HeapInuse", used_bytes);
+    rb_json_object_end(json);
+    rb_json_object_end(json);
     return true;
 }
 
@@ -158,22 +158,22 @@ static const struct {
     { "metrics", "Prometheus" },  { "debug/vars", "Expvar" },
 };
 
-void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_text *out)
+void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_out *out)
 {
     /* Relative to the page's own path: "/base" is not a folder for a browser. */
     const char *last = strrchr(base_path, '/');
     const char *folder = last == NULL ? "" : last + 1;
-    rb_text_puts(out, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
-                      "<title>ringbus</title>\n<style>\n"
-                      ":root { color-scheme: light dark }\n"
-                      "body { font-family: system-ui, sans-serif; margin: 2rem }\n"
-                      "a { display: block; padding: .2rem 0 }\n"
-                      "small { opacity: .6; font-family: monospace }\n"
-                      "</style>\n</head>\n<body>\n<h1>ringbus</h1>\n");
-    rb_text_printf(out, "<p>v%s, as nats-server %s</p>\n", view->ringbus_version, view->version);
+    rb_out_puts(out, "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n"
+                     "<title>ringbus</title>\n<style>\n"
+                     ":root { color-scheme: light dark }\n"
+                     "body { font-family: system-ui, sans-serif; margin: 2rem }\n"
+                     "a { display: block; padding: .2rem 0 }\n"
+                     "small { opacity: .6; font-family: monospace }\n"
+                     "</style>\n</head>\n<body>\n<h1>ringbus</h1>\n");
+    rb_out_printf(out, "<p>v%s, as nats-server %s</p>\n", view->ringbus_version, view->version);
     for (size_t i = 0; i < sizeof(links) / sizeof(links[0]); i++) {
-        rb_text_printf(out, "<a href=\"./%s%s%s\">%s <small>/%s</small></a>\n", folder,
-                       folder[0] == '\0' ? "" : "/", links[i].path, links[i].label, links[i].path);
+        rb_out_printf(out, "<a href=\"./%s%s%s\">%s <small>/%s</small></a>\n", folder,
+                      folder[0] == '\0' ? "" : "/", links[i].path, links[i].label, links[i].path);
     }
-    rb_text_puts(out, "</body>\n</html>\n");
+    rb_out_puts(out, "</body>\n</html>\n");
 }

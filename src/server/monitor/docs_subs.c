@@ -42,7 +42,7 @@ static const struct rb_report_sub **select_subs(const struct rb_monitor_view *vi
     return list;
 }
 
-static void add_list(const struct rb_monitor_view *view, struct rb_json_out *json,
+static void add_list(const struct rb_monitor_view *view, struct rb_out *json,
                      const struct rb_report_sub **list, uint64_t count)
 {
     /* The account whose `name` is known: those of an account mostly stand together. */
@@ -51,19 +51,19 @@ static void add_list(const struct rb_monitor_view *view, struct rb_json_out *jso
     if (count == 0) {
         return;
     }
-    rb_json_out_set_array(json, "subscriptions_list");
-    for (uint64_t i = 0; i < count && !json->out->failed; i++) {
+    rb_json_set_array(json, "subscriptions_list");
+    for (uint64_t i = 0; i < count && !json->failed; i++) {
         if (named != (int64_t)list[i]->account) {
             named = list[i]->account;
             name = rb_doc_account_name(view, list[i]->account);
         }
         rb_doc_sub_detail(json, list[i], name);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
 bool rb_doc_subsz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
-                  struct rb_json_out *json, struct rb_doc_error *error)
+                  struct rb_out *json, struct rb_doc_error *error)
 {
     struct rb_slice test = rb_slice_text(options->test);
     if (test.len > 0 && (!rb_subject_valid(test) || rb_subject_has_wildcard(test))) {
@@ -86,17 +86,17 @@ bool rb_doc_subsz(const struct rb_monitor_view *view, const struct rb_doc_option
             return rb_doc_fail(error, 500, "out of memory");
         }
     }
-    rb_json_out_object(json);
+    rb_json_object(json);
     rb_doc_head(view, json);
     rb_doc_sublist_stats(json, &sum);
-    rb_json_out_set_uint(json, "total", total);
-    rb_json_out_set_uint(json, "offset", offset);
-    rb_json_out_set_uint(json, "limit", limit);
+    rb_json_set_uint(json, "total", total);
+    rb_json_set_uint(json, "offset", offset);
+    rb_json_set_uint(json, "limit", limit);
     uint64_t begin = offset < total ? offset : total;
     if (list != NULL) {
         add_list(view, json, list + begin, limit < total - begin ? limit : total - begin);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
     free(list);
     return true;
 }

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-#include "server/text/json_out.h"
+#include "json/write.h"
 
 #define RB_HISTORY_PERIOD_NS UINT64_C(2000000000)
 #define RB_HISTORY_SAMPLES 151u /* 150 periods */
@@ -29,4 +29,4 @@ void rb_history_add(struct rb_history *history, const struct rb_history_sample *
  * Writes an object with one array per counter, oldest value first. Array "age_ms" says how long
  * before the newest sample each was taken; "span_ms" is the time that a full ring covers.
  */
-void rb_history_write(const struct rb_history *history, struct rb_json_out *json);
+void rb_history_write(const struct rb_history *history, struct rb_out *json);

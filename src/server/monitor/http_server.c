@@ -52,14 +52,14 @@ struct conn {
     bool secure;        /* the handshake is done */
     bool flying;        /* `flight` is with the transport */
     bool gone;          /* in server->gone */
-    struct rb_text cipher, flight;       /* TLS: output to be sent, output being sent */
+    struct rb_out cipher, flight;        /* TLS: output to be sent, output being sent */
     uint64_t deadline_ns, idle_since_ns; /* idle_since: 0 unless waiting for a further request */
     uint64_t since_ns; /* begin of the request, or of the current piece of its answer */
     size_t in_len;
     uint8_t in[RB_HTTP_HEAD_MAX + 1];
     char head[HEAD_BYTES];
     size_t head_len;
-    struct rb_text body;
+    struct rb_out body;
     bool no_body;            /* HEAD */
     size_t body_sent, piece; /* of the body: done, and in flight */
 };
@@ -90,14 +90,14 @@ enum rb_err rb_http_server_create(const struct rb_http_options *options,
 static void drop_body(struct rb_http_server *server, struct conn *conn)
 {
     server->body_bytes -= conn->body.len;
-    rb_text_deinit(&conn->body);
+    rb_out_deinit(&conn->body);
 }
 
 static void drop_conn(struct rb_http_server *server, struct conn *conn)
 {
     drop_body(server, conn);
-    rb_text_deinit(&conn->cipher);
-    rb_text_deinit(&conn->flight);
+    rb_out_deinit(&conn->cipher);
+    rb_out_deinit(&conn->flight);
     rb_tls_destroy(conn->tls);
     conn->tls = NULL;
 }
@@ -150,7 +150,7 @@ static void end(struct rb_http_server *server, struct conn *conn)
 static bool add_cipher(void *ctx, const uint8_t *bytes, size_t len)
 {
     struct conn *conn = ctx;
-    rb_text_add(&conn->cipher, bytes, len);
+    rb_out_add(&conn->cipher, bytes, len);
     return !conn->cipher.failed;
 }
 
@@ -160,10 +160,10 @@ static void fly(struct rb_http_server *server, struct conn *conn)
     if (conn->flying || conn->cipher.len == 0 || conn->state == CLOSING) {
         return;
     }
-    rb_text_deinit(&conn->flight);
+    rb_out_deinit(&conn->flight);
     conn->flight = conn->cipher;
-    rb_text_init(&conn->cipher, CIPHER_MAX);
-    struct rb_slice slice = rb_slice_of(conn->flight.ptr, conn->flight.len);
+    conn->cipher = (struct rb_out){ .max = CIPHER_MAX };
+    struct rb_slice slice = rb_out_slice(&conn->flight);
     conn->flying = true;
     if (rb_transport_send(server->options.transport, conn->id, &slice, 1) != RB_OK) {
         conn->flying = false;
@@ -200,7 +200,7 @@ static void send_piece(struct rb_http_server *server, struct conn *conn)
     size_t left = conn->no_body ? 0 : conn->body.len - conn->body_sent;
     conn->piece = left < RB_HTTP_SEND_BYTES ? left : RB_HTTP_SEND_BYTES;
     if (conn->piece > 0) {
-        slices[count++] = rb_slice_of(conn->body.ptr + conn->body_sent, conn->piece);
+        slices[count++] = rb_slice_of(conn->body.bytes + conn->body_sent, conn->piece);
     }
     conn->deadline_ns = server->now_ns + RB_HTTP_SEND_TIMEOUT_NS;
     conn->since_ns = server->now_ns;
@@ -250,10 +250,10 @@ static void answer(struct rb_http_server *server, struct conn *conn,
     if (response->body.failed || server->body_bytes + response->body.len > RB_HTTP_BODIES_MAX) {
         response->status = response->body.failed ? 500 : 503;
         bool too_much = response->body.failed;
-        rb_text_deinit(&response->body);
-        rb_text_init(&response->body, HEAD_BYTES);
-        rb_text_puts(&response->body, too_much ? "the answer is too large: use limit and offset\n"
-                                               : "too many answers are being sent: try later\n");
+        rb_out_deinit(&response->body);
+        response->body = (struct rb_out){ .max = HEAD_BYTES };
+        rb_out_puts(&response->body, too_much ? "the answer is too large: use limit and offset\n"
+                                              : "too many answers are being sent: try later\n");
         response->content_type = "text/plain; charset=utf-8";
         response->any_origin = false;
     }
@@ -272,8 +272,8 @@ static void refuse(struct rb_http_server *server, struct conn *conn, int status,
     struct rb_http_response response = { .status = status,
                                          .content_type = "text/plain; charset=utf-8",
                                          .allow = allow };
-    rb_text_init(&response.body, HEAD_BYTES);
-    rb_text_printf(&response.body, "%s\n", rb_http_status_text(status));
+    response.body = (struct rb_out){ .max = HEAD_BYTES };
+    rb_out_printf(&response.body, "%s\n", rb_http_status_text(status));
     conn->no_body = false;
     conn->last = conn->refused = true;
     conn->in_len = 0;
@@ -302,7 +302,7 @@ static void respond(struct rb_http_server *server, struct conn *conn,
     struct rb_http_response response = { .status = 200,
                                          .content_type = "text/plain",
                                          .conn = conn->id };
-    rb_text_init(&response.body, RB_HTTP_BODY_MAX);
+    response.body = (struct rb_out){ .max = RB_HTTP_BODY_MAX };
     server->options.handler(server->options.ctx, request, &response);
     conn->no_body = rb_slice_equal(request->method, RB_S("HEAD"));
     if (response.later) {
@@ -325,7 +325,7 @@ void rb_http_server_answer(struct rb_http_server *server, struct rb_http_respons
             return;
         }
     }
-    rb_text_deinit(&response->body);
+    rb_out_deinit(&response->body);
 }
 
 /* Refuses a wrong head, with a status of its own for a body or another method than GET, HEAD. */
@@ -384,7 +384,7 @@ static void sent(struct rb_http_server *server, struct conn *conn, enum rb_err e
         return;
     }
     if (conn->tls != NULL) {
-        rb_text_deinit(&conn->flight);
+        rb_out_deinit(&conn->flight);
         if (conn->cipher.len > 0) {
             fly(server, conn);
             return;
@@ -567,7 +567,7 @@ static void accept_conn(struct rb_http_server *server, const struct rb_event *ev
     bool room = server->conn_count < RB_HTTP_CONNS_MAX || make_room(server);
     memset(conn, 0, offsetof(struct conn, in));
     conn->head_len = 0;
-    conn->body = (struct rb_text){ 0 };
+    conn->body = (struct rb_out){ 0 };
     conn->no_body = false;
     conn->body_sent = conn->piece = 0;
     conn->id = event->conn;
@@ -576,8 +576,8 @@ static void accept_conn(struct rb_http_server *server, const struct rb_event *ev
     rb_list_append(&server->all, &conn->link);
     server->conn_count++;
     rb_transport_set_user(server->options.transport, event->conn, conn);
-    rb_text_init(&conn->cipher, CIPHER_MAX);
-    rb_text_init(&conn->flight, 0);
+    conn->cipher = (struct rb_out){ .max = CIPHER_MAX };
+    conn->flight = (struct rb_out){ 0 };
     if (!make_secure(server, conn) || (!room && conn->tls != NULL)) {
         end(server, conn); /* no answer is possible before a handshake */
     } else if (!room) {

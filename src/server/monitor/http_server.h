@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/out.h"
 #include "proto/http.h"
 #include "ringbus/env.h"
 #include "ringbus/mem.h"
@@ -31,7 +32,7 @@ struct rb_http_response {
     bool any_origin;          /* Access-Control-Allow-Origin: * */
     bool no_sniff;            /* X-Content-Type-Options: nosniff */
     const char *allow;        /* static; NULL: no such header */
-    struct rb_text body;      /* taken by the server */
+    struct rb_out body;       /* taken by the server */
     struct rb_conn_id conn;   /* the requesting connection; set by the server */
     bool later;               /* rb_http_server_answer() follows */
 };

@@ -18,14 +18,14 @@ static inline unsigned long long rb_metric_value(const struct rb_metric_field *f
 }
 
 /** name="value", escaped, behind a comma unless it is the first. */
-void rb_metric_label(struct rb_text *out, const char *name, struct rb_slice value, bool first);
-void rb_metric_family(struct rb_text *out, const char *name, const char *type, const char *unit,
+void rb_metric_label(struct rb_out *out, const char *name, struct rb_slice value, bool first);
+void rb_metric_family(struct rb_out *out, const char *name, const char *type, const char *unit,
                       const char *help);
 /** ringbus_route_*: the routes to other servers of the cluster. */
-void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out);
+void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out);
 /** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */
-void rb_metrics_links(const struct rb_monitor_view *view, struct rb_text *out);
+void rb_metrics_links(const struct rb_monitor_view *view, struct rb_out *out);
 /** The jetstream_* families of the exporter. */
-void rb_metrics_js(const struct rb_monitor_view *view, struct rb_text *out);
+void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out);
 /** ringbus_stream_*, ringbus_consumer_* and ringbus_meta_*: what is stuck, and who lags. */
-void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out);
+void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out);

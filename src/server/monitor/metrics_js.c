@@ -94,7 +94,7 @@ static const struct family consumer_families[] = {
 
 /* Labels */
 
-static void add_server_labels(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_server_labels(const struct rb_monitor_view *view, struct rb_out *out)
 {
     rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
     rb_metric_label(out, "server_name", rb_slice_text(view->server_name), false);
@@ -103,11 +103,11 @@ static void add_server_labels(const struct rb_monitor_view *view, struct rb_text
                     false);
     rb_metric_label(out, "domain", rb_slice_text(view->config->jetstream.domain), false);
     rb_metric_label(out, "meta_leader", rb_slice_text(meta->leader), false);
-    rb_text_puts(out, meta->cluster == NULL || meta->leads ? ",is_meta_leader=\"true\""
-                                                           : ",is_meta_leader=\"false\"");
+    rb_out_puts(out, meta->cluster == NULL || meta->leads ? ",is_meta_leader=\"true\""
+                                                          : ",is_meta_leader=\"false\"");
 }
 
-static void add_origin_labels(const struct item *item, struct rb_text *out)
+static void add_origin_labels(const struct item *item, struct rb_out *out)
 {
     bool mirrors = item->stream->mirrors;
     rb_metric_label(out, mirrors ? "mirror_name" : "source_name", item->from->name, false);
@@ -116,7 +116,7 @@ static void add_origin_labels(const struct item *item, struct rb_text *out)
 }
 
 static void add_labels(const struct rb_monitor_view *view, const struct item *item,
-                       struct rb_text *out)
+                       struct rb_out *out)
 {
     add_server_labels(view, out);
     rb_metric_label(out, "account", item->account->name, false);
@@ -125,8 +125,8 @@ static void add_labels(const struct rb_monitor_view *view, const struct item *it
     if (item->stream != NULL) {
         rb_metric_label(out, "stream_name", item->stream->name, false);
         rb_metric_label(out, "stream_leader", item->stream->leader, false);
-        rb_text_puts(out, item->stream->leads ? ",is_stream_leader=\"true\""
-                                              : ",is_stream_leader=\"false\"");
+        rb_out_puts(out, item->stream->leads ? ",is_stream_leader=\"true\""
+                                             : ",is_stream_leader=\"false\"");
         rb_metric_label(out, "stream_raft_group", item->stream->group, false);
     }
     if (item->from != NULL) {
@@ -137,8 +137,8 @@ static void add_labels(const struct rb_monitor_view *view, const struct item *it
         rb_metric_label(out, "consumer_leader",
                         view->jetstream.meta.cluster == NULL ? RB_S("") : item->stream->leader,
                         false);
-        rb_text_puts(out, item->stream->leads ? ",is_consumer_leader=\"true\""
-                                              : ",is_consumer_leader=\"false\"");
+        rb_out_puts(out, item->stream->leads ? ",is_consumer_leader=\"true\""
+                                             : ",is_consumer_leader=\"false\"");
         rb_metric_label(out, "consumer_desc", item->consumer->description, false);
     }
 }
@@ -147,21 +147,21 @@ static void add_labels(const struct rb_monitor_view *view, const struct item *it
 
 /* `base`: the struct that the family is about. */
 static void add_sample(const struct rb_monitor_view *view, const struct family *family,
-                       const struct item *item, const void *base, struct rb_text *out)
+                       const struct item *item, const void *base, struct rb_out *out)
 {
     int64_t value;
     memcpy(&value, (const char *)base + family->offset, sizeof(value));
     if (family->kind == KIND_AGO && value < 0) {
         return;
     }
-    rb_text_printf(out, "jetstream_%s{", family->name);
+    rb_out_printf(out, "jetstream_%s{", family->name);
     add_labels(view, item, out);
     if (family->kind == KIND_AGO) {
-        rb_text_printf(out, "} %.9g\n", (double)value / 1e9);
+        rb_out_printf(out, "} %.9g\n", (double)value / 1e9);
     } else if (family->kind == KIND_SIGNED) {
-        rb_text_printf(out, "} %lld\n", (long long)value);
+        rb_out_printf(out, "} %lld\n", (long long)value);
     } else {
-        rb_text_printf(out, "} %llu\n", (unsigned long long)value);
+        rb_out_printf(out, "} %llu\n", (unsigned long long)value);
     }
 }
 
@@ -176,7 +176,7 @@ static int by_labels(const void *left, const void *right)
 /* Sources that differ only in their filters are one series: the sum of their lags, and the longest
  * silence. */
 static void add_origins(const struct rb_monitor_view *view, const struct family *family,
-                        const struct item *item, struct rb_text *out)
+                        const struct item *item, struct rb_out *out)
 {
     uint32_t count = item->stream->from_count;
     struct rb_report_origin *from = count == 0 ? NULL : malloc(count * sizeof(*from));
@@ -202,7 +202,7 @@ static void add_origins(const struct rb_monitor_view *view, const struct family 
 }
 
 static void add_stream_samples(const struct rb_monitor_view *view, const struct family *family,
-                               const struct family *table, struct item *item, struct rb_text *out)
+                               const struct family *table, struct item *item, struct rb_out *out)
 {
     const struct rb_report_stream *stream = item->stream;
     if (table == stream_families) {
@@ -222,12 +222,12 @@ static void add_stream_samples(const struct rb_monitor_view *view, const struct 
 }
 
 static void add_table(const struct rb_monitor_view *view, const struct family *table, size_t count,
-                      struct rb_text *out)
+                      struct rb_out *out)
 {
     const struct rb_report *report = view->report;
     for (const struct family *family = table; family < table + count; family++) {
-        rb_text_printf(out, "# HELP jetstream_%s %s\n# TYPE jetstream_%s gauge\n", family->name,
-                       family->help, family->name);
+        rb_out_printf(out, "# HELP jetstream_%s %s\n# TYPE jetstream_%s gauge\n", family->name,
+                      family->help, family->name);
         for (uint32_t a = 0; a < report->js_account_count; a++) {
             const struct rb_report_js_account *account = &report->js_accounts[a];
             if (table == account_families) {
@@ -242,7 +242,7 @@ static void add_table(const struct rb_monitor_view *view, const struct family *t
     }
 }
 
-static void add_server(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_server(const struct rb_monitor_view *view, struct rb_out *out)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
     const struct {
@@ -260,15 +260,15 @@ static void add_server(const struct rb_monitor_view *view, struct rb_text *out)
     };
     for (size_t i = 0; i < COUNT(samples); i++) {
         const char *name = samples[i].name;
-        rb_text_printf(out, "# HELP jetstream_server_%s %s\n# TYPE jetstream_server_%s gauge\n",
-                       name, samples[i].help, name);
-        rb_text_printf(out, "jetstream_server_%s{", name);
+        rb_out_printf(out, "# HELP jetstream_server_%s %s\n# TYPE jetstream_server_%s gauge\n",
+                      name, samples[i].help, name);
+        rb_out_printf(out, "jetstream_server_%s{", name);
         add_server_labels(view, out);
-        rb_text_printf(out, "} %llu\n", (unsigned long long)samples[i].value);
+        rb_out_printf(out, "} %llu\n", (unsigned long long)samples[i].value);
     }
 }
 
-void rb_metrics_js(const struct rb_monitor_view *view, struct rb_text *out)
+void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out)
 {
     add_server(view, out);
     if (view->report == NULL || !view->jetstream.enabled) {

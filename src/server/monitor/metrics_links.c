@@ -2,35 +2,34 @@
  * gnatsd_gatewayz_* for each connection, and whether each configured link is up. */
 #include <stdio.h>
 
+#include "base/duration.h"
 #include "server/monitor/metrics_inside.h"
 
-#define NS_PER_S UINT64_C(1000000000)
-
-static void add_label(struct rb_text *out, const char *name, const char *value)
+static void add_label(struct rb_out *out, const char *name, const char *value)
 {
     rb_metric_label(out, name, rb_slice_text(value), false);
 }
 
 /* Begins a sample up to its first label; with `first` its family, too. */
-static void begin_sample(const struct rb_monitor_view *view, struct rb_text *out,
-                         const char *prefix, const char *name, bool first)
+static void begin_sample(const struct rb_monitor_view *view, struct rb_out *out, const char *prefix,
+                         const char *name, bool first)
 {
     char whole[128];
     (void)snprintf(whole, sizeof(whole), "%s_%s", prefix, name);
     if (first) {
         rb_metric_family(out, whole, "gauge", NULL, name);
     }
-    rb_text_printf(out, "%s{", whole);
+    rb_out_printf(out, "%s{", whole);
     rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
 }
 
-static void end_sample(struct rb_text *out, double value)
+static void end_sample(struct rb_out *out, double value)
 {
     char text[40];
-    rb_text_printf(out, "} %s\n", rb_float_text(value, text));
+    rb_out_printf(out, "} %s\n", rb_float_text(value, text));
 }
 
-static void add_leafs(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_leafs(const struct rb_monitor_view *view, struct rb_out *out)
 {
     static const char *const names[] = { "info",
                                          "conn_rtt",
@@ -45,7 +44,7 @@ static void add_leafs(const struct rb_monitor_view *view, struct rb_text *out)
             const struct rb_report_leaf *leaf = &view->report->leafs[i];
             const struct rb_report_conn *conn = &leaf->conn;
             const double values[] = { 1,
-                                      (double)conn->rtt_ns / NS_PER_S,
+                                      (double)conn->rtt_ns / RB_SECOND_NS,
                                       (double)conn->in_msgs,
                                       (double)conn->out_msgs,
                                       (double)conn->in_bytes,
@@ -55,7 +54,7 @@ static void add_leafs(const struct rb_monitor_view *view, struct rb_text *out)
             rb_metric_label(out, "account", conn->account_name, false);
             rb_metric_label(out, "account_id", conn->account_name, false);
             add_label(out, "ip", rb_addr_format_ip(&conn->peer, ip));
-            rb_text_printf(out, ",port=\"%u\"", conn->peer.port);
+            rb_out_printf(out, ",port=\"%u\"", conn->peer.port);
             rb_metric_label(out, "name", leaf->name, false);
             end_sample(out, values[n]);
         }
@@ -64,11 +63,11 @@ static void add_leafs(const struct rb_monitor_view *view, struct rb_text *out)
 
 static double seconds(uint64_t ns)
 {
-    uint64_t whole = ns / NS_PER_S;
+    uint64_t whole = ns / RB_SECOND_NS;
     return (double)whole;
 }
 
-static void add_gateways(const struct rb_monitor_view *view, struct rb_text *out, bool outbound)
+static void add_gateways(const struct rb_monitor_view *view, struct rb_out *out, bool outbound)
 {
     static const char *const names[] = { "configured",
                                          "conn_start_time_seconds",
@@ -97,7 +96,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_text *out
                                       seconds(conn->last_wall_ns),
                                       seconds(rb_doc_since(view->now_wall_ns, conn->start_wall_ns)),
                                       seconds(rb_doc_since(view->now_wall_ns, conn->last_wall_ns)),
-                                      (double)conn->rtt_ns / NS_PER_S,
+                                      (double)conn->rtt_ns / RB_SECOND_NS,
                                       (double)conn->pending_bytes,
                                       (double)conn->in_msgs,
                                       (double)conn->out_msgs,
@@ -106,7 +105,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_text *out
                                       conn->sub_count };
             begin_sample(view, out, prefix, names[n], first);
             add_label(out, "gateway_name", view->config->lists->gateway->options.name);
-            rb_text_printf(out, ",cid=\"%llu\"", (unsigned long long)conn->cid);
+            rb_out_printf(out, ",cid=\"%llu\"", (unsigned long long)conn->cid);
             rb_metric_label(out, "remote_gateway_name", gateway->name, false);
             end_sample(out, values[n]);
             first = false;
@@ -115,7 +114,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_text *out
 }
 
 /* `remote` is the place in the list, since two remotes may differ only in their credentials. */
-static void add_remotes_up(const struct rb_monitor_view *view, struct rb_text *out,
+static void add_remotes_up(const struct rb_monitor_view *view, struct rb_out *out,
                            const struct rb_leaf_options *options)
 {
     bool first = true;
@@ -129,14 +128,14 @@ static void add_remotes_up(const struct rb_monitor_view *view, struct rb_text *o
                              "1 while a remote of the leafnodes block has its connection.");
         }
         first = false;
-        rb_text_printf(out, "ringbus_leaf_remote_up{remote=\"%u\"", i);
+        rb_out_printf(out, "ringbus_leaf_remote_up{remote=\"%u\"", i);
         add_label(out, "account", remote->account);
         add_label(out, "url", remote->urls[0].shown);
         end_sample(out, view->remotes[i].connected);
     }
 }
 
-static void add_gateways_up(const struct rb_report *report, struct rb_text *out,
+static void add_gateways_up(const struct rb_report *report, struct rb_out *out,
                             const struct rb_gateway_options *options)
 {
     for (uint32_t i = 0; i < options->remote_count; i++) {
@@ -149,13 +148,13 @@ static void add_gateways_up(const struct rb_report *report, struct rb_text *out,
             rb_metric_family(out, "ringbus_gateway_up", "gauge", NULL,
                              "1 while a configured gateway has its outbound connection.");
         }
-        rb_text_puts(out, "ringbus_gateway_up{");
+        rb_out_puts(out, "ringbus_gateway_up{");
         rb_metric_label(out, "gateway", name, true);
         end_sample(out, up);
     }
 }
 
-void rb_metrics_links(const struct rb_monitor_view *view, struct rb_text *out)
+void rb_metrics_links(const struct rb_monitor_view *view, struct rb_out *out)
 {
     const struct rb_config_lists *lists = view->config->lists;
     if (view->report != NULL && lists->leaf != NULL) {

@@ -8,7 +8,7 @@
 
 /* The stream that a walk is at. */
 struct place {
-    struct rb_text *out;
+    struct rb_out *out;
     const char *family;
     struct rb_slice account;
     const struct rb_report_stream *stream;
@@ -18,13 +18,13 @@ struct place {
 static void add_sample(const struct place *at, const char *label, struct rb_slice name,
                        uint64_t value)
 {
-    rb_text_printf(at->out, "%s{", at->family);
+    rb_out_printf(at->out, "%s{", at->family);
     rb_metric_label(at->out, "account", at->account, true);
     rb_metric_label(at->out, "stream_name", at->stream->name, false);
     if (label != NULL) {
         rb_metric_label(at->out, label, name, false);
     }
-    rb_text_printf(at->out, "} %llu\n", (unsigned long long)value);
+    rb_out_printf(at->out, "} %llu\n", (unsigned long long)value);
 }
 
 static void add_healthy(const struct place *at)
@@ -71,7 +71,7 @@ static const struct family {
 };
 
 static void add_family(const struct rb_report *report, const struct family *family,
-                       struct rb_text *out)
+                       struct rb_out *out)
 {
     rb_metric_family(out, family->name, "gauge", NULL, family->help);
     for (uint32_t a = 0; a < report->js_account_count; a++) {
@@ -82,13 +82,13 @@ static void add_family(const struct rb_report *report, const struct family *fami
     }
 }
 
-static void add_gauge(struct rb_text *out, const char *name, const char *help, uint64_t value)
+static void add_gauge(struct rb_out *out, const char *name, const char *help, uint64_t value)
 {
     rb_metric_family(out, name, "gauge", NULL, help);
-    rb_text_printf(out, "%s %llu\n", name, (unsigned long long)value);
+    rb_out_printf(out, "%s %llu\n", name, (unsigned long long)value);
 }
 
-static void add_meta(const struct rb_jetstream_meta *meta, struct rb_text *out)
+static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *out)
 {
     add_gauge(out, "ringbus_meta_is_leader", "1: this server leads the meta group.", meta->leads);
     add_gauge(out, "ringbus_meta_has_leader", "1: this server knows a leader of the meta group.",
@@ -98,13 +98,13 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_text *out)
     rb_metric_family(out, "ringbus_meta_peer_online", "gauge", NULL,
                      "1: this server reaches the other member of the meta group.");
     for (uint32_t i = 0; i < meta->other_count; i++) {
-        rb_text_puts(out, "ringbus_meta_peer_online{");
+        rb_out_puts(out, "ringbus_meta_peer_online{");
         rb_metric_label(out, "peer", rb_slice_text(meta->others[i].name), true);
-        rb_text_printf(out, "} %d\n", meta->others[i].online);
+        rb_out_printf(out, "} %d\n", meta->others[i].online);
     }
 }
 
-void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_text *out)
+void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out)
 {
     if (view->report == NULL || !view->jetstream.enabled) {
         return;

@@ -23,11 +23,11 @@ static const struct rb_metric_field families[] = {
       "Bytes of headers and payload sent by a route.", OF(out_bytes) },
 };
 
-static void begin_sample(struct rb_text *out, const char *name, const struct rb_report_route *route)
+static void begin_sample(struct rb_out *out, const char *name, const struct rb_report_route *route)
 {
-    rb_text_printf(out, "%s{", name);
+    rb_out_printf(out, "%s{", name);
     rb_metric_label(out, "peer", route->peer_name, true);
-    rb_text_printf(out, ",route=\"%u\"} ", route->slot);
+    rb_out_printf(out, ",route=\"%u\"} ", route->slot);
 }
 
 #define OF_LANE(field) offsetof(struct rb_report_lane, field)
@@ -45,7 +45,7 @@ static const struct rb_metric_field lane_families[] = {
       "Frames not sent because too much waited already.", OF_LANE(refused) },
 };
 
-static void add_lanes(const struct rb_report *report, struct rb_text *out)
+static void add_lanes(const struct rb_report *report, struct rb_out *out)
 {
     uint32_t count = report == NULL ? 0 : report->lane_count;
     for (size_t f = 0; count > 0 && f < COUNT(lane_families); f++) {
@@ -53,15 +53,15 @@ static void add_lanes(const struct rb_report *report, struct rb_text *out)
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
             const struct rb_report_lane *lane = &report->lanes[i];
-            rb_text_printf(out, "%s{", family->name);
+            rb_out_printf(out, "%s{", family->name);
             rb_metric_label(out, "peer", lane->peer_name, true);
-            rb_text_printf(out, ",lane=\"%s\"} %llu\n", rb_channel_name(lane->lane),
-                           rb_metric_value(family, lane));
+            rb_out_printf(out, ",lane=\"%s\"} %llu\n", rb_channel_name(lane->lane),
+                          rb_metric_value(family, lane));
         }
     }
 }
 
-void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
+void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out)
 {
     const struct rb_report *report = view->report;
     uint32_t count = report == NULL ? 0 : report->route_count;
@@ -72,7 +72,7 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
             begin_sample(out, family->name, &report->routes[i]);
-            rb_text_printf(out, "%llu\n", rb_metric_value(family, &report->routes[i].conn));
+            rb_out_printf(out, "%llu\n", rb_metric_value(family, &report->routes[i].conn));
         }
     }
     if (count == 0) {
@@ -82,13 +82,13 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_text *out)
                      "What the other server wants of the accounts that use a route.");
     for (uint32_t i = 0; i < count; i++) {
         begin_sample(out, "ringbus_route_subscriptions", &report->routes[i]);
-        rb_text_printf(out, "%u\n", report->routes[i].conn.sub_count);
+        rb_out_printf(out, "%u\n", report->routes[i].conn.sub_count);
     }
     rb_metric_family(out, "ringbus_route_rtt_seconds", "gauge", "seconds",
                      "Round trip time of the last PING.");
     for (uint32_t i = 0; i < count; i++) {
         begin_sample(out, "ringbus_route_rtt_seconds", &report->routes[i]);
-        rb_text_printf(out, "%s\n",
-                       rb_float_text((double)report->routes[i].conn.rtt_ns / 1e9, text));
+        rb_out_printf(out, "%s\n",
+                      rb_float_text((double)report->routes[i].conn.rtt_ns / 1e9, text));
     }
 }

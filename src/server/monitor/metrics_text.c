@@ -13,7 +13,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "proto/json.h"
+#include "base/utf8.h"
+#include "json/write.h"
 #include "server/monitor/docs.h"
 #include "server/monitor/metrics_inside.h"
 
@@ -24,39 +25,39 @@
 
 /* Prometheus drops a whole page for one byte that is not UTF-8. Such a byte is written as %FF, so
  * that names which differ only there stay different series. */
-static void add_label_value(struct rb_text *out, struct rb_slice value)
+static void add_label_value(struct rb_out *out, struct rb_slice value)
 {
     for (size_t i = 0; i < value.len;) {
         char c = (char)value.ptr[i];
-        size_t len = value.ptr[i] < 0x80 ? 1 : rb_utf8_len(value.ptr + i, value.len - i);
+        size_t len = rb_utf8_len(value.ptr + i, value.len - i);
         if (len == 0) {
-            rb_text_printf(out, "%%%02X", value.ptr[i]);
+            rb_out_printf(out, "%%%02X", value.ptr[i]);
             len = 1;
         } else if (c == '\\' || c == '"') {
-            rb_text_add(out, "\\", 1);
-            rb_text_add(out, &c, 1);
+            rb_out_add(out, "\\", 1);
+            rb_out_add(out, &c, 1);
         } else if (c == '\n') {
-            rb_text_puts(out, "\\n");
+            rb_out_puts(out, "\\n");
         } else {
-            rb_text_add(out, value.ptr + i, len);
+            rb_out_add(out, value.ptr + i, len);
         }
         i += len;
     }
 }
 
-void rb_metric_label(struct rb_text *out, const char *name, struct rb_slice value, bool first)
+void rb_metric_label(struct rb_out *out, const char *name, struct rb_slice value, bool first)
 {
-    rb_text_printf(out, "%s%s=\"", first ? "" : ",", name);
+    rb_out_printf(out, "%s%s=\"", first ? "" : ",", name);
     add_label_value(out, value);
-    rb_text_puts(out, "\"");
+    rb_out_puts(out, "\"");
 }
 
-void rb_metric_family(struct rb_text *out, const char *name, const char *type, const char *unit,
+void rb_metric_family(struct rb_out *out, const char *name, const char *type, const char *unit,
                       const char *help)
 {
-    rb_text_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
+    rb_out_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
     if (unit != NULL) {
-        rb_text_printf(out, "# UNIT %s %s\n", name, unit);
+        rb_out_printf(out, "# UNIT %s %s\n", name, unit);
     }
 }
 
@@ -64,7 +65,7 @@ void rb_metric_family(struct rb_text *out, const char *name, const char *type, c
 
 struct flat {
     const struct rb_monitor_view *view;
-    struct rb_text *out;
+    struct rb_out *out;
     const char *page;
     char (*seen)[NAME_MAX_BYTES];
     uint32_t seen_count;
@@ -149,9 +150,9 @@ static bool is_new(struct flat *flat, const char *name)
 /* Begins a family of one sample, up to its first label. */
 static void begin_sample(const struct flat *flat, const char *name, const char *type)
 {
-    rb_text_printf(flat->out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", flat->page, name,
-                   name, flat->page, name, type);
-    rb_text_printf(flat->out, "gnatsd_%s_%s{", flat->page, name);
+    rb_out_printf(flat->out, "# HELP gnatsd_%s_%s %s\n# TYPE gnatsd_%s_%s %s\n", flat->page, name,
+                  name, flat->page, name, type);
+    rb_out_printf(flat->out, "gnatsd_%s_%s{", flat->page, name);
     rb_metric_label(flat->out, "server_id", rb_slice_text(flat->view->server_id), true);
 }
 
@@ -174,14 +175,14 @@ static void flat_value(struct flat *flat, const char *name, const char *key, con
     char text[40];
     if (json_is_number(value) && is_new(flat, name)) {
         begin_sample(flat, name, "gauge");
-        rb_text_printf(flat->out, "} %s\n", rb_float_text(json_number_value(value), text));
+        rb_out_printf(flat->out, "} %s\n", rb_float_text(json_number_value(value), text));
     } else if (json_is_string(value) && is_shown_string(key) && is_new(flat, name)) {
         begin_sample(flat, name, "gauge");
         if (parse_time(json_string_value(value), &ms)) {
-            rb_text_printf(flat->out, "} %llu\n", (unsigned long long)ms);
+            rb_out_printf(flat->out, "} %llu\n", (unsigned long long)ms);
         } else {
             rb_metric_label(flat->out, "value", rb_slice_text(json_string_value(value)), false);
-            rb_text_puts(flat->out, "} 1\n");
+            rb_out_puts(flat->out, "} 1\n");
         }
     }
 }
@@ -206,18 +207,15 @@ static void flatten(struct flat *flat, json_t *object, const char *prefix)
     }
 }
 
-static void add_page(const struct rb_monitor_view *view, struct rb_text *out, const char *page,
+static void add_page(const struct rb_monitor_view *view, struct rb_out *out, const char *page,
                      enum rb_monitor_doc kind)
 {
-    struct rb_text text;
-    struct rb_json_out json;
     struct rb_doc_options options = { 0 };
     struct rb_doc_error error;
-    rb_text_init(&text, 1 << 20);
-    rb_json_out_init(&json, &text, 0);
+    struct rb_out text = { .max = 1 << 20 };
     json_t *parsed = NULL;
-    if (rb_doc_build(kind, view, &options, false, &json, &error) && !text.failed) {
-        parsed = json_loadb(text.ptr, text.len, 0, NULL);
+    if (rb_doc_build(kind, view, &options, false, &text, &error) && !text.failed) {
+        parsed = json_loadb((const char *)text.bytes, text.len, 0, NULL);
     }
     struct flat flat = { .view = view, .out = out, .page = page };
     flat.seen = calloc(FAMILIES_MAX, sizeof(*flat.seen));
@@ -228,17 +226,17 @@ static void add_page(const struct rb_monitor_view *view, struct rb_text *out, co
     }
     free(flat.seen);
     json_decref(parsed);
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
 }
 
-static void add_server_sample(const struct rb_monitor_view *view, struct rb_text *out,
+static void add_server_sample(const struct rb_monitor_view *view, struct rb_out *out,
                               const char *page, const char *name, const char *type, uint64_t value)
 {
     begin_sample(&(struct flat){ .view = view, .out = out, .page = page }, name, type);
-    rb_text_printf(out, "} %llu\n", (unsigned long long)value);
+    rb_out_printf(out, "} %llu\n", (unsigned long long)value);
 }
 
-static void add_connz(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_connz(const struct rb_monitor_view *view, struct rb_out *out)
 {
     const struct rb_report *report = view->report;
     uint64_t count = report == NULL ? 0 : rb_report_conn_count(report);
@@ -277,7 +275,7 @@ static uint64_t account_value(const struct rb_report_account *sum, size_t which)
     return values[which];
 }
 
-static void add_accstatz(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_accstatz(const struct rb_monitor_view *view, struct rb_out *out)
 {
     static const char *const names[] = { "current_connections", "total_connections",
                                          "subscriptions",       "leaf_nodes",
@@ -291,30 +289,30 @@ static void add_accstatz(const struct rb_monitor_view *view, struct rb_text *out
         return;
     }
     for (size_t n = 0; n < COUNT(names) && policy->account_count > 0; n++) {
-        rb_text_printf(out, "# HELP gnatsd_accstatz_%s %s\n# TYPE gnatsd_accstatz_%s gauge\n",
-                       names[n], names[n], names[n]);
+        rb_out_printf(out, "# HELP gnatsd_accstatz_%s %s\n# TYPE gnatsd_accstatz_%s gauge\n",
+                      names[n], names[n], names[n]);
         for (uint32_t i = 0; i < policy->account_count && !out->failed; i++) {
             struct rb_slice name = policy->accounts[i].name;
-            rb_text_printf(out, "gnatsd_accstatz_%s{", names[n]);
+            rb_out_printf(out, "gnatsd_accstatz_%s{", names[n]);
             rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
             rb_metric_label(out, "account", name, false);
             rb_metric_label(out, "account_id", name, false);
             rb_metric_label(out, "account_name", name, false);
-            rb_text_printf(out, "} %llu\n", (unsigned long long)account_value(&sums[i], n));
+            rb_out_printf(out, "} %llu\n", (unsigned long long)account_value(&sums[i], n));
         }
     }
     free(sums);
 }
 
-static void add_healthz(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_healthz(const struct rb_monitor_view *view, struct rb_out *out)
 {
     bool ok = rb_doc_health_check(view);
     add_server_sample(view, out, "healthz", "status", "gauge", ok ? 0 : 1);
-    rb_text_puts(out, "# HELP gnatsd_healthz_status_value status\n"
-                      "# TYPE gnatsd_healthz_status_value gauge\ngnatsd_healthz_status_value{");
+    rb_out_puts(out, "# HELP gnatsd_healthz_status_value status\n"
+                     "# TYPE gnatsd_healthz_status_value gauge\ngnatsd_healthz_status_value{");
     rb_metric_label(out, "server_id", rb_slice_text(view->server_id), true);
     rb_metric_label(out, "value", rb_slice_text(ok ? "ok" : "error"), false);
-    rb_text_printf(out, "} %d\n", ok);
+    rb_out_printf(out, "} %d\n", ok);
 }
 
 /* 2. Metrics of ringbus */
@@ -417,13 +415,13 @@ static const struct rb_metric_field jetstream_families[] = {
 
 static void add_shard_families(const struct rb_monitor_shard *shards, uint32_t shard_count,
                                const struct rb_metric_field *families, size_t count,
-                               struct rb_text *out)
+                               struct rb_out *out)
 {
     for (const struct rb_metric_field *family = families; family < families + count; family++) {
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < shard_count; i++) {
-            rb_text_printf(out, "%s{shard=\"%u\"} %llu\n", family->name, i,
-                           rb_metric_value(family, &shards[i]));
+            rb_out_printf(out, "%s{shard=\"%u\"} %llu\n", family->name, i,
+                          rb_metric_value(family, &shards[i]));
         }
     }
 }
@@ -483,8 +481,8 @@ static const struct histogram_family histogram_families[] = {
 };
 
 /* Buckets only grow while they are read, so each total holds the sums before it. */
-static void add_histogram(struct rb_text *out, const struct histogram_family *family,
-                          uint32_t shard, const struct rb_histogram *histogram)
+static void add_histogram(struct rb_out *out, const struct histogram_family *family, uint32_t shard,
+                          const struct rb_histogram *histogram)
 {
     char text[40];
     uint64_t total = 0, sum = rb_counter_get(&histogram->sum);
@@ -495,21 +493,21 @@ static void add_histogram(struct rb_text *out, const struct histogram_family *fa
             total += rb_counter_get(&histogram->bucket[index++]);
         }
         (void)snprintf(text, sizeof(text), "%.9g", (double)bound * family->scale);
-        rb_text_printf(out, "%s_bucket{shard=\"%u\",le=\"%s\"} %llu\n", family->name, shard, text,
-                       (unsigned long long)total);
+        rb_out_printf(out, "%s_bucket{shard=\"%u\",le=\"%s\"} %llu\n", family->name, shard, text,
+                      (unsigned long long)total);
     }
     while (index < RB_HISTOGRAM_BUCKETS) {
         total += rb_counter_get(&histogram->bucket[index++]);
     }
-    rb_text_printf(out, "%s_bucket{shard=\"%u\",le=\"+Inf\"} %llu\n", family->name, shard,
-                   (unsigned long long)total);
-    rb_text_printf(out, "%s_sum{shard=\"%u\"} %s\n", family->name, shard,
-                   rb_float_text((double)sum * family->scale, text));
-    rb_text_printf(out, "%s_count{shard=\"%u\"} %llu\n", family->name, shard,
-                   (unsigned long long)total);
+    rb_out_printf(out, "%s_bucket{shard=\"%u\",le=\"+Inf\"} %llu\n", family->name, shard,
+                  (unsigned long long)total);
+    rb_out_printf(out, "%s_sum{shard=\"%u\"} %s\n", family->name, shard,
+                  rb_float_text((double)sum * family->scale, text));
+    rb_out_printf(out, "%s_count{shard=\"%u\"} %llu\n", family->name, shard,
+                  (unsigned long long)total);
 }
 
-static void add_histograms(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_histograms(const struct rb_monitor_view *view, struct rb_out *out)
 {
     for (size_t f = 0; f < COUNT(histogram_families); f++) {
         const struct histogram_family *family = &histogram_families[f];
@@ -529,39 +527,38 @@ static void add_histograms(const struct rb_monitor_view *view, struct rb_text *o
     }
 }
 
-static void add_process(const struct rb_monitor_view *view, struct rb_text *out)
+static void add_process(const struct rb_monitor_view *view, struct rb_out *out)
 {
     char text[40];
     rb_metric_family(out, "ringbus_build_info", "gauge", NULL, "Versions; the value is 1.");
-    rb_text_puts(out, "ringbus_build_info{");
+    rb_out_puts(out, "ringbus_build_info{");
     rb_metric_label(out, "version", rb_slice_text(view->ringbus_version), true);
     rb_metric_label(out, "nats_version", rb_slice_text(view->version), false);
     rb_metric_label(out, "server_id", rb_slice_text(view->server_id), false);
     rb_metric_label(out, "server_name", rb_slice_text(view->server_name), false);
-    rb_text_puts(out, "} 1\n");
+    rb_out_puts(out, "} 1\n");
     rb_metric_family(out, "ringbus_start_time_seconds", "gauge", "seconds",
                      "When the server started, since 1970.");
-    rb_text_printf(out, "ringbus_start_time_seconds %s\n",
-                   rb_float_text((double)(view->start_wall_ns / 1000000) / 1000, text));
+    rb_out_printf(out, "ringbus_start_time_seconds %s\n",
+                  rb_float_text((double)(view->start_wall_ns / 1000000) / 1000, text));
     rb_metric_family(out, "ringbus_resident_memory_bytes", "gauge", "bytes",
                      "Resident memory of the process.");
-    rb_text_printf(out, "ringbus_resident_memory_bytes %llu\n",
-                   (unsigned long long)view->rss_bytes);
+    rb_out_printf(out, "ringbus_resident_memory_bytes %llu\n", (unsigned long long)view->rss_bytes);
     rb_metric_family(out, "ringbus_cpu_ratio", "gauge", "ratio",
                      "CPU use of the process since the reading before; 1 is one core.");
-    rb_text_printf(out, "ringbus_cpu_ratio %s\n", rb_float_text(view->cpu_percent / 100, text));
+    rb_out_printf(out, "ringbus_cpu_ratio %s\n", rb_float_text(view->cpu_percent / 100, text));
     if (view->http_requests != NULL) {
         rb_metric_family(out, "ringbus_monitor_requests_total", "counter", NULL,
                          "Requests of monitoring pages.");
         for (uint32_t i = 0; i < RB_PAGE_COUNTED; i++) {
-            rb_text_printf(out, "ringbus_monitor_requests_total{path=\"%s\"} %llu\n",
-                           rb_page_path((enum rb_page)i),
-                           (unsigned long long)view->http_requests[i]);
+            rb_out_printf(out, "ringbus_monitor_requests_total{path=\"%s\"} %llu\n",
+                          rb_page_path((enum rb_page)i),
+                          (unsigned long long)view->http_requests[i]);
         }
     }
 }
 
-void rb_page_metrics(const struct rb_monitor_view *view, struct rb_text *out)
+void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out)
 {
     add_page(view, out, "varz", RB_DOC_VARZ);
     add_page(view, out, "subsz", RB_DOC_SUBSZ);

@@ -27,7 +27,6 @@
 
 #define PORT_TRIES 16 /* to find a free port that both addresses have */
 #define PATH_MAX_BYTES 512
-#define NS_PER_S 1000000000
 
 /* The state of a thread that makes pages; each has its own. */
 struct reader {
@@ -126,7 +125,7 @@ static void plain(struct rb_http_response *response, int status, const char *tex
     response->status = status;
     response->content_type = "text/plain; charset=utf-8";
     response->any_origin = false;
-    rb_text_puts(&response->body, text);
+    rb_out_puts(&response->body, text);
 }
 
 /* Opens a view and adds the monitor's own facts. */
@@ -190,11 +189,10 @@ static void serve_doc(const struct reader *reader, const struct page *page, stru
     if (rb_doc_plan(kind, view, &options, &wanted) && !collect(reader, view, &wanted, response)) {
         return;
     }
-    struct rb_json_out json;
-    rb_json_out_init(&json, &response->body, page->indent);
+    response->body.indent = page->indent;
     response->content_type = "application/json";
     response->any_origin = true;
-    if (!rb_doc_build(kind, view, &options, false, &json, &error)) {
+    if (!rb_doc_build(kind, view, &options, false, &response->body, &error)) {
         plain(response, error.status, error.text);
         return;
     }
@@ -218,7 +216,7 @@ static void serve_page(const struct reader *reader, const struct page *page,
     case RB_PAGE_DASHBOARD:
         response->content_type = "text/html; charset=utf-8";
 
-        rb_text_slice(&response->body, rb_page_dashboard());
+        rb_out_put(&response->body, rb_page_dashboard());
         break;
     case RB_PAGE_STACKSZ:
         /* nats-server has the same type for its text. */
@@ -289,8 +287,8 @@ static void *make_pages(void *arg)
         }
         struct rb_list *link = rb_list_pop(&monitor->asked);
         if (link == NULL) {
-            struct timespec due = { .tv_sec = (time_t)(sample_due_ns / NS_PER_S),
-                                    .tv_nsec = (long)(sample_due_ns % NS_PER_S) };
+            struct timespec due = { .tv_sec = (time_t)(sample_due_ns / RB_SECOND_NS),
+                                    .tv_nsec = (long)(sample_due_ns % RB_SECOND_NS) };
             (void)pthread_cond_timedwait(&monitor->changed, &monitor->lock, &due);
             continue;
         }

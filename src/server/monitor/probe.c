@@ -53,13 +53,10 @@ static bool examine(struct rb_probe *probe, struct rb_slice query)
         !rb_doc_plan(RB_DOC_HEALTHZ, &view, &options, &wanted) ||
         (source->collect(source->ctx, &wanted, &view.report) == RB_OK && !view.report->incomplete);
     if (healthy) {
-        struct rb_text text;
-        struct rb_json_out json;
-        rb_text_init(&text, TEXT_BYTES);
-        rb_json_out_init(&json, &text, 0);
-        healthy = rb_doc_build(RB_DOC_HEALTHZ, &view, &options, false, &json, &error) &&
+        struct rb_out text = { .max = TEXT_BYTES };
+        healthy = rb_doc_build(RB_DOC_HEALTHZ, &view, &options, false, &text, &error) &&
                   error.status == 200;
-        rb_text_deinit(&text);
+        rb_out_deinit(&text);
     }
     source->close(source->ctx, &view);
     return healthy;
@@ -79,7 +76,7 @@ static void say(struct rb_http_response *response, int status, const char *word)
 {
     response->status = status;
     response->content_type = "text/plain; charset=utf-8";
-    rb_text_puts(&response->body, word);
+    rb_out_puts(&response->body, word);
 }
 
 static void handle(void *ctx, const struct rb_http_request *request,

@@ -11,15 +11,15 @@
 #include <signal.h>
 #include <time.h>
 
+#include "base/duration.h"
 #include "base/thread.h"
 #include "server/node/node_inside.h"
 #include "core/client/orders.h"
 #include "server/collect/report.h"
 
-#define SECOND_NS INT64_C(1000000000)
-#define ASK_NS (10 * SECOND_NS)
-#define PACE_MIN_NS 100000        /* below it, several clients at a time */
-#define ANSWER_NS (SECOND_NS / 2) /* for requests that clients of this server are answering */
+#define ASK_NS (10 * RB_SECOND_NS)
+#define PACE_MIN_NS 100000           /* below it, several clients at a time */
+#define ANSWER_NS (RB_SECOND_NS / 2) /* for requests that clients of this server are answering */
 #define STOP_POLL_NS 1000000
 
 static void unlisten(void *shard, void *arg)
@@ -57,9 +57,9 @@ static bool pause_for(struct rb_node *node, int64_t wait_ns)
 {
     struct timespec until;
     (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    int64_t ns = until.tv_nsec + wait_ns % SECOND_NS;
-    until.tv_sec += wait_ns / SECOND_NS + ns / SECOND_NS;
-    until.tv_nsec = ns % SECOND_NS;
+    int64_t ns = until.tv_nsec + wait_ns % RB_SECOND_NS;
+    until.tv_sec += wait_ns / RB_SECOND_NS + ns / RB_SECOND_NS;
+    until.tv_nsec = ns % RB_SECOND_NS;
     int wait = 0;
     pthread_mutex_lock(&node->lock);
     while (!node->hurry && wait != ETIMEDOUT) {
@@ -105,7 +105,7 @@ static bool end_all_slowly(struct rb_node *node, int64_t time_ns)
     uint64_t count = count_conns(node);
     int64_t pace_ns = time_ns / (int64_t)(count == 0 ? 1 : count);
     uint64_t batch = pace_ns < PACE_MIN_NS ? (uint64_t)(PACE_MIN_NS / (pace_ns + 1)) + 1 : 1;
-    pace_ns = pace_ns < PACE_MIN_NS ? PACE_MIN_NS : pace_ns > SECOND_NS ? SECOND_NS : pace_ns;
+    pace_ns = pace_ns < PACE_MIN_NS ? PACE_MIN_NS : pace_ns > RB_SECOND_NS ? RB_SECOND_NS : pace_ns;
     for (uint64_t i = 0; i < count && count_conns(node) > 0; i++) {
         end_any(node, &env);
         if (i + 1 < count && i % batch == 0) {
@@ -145,7 +145,7 @@ static bool send_clients_away(struct rb_node *node)
             return false;
         }
     }
-    return end_all_slowly(node, rest_ns <= 0 ? SECOND_NS : rest_ns);
+    return end_all_slowly(node, rest_ns <= 0 ? RB_SECOND_NS : rest_ns);
 }
 
 static void *duck_main(void *arg)

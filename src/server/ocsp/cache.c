@@ -9,10 +9,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/text/json_out.h"
+#include "base/duration.h"
+#include "base/time_text.h"
+#include "json/write.h"
 
 #define CACHE_BYTES_MAX (32u << 20)
-#define SAVE_INTERVAL_NS (300 * RB_OCSP_SECOND_NS)
+#define SAVE_INTERVAL_NS (300 * RB_SECOND_NS)
 #define DIRECTORY "_rc_"
 
 static bool has_key(const void *item, struct rb_slice key)
@@ -119,7 +121,7 @@ void rb_ocsp_cache_put(struct rb_ocsp *ocsp, const struct rb_ocsp_question *ques
                                    .subject = rb_slice_text(subject == NULL ? "" : subject) };
     memcpy(model.fingerprint, question->fingerprint, SHA256_DIGEST_LENGTH);
     (void)snprintf(model.cached_at, sizeof(model.cached_at), "%.31s",
-                   rb_ocsp_time_text(rb_ocsp_wall_ns(ocsp) / RB_OCSP_SECOND_NS, text));
+                   rb_ocsp_time_text(rb_ocsp_wall_ns(ocsp) / RB_SECOND_NS, text));
     (void)snprintf(model.expires, sizeof(model.expires), "%.31s",
                    rb_ocsp_time_text(answer->next_update_s, text));
     struct rb_ocsp_entry *entry = rb_ocsp_entry_copy(&model);

@@ -14,9 +14,10 @@
 
 #include <jansson.h>
 
-#include "base/folders.h"
+#include "base/base64.h"
+#include "base/files.h"
+#include "json/write.h"
 #include "proto/s2.h"
-#include "server/text/json_out.h"
 
 #define FILE_NAME "cache.json"
 #define FILE_BYTES_MAX (128u << 20)
@@ -37,26 +38,13 @@ struct rb_ocsp_entry *rb_ocsp_entry_copy(const struct rb_ocsp_entry *model)
     return entry;
 }
 
-char *rb_ocsp_base64(struct rb_slice bytes)
-{
-    char *text = malloc(bytes.len / 3 * 4 + 5);
-    if (text != NULL) {
-        (void)EVP_EncodeBlock((uint8_t *)text, bytes.ptr, (int)bytes.len);
-    }
-    return text;
-}
-
 /* Reading */
 
-/* `out` has two bytes more than `cap`. Returns the length; 0: it is no base64, or too long. */
+/* Returns the length; 0: it is no base64, or too long. */
 static size_t decode_base64(const char *text, uint8_t *out, size_t cap)
 {
-    size_t len = strlen(text);
-    if (len < 4 || len / 4 * 3 > cap + 2) {
-        return 0;
-    }
-    int decoded = EVP_DecodeBlock(out, (const uint8_t *)text, (int)len);
-    return decoded < 3 ? 0 : (size_t)decoded - (text[len - 1] == '=') - (text[len - 2] == '=');
+    size_t len;
+    return rb_base64_decode(rb_slice_text(text), out, cap, &len) ? len : 0;
 }
 
 static const char *text_at(const json_t *object, const char *key)
@@ -82,7 +70,7 @@ static struct rb_ocsp_entry *read_entry(const char *key, const json_t *item, uin
     memcpy(model.fingerprint, packed, SHA256_DIGEST_LENGTH);
     (void)snprintf(model.cached_at, sizeof(model.cached_at), "%s", text_at(item, "cached_at"));
     (void)snprintf(model.expires, sizeof(model.expires), "%s", text_at(item, "resp_expires"));
-    size_t len = decode_base64(text_at(item, "resp"), packed, PACKED_BYTES_MAX - 2);
+    size_t len = decode_base64(text_at(item, "resp"), packed, PACKED_BYTES_MAX);
     struct rb_s2_reader reader;
     rb_s2_reader_init(&reader, NULL);
     if (len > 0 && rb_s2_feed(&reader, rb_slice_of(packed, len)) == RB_OK &&
@@ -126,74 +114,54 @@ void rb_ocsp_cache_file_read(struct rb_ocsp *ocsp, const char *directory,
 
 /* Writing */
 
+/* Servers may share the folder, so the temporary file has a name of its own. */
 bool rb_ocsp_file_replace(const char *path, struct rb_slice bytes)
 {
     char temporary[PATH_MAX + 8];
     (void)snprintf(temporary, sizeof(temporary), "%s.XXXXXX", path);
-    int fd = mkostemp(temporary, O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    ssize_t len = 0;
-    for (size_t at = 0; at < bytes.len && len >= 0; at += (size_t)len) {
-        len = write(fd, bytes.ptr + at, bytes.len - at);
-    }
-    bool replaced = len >= 0 && fsync(fd) == 0 && rename(temporary, path) == 0;
-    int code = errno;
-    if (!replaced) {
-        (void)unlink(temporary);
-    }
-    (void)close(fd);
-    errno = code;
-    return replaced;
+    const int fd = mkostemp(temporary, O_CLOEXEC);
+    return fd >= 0 && close(fd) == 0 && rb_file_replace(AT_FDCWD, temporary, path, 0600, bytes);
 }
 
-static void write_entry(struct rb_json_out *json, const struct rb_ocsp_entry *entry,
-                        uint8_t *packed)
+static void write_entry(struct rb_out *json, const struct rb_ocsp_entry *entry, uint8_t *packed)
 {
+    char key[RB_BASE64_LEN(SHA256_DIGEST_LENGTH)];
     struct rb_writer stream = rb_writer_over(packed, PACKED_BYTES_MAX);
     rb_s2_write_head(&stream);
     rb_s2_write_block(&stream, entry->der);
-    char *key = rb_ocsp_base64(rb_slice_of(entry->fingerprint, SHA256_DIGEST_LENGTH));
-    char *response = rb_ocsp_base64(rb_slice_of(packed, rb_writer_len(&stream)));
-    if (key != NULL && response != NULL) {
-        rb_json_out_set_object(json, key);
-        rb_json_out_opt_string(json, "subject", entry->subject);
-        rb_json_out_opt_text(json, "cached_at", entry->cached_at);
-        rb_json_out_set_text(json, "resp_status", OCSP_cert_status_str(entry->status));
-        rb_json_out_opt_text(json, "resp_expires", entry->expires);
-        rb_json_out_set_text(json, "resp", response);
-        rb_json_out_object_end(json);
-    } else {
-        json->out->failed = true;
-    }
-    free(key);
-    free(response);
+    rb_json_key_slice(json,
+                      rb_base64_encode(rb_slice_of(entry->fingerprint, SHA256_DIGEST_LENGTH), key));
+    rb_json_object(json);
+    rb_json_opt_string(json, "subject", entry->subject);
+    rb_json_opt_text(json, "cached_at", entry->cached_at);
+    rb_json_set_text(json, "resp_status", OCSP_cert_status_str(entry->status));
+    rb_json_opt_text(json, "resp_expires", entry->expires);
+    rb_json_opt_base64(json, "resp", rb_slice_of(packed, rb_writer_len(&stream)));
+    rb_json_object_end(json);
 }
 
 bool rb_ocsp_cache_file_write(const char *directory, struct rb_ocsp_entry *const *entries,
                               size_t count)
 {
     char path[PATH_MAX];
-    struct rb_text text;
-    struct rb_json_out json;
+    struct rb_out text;
     size_t made_len;
     uint8_t *packed = malloc(PACKED_BYTES_MAX);
     if (packed == NULL) {
         return false;
     }
-    rb_text_init(&text, FILE_BYTES_MAX);
-    rb_json_out_init(&json, &text, 1);
-    rb_json_out_object(&json);
+    text = (struct rb_out){ .max = FILE_BYTES_MAX };
+    text.indent = 1;
+    rb_json_object(&text);
     for (size_t i = 0; i < count; i++) {
-        write_entry(&json, entries[i], packed);
+        write_entry(&text, entries[i], packed);
     }
-    rb_json_out_object_end(&json);
+    rb_json_object_end(&text);
     free(packed);
     (void)snprintf(path, sizeof(path), "%s/" FILE_NAME, directory);
     errno = ENOMEM;
     bool written = !text.failed && rb_folders_make(directory, 0700, &made_len) &&
-                   rb_ocsp_file_replace(path, rb_slice_of(text.ptr, text.len));
-    rb_text_deinit(&text); /* free() keeps errno */
+                   rb_ocsp_file_replace(path, rb_out_slice(&text));
+    rb_out_deinit(&text); /* free() keeps errno */
     return written;
 }

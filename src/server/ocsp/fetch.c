@@ -15,6 +15,7 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include "base/out.h"
 #include "server/http/client.h"
 
 #define URLS_BYTES_MAX RB_HTTP_URL_BYTES_MAX
@@ -22,7 +23,7 @@
 
 /* URLs */
 
-static void add_url(struct rb_text *text, const char *url)
+static void add_url(struct rb_out *text, const char *url)
 {
     bool usable = strncasecmp(url, "http://", 7) == 0 || strncasecmp(url, "https://", 8) == 0;
     size_t len = 0;
@@ -30,14 +31,13 @@ static void add_url(struct rb_text *text, const char *url)
         usable = usable && (unsigned char)url[len] > ' ';
     }
     if (usable) {
-        rb_text_printf(text, "%.*s ", (int)(len - (url[len - 1] == '/')), url);
+        rb_out_printf(text, "%.*s ", (int)(len - (url[len - 1] == '/')), url);
     }
 }
 
 char *rb_ocsp_join_urls(const char *const *urls, uint32_t count, X509 *cert)
 {
-    struct rb_text text;
-    rb_text_init(&text, URLS_BYTES_MAX);
+    struct rb_out text = { .max = URLS_BYTES_MAX };
     STACK_OF(OPENSSL_STRING) *named = count == 0 ? X509_get1_ocsp(cert) : NULL;
     for (int i = 0; i < sk_OPENSSL_STRING_num(named); i++) {
         add_url(&text, sk_OPENSSL_STRING_value(named, i));
@@ -46,8 +46,8 @@ char *rb_ocsp_join_urls(const char *const *urls, uint32_t count, X509 *cert)
         add_url(&text, urls[i]);
     }
     X509_email_free(named);
-    char *joined = text.failed ? NULL : strdup(text.len == 0 ? "" : text.ptr);
-    rb_text_deinit(&text);
+    char *joined = text.failed ? NULL : strdup(rb_out_text(&text));
+    rb_out_deinit(&text);
     return joined;
 }
 
@@ -71,7 +71,7 @@ bool rb_ocsp_free_spare(struct rb_ocsp *ocsp)
 
 /* Repeats a starved call, until no request at all has got through for the length of its timeout. */
 static enum rb_http_outcome persist(struct rb_ocsp *ocsp, struct rb_http_call *call,
-                                    struct rb_text *body)
+                                    struct rb_out *body)
 {
     struct pollfd cancel = { .fd = ocsp->cancel_fd, .events = POLLIN };
     const int64_t patience_ns = call->patience_ns, begin_ns = rb_ocsp_now_ns(ocsp);
@@ -96,7 +96,7 @@ static enum rb_http_outcome persist(struct rb_ocsp *ocsp, struct rb_http_call *c
 
 /* `suffix` is `post` as the end of a URL. */
 static void ask(const struct rb_ocsp_query *query, struct rb_slice responder, struct rb_slice post,
-                const char *suffix, struct rb_text *body, struct rb_ocsp_answer *ret_answer)
+                const char *suffix, struct rb_out *body, struct rb_ocsp_answer *ret_answer)
 {
     static const enum rb_ocsp_fault faults[] = { [RB_HTTP_UNANSWERED] = RB_OCSP_UNREACHABLE,
                                                  [RB_HTTP_OVERSIZED] = RB_OCSP_MALFORMED,
@@ -118,8 +118,8 @@ static void ask(const struct rb_ocsp_query *query, struct rb_slice responder, st
         outcome = persist(ocsp, &call, body);
         if (outcome != RB_HTTP_ANSWERED) {
             rb_ocsp_fail(ret_answer, faults[outcome], "%s: %s", shown, call.why);
-        } else if (rb_ocsp_verify(&query->question, rb_slice_of(body->ptr, body->len),
-                                  rb_ocsp_wall_ns(ocsp), ret_answer) == RB_OCSP_MALFORMED) {
+        } else if (rb_ocsp_verify(&query->question, rb_out_slice(body), rb_ocsp_wall_ns(ocsp),
+                                  ret_answer) == RB_OCSP_MALFORMED) {
             outcome = RB_HTTP_UNANSWERED; /* a redirect may have dropped the body of the POST */
         }
     }
@@ -129,7 +129,7 @@ static void ask(const struct rb_ocsp_query *query, struct rb_slice responder, st
 
 /* The request in DER, for OPENSSL_free, and as the end of a URL. NULL: no memory. */
 static uint8_t *encode(const struct rb_ocsp_question *question, size_t *ret_len,
-                       struct rb_text *suffix)
+                       struct rb_out *suffix)
 {
     uint8_t *der = NULL;
     OCSP_REQUEST *request = OCSP_REQUEST_new();
@@ -141,13 +141,14 @@ static uint8_t *encode(const struct rb_ocsp_question *question, size_t *ret_len,
     }
     int len = i2d_OCSP_REQUEST(request, &der);
     OCSP_REQUEST_free(request);
-    char *text = len <= 0 ? NULL : rb_ocsp_base64(rb_slice_of(der, (size_t)len));
-    rb_text_puts(suffix, "/");
-    for (const char *at = text; at != NULL && *at != '\0'; at++) {
-        rb_text_printf(suffix, strchr("+/=", *at) != NULL ? "%%%02X" : "%c", *at);
+    struct rb_out text = { .failed = len <= 0 };
+    rb_out_base64(&text, rb_slice_of(der, (size_t)len));
+    rb_out_puts(suffix, "/");
+    for (const char *at = rb_out_text(&text); *at != '\0'; at++) {
+        rb_out_printf(suffix, strchr("+/=", *at) != NULL ? "%%%02X" : "%c", *at);
     }
-    suffix->failed |= text == NULL;
-    free(text);
+    suffix->failed |= text.failed;
+    rb_out_deinit(&text);
     *ret_len = (size_t)len;
     return der;
 }
@@ -155,9 +156,9 @@ static uint8_t *encode(const struct rb_ocsp_question *question, size_t *ret_len,
 uint8_t *rb_ocsp_fetch(const struct rb_ocsp_query *query, size_t *ret_len,
                        struct rb_ocsp_answer *ret_answer)
 {
-    struct rb_text suffix, body;
-    rb_text_init(&suffix, URLS_BYTES_MAX);
-    rb_text_init(&body, RB_OCSP_RESPONSE_BYTES_MAX);
+    struct rb_out suffix, body;
+    suffix = (struct rb_out){ .max = URLS_BYTES_MAX };
+    body = (struct rb_out){ .max = RB_OCSP_RESPONSE_BYTES_MAX };
     size_t post_len = 0;
     uint8_t *post = encode(&query->question, &post_len, &suffix);
     bool goes_on = post != NULL && !suffix.failed;
@@ -166,18 +167,18 @@ uint8_t *rb_ocsp_fetch(const struct rb_ocsp_query *query, size_t *ret_len,
     for (const char *url = query->question.urls;
          goes_on && *url != '\0' && !atomic_load(&query->ocsp->canceled);
          url = strchr(url, ' ') + 1) {
-        ask(query, rb_slice_of(url, strcspn(url, " ")), rb_slice_of(post, post_len), suffix.ptr,
-            &body, ret_answer);
+        ask(query, rb_slice_of(url, strcspn(url, " ")), rb_slice_of(post, post_len),
+            rb_out_text(&suffix), &body, ret_answer);
         goes_on = query->own ? ret_answer->fault != RB_OCSP_FINE
                              : ret_answer->fault == RB_OCSP_UNREACHABLE;
     }
     OPENSSL_free(post);
-    rb_text_deinit(&suffix);
+    rb_out_deinit(&suffix);
     ERR_clear_error();
     if (ret_answer->fault != RB_OCSP_FINE) {
-        rb_text_deinit(&body);
+        rb_out_deinit(&body);
         return NULL;
     }
     *ret_len = body.len;
-    return (uint8_t *)body.ptr;
+    return body.bytes;
 }

@@ -9,9 +9,10 @@
 #include <openssl/err.h>
 
 #include "base/cond.h"
+#include "base/duration.h"
 #include "ringbus/check.h"
 
-#define TIMER_IDLE_NS (3600 * RB_OCSP_SECOND_NS)
+#define TIMER_IDLE_NS (3600 * RB_SECOND_NS)
 
 /* The timer */
 
@@ -25,7 +26,7 @@ static bool renew_due(struct rb_ocsp *ocsp, int64_t now_ns, int64_t *next_ns)
         }
         if (!staple->query.pending && staple->due_ns <= now_ns) {
             staple->scheduled = rb_ocsp_query_begin(&staple->query);
-            staple->due_ns = now_ns + RB_OCSP_SECOND_NS; /* should there be no thread */
+            staple->due_ns = now_ns + RB_SECOND_NS; /* should there be no thread */
         }
         if (!staple->query.pending && staple->due_ns < *next_ns) {
             *next_ns = staple->due_ns;

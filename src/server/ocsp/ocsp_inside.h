@@ -22,7 +22,6 @@
 #include "server/ocsp/ocsp.h"
 #include "tls/status.h"
 
-#define RB_OCSP_SECOND_NS INT64_C(1000000000)
 #define RB_OCSP_RESPONSE_BYTES_MAX (60u << 10) /* fits an extension of TLS, and a block of S2 */
 #define RB_OCSP_THREADS_MAX 1024
 #define RB_OCSP_RESPONDER_SLOTS 256
@@ -259,5 +258,3 @@ bool rb_ocsp_cache_file_write(const char *directory, struct rb_ocsp_entry *const
                               size_t count);
 /** Replaces a file so that a crash leaves the old or the new one. False: errno says why not. */
 bool rb_ocsp_file_replace(const char *path, struct rb_slice bytes);
-/** Standard base64 with padding, for free(). NULL: no memory. */
-char *rb_ocsp_base64(struct rb_slice bytes);

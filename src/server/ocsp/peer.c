@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "server/text/json_out.h"
+#include "json/write.h"
 
 #define REASON_MAX 512
 #define SUBJECT_MAX 384
@@ -141,24 +141,23 @@ static enum inquiry inquire(const struct rb_ocsp_binding *binding, struct rb_tls
 
 /* Advisories */
 
-static void set_cert(struct rb_json_out *json, const char *key, const X509 *cert)
+static void set_cert(struct rb_out *json, const char *key, const X509 *cert)
 {
     uint8_t *der = NULL, fingerprint[SHA256_DIGEST_LENGTH];
     int len = i2d_X509(cert, &der);
     bool known = len > 0 && SHA256(der, (size_t)len, fingerprint) != NULL;
-    static const char *const keys[] = { "subject", "issuer", "fingerprint", "raw" };
-    char *values[] = {
-        rb_tls_dn_sequence(X509_get_subject_name(cert)),
-        rb_tls_dn_sequence(X509_get_issuer_name(cert)),
-        known ? rb_ocsp_base64(rb_slice_of(fingerprint, sizeof(fingerprint))) : NULL,
-        known ? rb_ocsp_base64(rb_slice_of(der, (size_t)len)) : NULL,
-    };
-    rb_json_out_set_object(json, key);
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
-        rb_json_out_opt_text(json, keys[i], values[i]);
-        free(values[i]);
+    char *const subject = rb_tls_dn_sequence(X509_get_subject_name(cert));
+    char *const issuer = rb_tls_dn_sequence(X509_get_issuer_name(cert));
+    rb_json_set_object(json, key);
+    rb_json_opt_text(json, "subject", subject);
+    rb_json_opt_text(json, "issuer", issuer);
+    if (known) {
+        rb_json_opt_base64(json, "fingerprint", rb_slice_of(fingerprint, sizeof(fingerprint)));
+        rb_json_opt_base64(json, "raw", rb_slice_of(der, (size_t)len));
     }
-    rb_json_out_object_end(json);
+    free(subject);
+    free(issuer);
+    rb_json_object_end(json);
     OPENSSL_free(der);
 }
 
@@ -167,28 +166,25 @@ static void advise(const struct rb_ocsp_binding *binding, const X509 *peer, cons
                    const char *reason)
 {
     const struct rb_ocsp_options *options = &binding->ocsp->options;
-    struct rb_text text;
-    struct rb_json_out json;
-    rb_text_init(&text, ADVISORY_BYTES_MAX);
-    rb_json_out_init(&json, &text, 0);
-    rb_json_out_object(&json);
+    struct rb_out text = { .max = ADVISORY_BYTES_MAX };
+    rb_json_object(&text);
     if (link != NULL) {
-        set_cert(&json, "link", link);
+        set_cert(&text, "link", link);
     } else {
-        rb_json_out_set_text(&json, "kind", rb_ocsp_kind_text(binding->kind));
+        rb_json_set_text(&text, "kind", rb_ocsp_kind_text(binding->kind));
     }
-    set_cert(&json, "peer", peer);
+    set_cert(&text, "peer", peer);
     if (!text.failed) {
         const struct rb_node_advisory advisory = {
             .type = link != NULL ? "io.nats.server.advisory.v1.ocsp_peer_link_invalid"
                                  : "io.nats.server.advisory.v1.ocsp_peer_reject",
             .subject = link != NULL ? "OCSP.PEER.LINK.INVALID" : "OCSP.PEER.CONN.REJECT",
-            .members = rb_slice_of(text.ptr + 1, text.len - 1),
+            .members = rb_slice_of(text.bytes + 1, text.len - 1),
             .reason = reason,
         };
         options->advise(options->ctx, &advisory);
     }
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
 }
 
 /* ocsp_peer */

@@ -8,10 +8,12 @@
 #include <openssl/rsa.h>
 #include <openssl/x509v3.h>
 
-#include "server/text/json_out.h"
+#include "base/duration.h"
+#include "base/time_text.h"
+#include "json/write.h"
 
-#define KEY_STRENGTH_MIN 80                         /* RSA from 1024 bits, as for TLS */
-#define SECONDS_MAX (INT64_MAX / RB_OCSP_SECOND_NS) /* later times do not fit nanoseconds */
+#define KEY_STRENGTH_MIN 80                    /* RSA from 1024 bits, as for TLS */
+#define SECONDS_MAX (INT64_MAX / RB_SECOND_NS) /* later times do not fit nanoseconds */
 
 enum rb_ocsp_fault rb_ocsp_fail(struct rb_ocsp_answer *answer, enum rb_ocsp_fault fault,
                                 const char *format, ...)
@@ -26,7 +28,7 @@ enum rb_ocsp_fault rb_ocsp_fail(struct rb_ocsp_answer *answer, enum rb_ocsp_faul
 
 const char *rb_ocsp_time_text(int64_t seconds, char *out)
 {
-    return rb_time_text((uint64_t)(seconds * RB_OCSP_SECOND_NS), false, out);
+    return rb_time_text((uint64_t)(seconds * RB_SECOND_NS), false, out);
 }
 
 /* From 1 to SECONDS_MAX; an unreadable time is long ago. */
@@ -137,7 +139,7 @@ static enum rb_ocsp_fault check_signer(OCSP_BASICRESP *basic, X509 *issuer, int6
             answer, RB_OCSP_DELEGATION,
             "OCSP response signer has a weak key or signature, or an unsupported extension");
     }
-    int64_t now_s = wall_ns / RB_OCSP_SECOND_NS;
+    int64_t now_s = wall_ns / RB_SECOND_NS;
     if (now_s < seconds_of(X509_get0_notBefore(signer)) ||
         now_s > seconds_of(X509_get0_notAfter(signer))) {
         return rb_ocsp_fail(answer, RB_OCSP_DELEGATION,
@@ -154,14 +156,13 @@ static enum rb_ocsp_fault read_single(OCSP_SINGLERESP *single, const struct rb_o
     answer->status = OCSP_single_get0_status(single, NULL, NULL, &this_update, &next_update);
     answer->next_update_s = next_update == NULL ? 0 : seconds_of(next_update);
     int64_t this_update_s = seconds_of(this_update);
-    int64_t age_ns = wall_ns - this_update_s * RB_OCSP_SECOND_NS;
+    int64_t age_ns = wall_ns - this_update_s * RB_SECOND_NS;
     if (-age_ns > times->skew_ns) {
         return rb_ocsp_fail(answer, RB_OCSP_OUTDATED, "invalid ocsp ThisUpdate, is future time: %s",
                             rb_ocsp_time_text(this_update_s, text));
     }
-    if (next_update == NULL
-            ? age_ns - times->skew_ns > times->ttl_ns
-            : wall_ns - answer->next_update_s * RB_OCSP_SECOND_NS > times->skew_ns) {
+    if (next_update == NULL ? age_ns - times->skew_ns > times->ttl_ns
+                            : wall_ns - answer->next_update_s * RB_SECOND_NS > times->skew_ns) {
         return rb_ocsp_fail(answer, RB_OCSP_OUTDATED, "invalid ocsp NextUpdate, is past time: %s",
                             rb_ocsp_time_text(answer->next_update_s, text));
     }

@@ -8,17 +8,20 @@
 #include <openssl/x509v3.h>
 
 #include "base/cond.h"
-#include "base/folders.h"
-#include "server/text/json_out.h"
+#include "base/duration.h"
+#include "base/files.h"
+#include "base/time_text.h"
+#include "json/write.h"
+#include "server/text/text.h"
 
-#define TIMEOUT_NS (30 * RB_OCSP_SECOND_NS)
+#define TIMEOUT_NS (30 * RB_SECOND_NS)
 /* A reload keeps signals waiting, and an expired staple handshakes. */
-#define RELOAD_TIMEOUT_NS (5 * RB_OCSP_SECOND_NS)
-#define JOIN_RENEWAL_NS (2 * RB_OCSP_SECOND_NS)
-#define RENEW_MIN_NS (RB_OCSP_SECOND_NS / 2)
-#define RENEW_EXPIRED_NS (120 * RB_OCSP_SECOND_NS)
-#define RENEW_UNDATED_NS (86400 * RB_OCSP_SECOND_NS)
-#define CANCEL_POLL_NS (RB_OCSP_SECOND_NS / 50)
+#define RELOAD_TIMEOUT_NS (5 * RB_SECOND_NS)
+#define JOIN_RENEWAL_NS (2 * RB_SECOND_NS)
+#define RENEW_MIN_NS (RB_SECOND_NS / 2)
+#define RENEW_EXPIRED_NS (120 * RB_SECOND_NS)
+#define RENEW_UNDATED_NS (86400 * RB_SECOND_NS)
+#define CANCEL_POLL_NS (RB_SECOND_NS / 50)
 #define FEATURE_STATUS_REQUEST 5 /* RFC 7633 */
 
 static struct rb_ocsp_staple *staple_of(struct rb_ocsp_query *query)
@@ -32,7 +35,7 @@ static struct rb_ocsp_staple *staple_of(struct rb_ocsp_query *query)
 static int64_t time_left_ns(const struct rb_ocsp_staple *staple)
 {
     const int64_t left_ns =
-        staple->answer.next_update_s * RB_OCSP_SECOND_NS - rb_ocsp_wall_ns(staple->query.ocsp);
+        staple->answer.next_update_s * RB_SECOND_NS - rb_ocsp_wall_ns(staple->query.ocsp);
     return left_ns >= 0 ? left_ns : left_ns + staple->query.question.times.skew_ns;
 }
 
@@ -232,22 +235,21 @@ static void destroy(struct rb_ocsp_query *query)
 /* Names the file as nats-server does, and takes the response in it if that is current. */
 static enum rb_err open_file(struct rb_ocsp_staple *staple, const char *store_dir, char *error)
 {
-    struct rb_text path;
     size_t made_len;
-    rb_text_init(&path, PATH_MAX);
-    rb_text_printf(&path, "%s/ocsp", store_dir);
-    if (!path.failed && !rb_folders_make(path.ptr, 0700, &made_len)) {
+    struct rb_out path = { .max = PATH_MAX };
+    rb_out_printf(&path, "%s/ocsp", store_dir);
+    if (!path.failed && !rb_folders_make(rb_out_text(&path), 0700, &made_len)) {
         (void)snprintf(error, RB_CONFIG_ERROR_MAX,
                        "could not create OCSP storage directory - mkdir %.*s: %s", (int)made_len,
-                       path.ptr, strerror(errno));
-        rb_text_deinit(&path);
+                       rb_out_text(&path), strerror(errno));
+        rb_out_deinit(&path);
         return RB_ERR_INVALID;
     }
     for (size_t i = 0; i < SHA256_DIGEST_LENGTH; i++) {
-        rb_text_printf(&path, "%s%02x", i == 0 ? "/" : "", staple->query.question.fingerprint[i]);
+        rb_out_printf(&path, "%s%02x", i == 0 ? "/" : "", staple->query.question.fingerprint[i]);
     }
-    staple->path = path.failed ? NULL : strdup(path.ptr);
-    rb_text_deinit(&path);
+    staple->path = path.failed ? NULL : strdup(rb_out_text(&path));
+    rb_out_deinit(&path);
     uint8_t *der = staple->path == NULL ? NULL : malloc(RB_OCSP_RESPONSE_BYTES_MAX);
     if (der == NULL) {
         return RB_ERR_MEMORY;

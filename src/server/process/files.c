@@ -14,6 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/files.h"
+#include "json/write.h"
 #include "server/node/advertise.h"
 #include "server/text/text.h"
 
@@ -26,46 +28,19 @@ enum rb_err rb_file_failed(const char *what, const char *path, char *error, size
     return RB_ERR_IO;
 }
 
-/** Writes a new file, or over an old one; *ret_what names the step that failed. */
-static bool write_file(const char *path, mode_t mode, const char *text, size_t len,
-                       const char **ret_what)
-{
-    *ret_what = "open";
-    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
-    if (fd < 0) {
-        return false;
-    }
-    *ret_what = "write";
-    bool ok = true;
-    while (ok && len > 0) {
-        ssize_t done = write(fd, text, len);
-        ok = done > 0 || (done < 0 && errno == EINTR);
-        text += done > 0 ? done : 0;
-        len -= done > 0 ? (size_t)done : 0;
-    }
-    int saved = errno;
-    if (close(fd) != 0 && ok) {
-        return false;
-    }
-    errno = saved;
-    return ok;
-}
-
 enum rb_err rb_pid_file_write(const char *path, char *error, size_t error_cap)
 {
-    char text[16];
-    const char *what;
-    int len = snprintf(text, sizeof(text), "%ld", (long)getpid());
-    if (!write_file(path, 0600, text, (size_t)len, &what)) {
-        return rb_file_failed(what, path, error, error_cap);
+    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return rb_file_failed("open", path, error, error_cap);
     }
-    return RB_OK;
+    const bool written = dprintf(fd, "%ld", (long)getpid()) > 0;
+    return close(fd) == 0 && written ? RB_OK : rb_file_failed("write", path, error, error_cap);
 }
 
 /* ------------------------------------------------------------------ ports */
 
-static void add_url(struct rb_text *text, const struct rb_port *port, const struct rb_addr *addr,
-                    bool first)
+static void add_url(struct rb_out *text, const struct rb_port *port, const struct rb_addr *addr)
 {
     static const char *const schemes[RB_PORT_KINDS][2] = {
         [RB_PORT_NATS] = { "nats", "tls" },    [RB_PORT_MONITORING] = { "http", "https" },
@@ -76,8 +51,10 @@ static void add_url(struct rb_text *text, const struct rb_port *port, const stru
     struct rb_addr shown = *addr;
     char address[RB_ADDR_TEXT_MAX];
     shown.scope = 0;
-    rb_text_printf(text, "%s\"%s://%s\"", first ? "" : ",", schemes[port->kind][port->tls ? 1 : 0],
+    char url[RB_ADDR_TEXT_MAX + 8];
+    (void)snprintf(url, sizeof(url), "%s://%s", schemes[port->kind][port->tls],
                    rb_addr_format(&shown, address));
+    rb_json_string(text, rb_slice_text(url));
 }
 
 static bool is_any(const struct rb_addr *addr)
@@ -115,23 +92,21 @@ static bool take_interface(const struct rb_port *port, const struct ifaddrs *int
     return false;
 }
 
-static void add_port(struct rb_text *text, const struct rb_port *port, const struct ifaddrs *all,
-                     bool first)
+static void add_port(struct rb_out *text, const struct rb_port *port, const struct ifaddrs *all)
 {
     struct rb_addr addr;
     if (!is_any(&port->addr)) {
-        add_url(text, port, &port->addr, first);
+        add_url(text, port, &port->addr);
         return;
     }
     for (; all != NULL; all = all->ifa_next) {
         if (take_interface(port, all, &addr)) {
-            add_url(text, port, &addr, first);
-            first = false;
+            add_url(text, port, &addr);
         }
     }
 }
 
-static void add_ports(struct rb_text *text, const struct rb_port *ports, size_t count,
+static void add_ports(struct rb_out *text, const struct rb_port *ports, size_t count,
                       const struct ifaddrs *all)
 {
     static const char *const names[RB_PORT_KINDS] = {
@@ -140,8 +115,7 @@ static void add_ports(struct rb_text *text, const struct rb_port *ports, size_t 
         [RB_PORT_WEBSOCKET] = "websocket", [RB_PORT_LEAFNODES] = "leafnodes",
         [RB_PORT_GATEWAY] = "gateway",
     };
-    bool first_kind = true;
-    rb_text_puts(text, "{");
+    rb_json_object(text);
     for (size_t kind = 0; kind < RB_PORT_KINDS; kind++) {
         bool first = true;
         for (size_t i = 0; i < count; i++) {
@@ -149,16 +123,15 @@ static void add_ports(struct rb_text *text, const struct rb_port *ports, size_t 
                 continue;
             }
             if (first) {
-                rb_text_printf(text, "%s\"%s\":[", first_kind ? "" : ",", names[kind]);
-                first_kind = false;
+                rb_json_set_array(text, names[kind]);
             }
 
-            add_port(text, &ports[i], all, first);
+            add_port(text, &ports[i], all);
             first = false;
         }
-        rb_text_puts(text, first ? "" : "]");
+        rb_out_puts(text, first ? "" : "]");
     }
-    rb_text_puts(text, "}");
+    rb_json_object_end(text);
 }
 
 enum rb_err rb_ports_file_write(const char *dir, const char *program, const struct rb_port *ports,
@@ -166,10 +139,8 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
                                 size_t error_cap)
 {
     char path[RB_PORTS_PATH_MAX], temporary[RB_PORTS_PATH_MAX + 8];
-    const char *what;
-    struct rb_text text;
     struct ifaddrs *all = NULL;
-    rb_text_init(&text, TEXT_BYTES_MAX - 1);
+    struct rb_out text = { .max = TEXT_BYTES_MAX - 1 };
     int len = snprintf(path, sizeof(path), "%s/%s_%ld.ports", dir, program, (long)getpid());
     bool ok = len > 0 && (size_t)len < sizeof(path);
     if (!ok) {
@@ -189,15 +160,9 @@ enum rb_err rb_ports_file_write(const char *dir, const char *program, const stru
             freeifaddrs(all);
         }
         snprintf(temporary, sizeof(temporary), "%s.tmp", path);
-        ok = !text.failed && write_file(temporary, 0640, text.ptr, text.len, &what);
-        if (ok && rename(temporary, path) != 0) {
-            int saved = errno;
-            (void)unlink(temporary);
-            errno = saved;
-            ok = false;
-        }
+        ok = !text.failed && rb_file_replace(AT_FDCWD, temporary, path, 0640, rb_out_slice(&text));
     }
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
     if (!ok) {
         return rb_file_failed("open", path, error, error_cap);
     }

@@ -12,7 +12,7 @@
 
 #include "auth/creds.h"
 #include "auth/nkey.h"
-#include "base/folders.h"
+#include "base/files.h"
 
 #define DELETIONS "deletions"
 #define NAME_BYTES 96
@@ -94,18 +94,6 @@ void rb_jwt_file_touch(const struct rb_jwt_directory *directory, const char *acc
     (void)utimensat(directory->fd, name_of(RB_SHELF_ACCOUNTS, account, name), NULL, 0);
 }
 
-static bool write_all(int fd, struct rb_slice bytes)
-{
-    while (bytes.len > 0) {
-        ssize_t len = write(fd, bytes.ptr, bytes.len);
-        if (len < 0) {
-            return false;
-        }
-        bytes = rb_slice_of(bytes.ptr + len, bytes.len - (size_t)len);
-    }
-    return true;
-}
-
 bool rb_jwt_file_write(const struct rb_jwt_directory *directory, enum rb_jwt_shelf shelf,
                        const char *account, struct rb_slice token)
 {
@@ -114,17 +102,9 @@ bool rb_jwt_file_write(const struct rb_jwt_directory *directory, enum rb_jwt_she
         !flush_shelf(directory, RB_SHELF_ACCOUNTS)) {
         return false;
     }
-    int fd =
-        openat(directory->fd, directory->temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (closing(fd, fd >= 0 && write_all(fd, token) && fsync(fd) == 0) &&
-        renameat(directory->fd, directory->temporary, directory->fd,
-                 name_of(shelf, account, name)) == 0) {
-        return flush_shelf(directory, shelf);
-    }
-    int error = errno;
-    (void)unlinkat(directory->fd, directory->temporary, 0);
-    errno = error;
-    return false;
+    return rb_file_replace(directory->fd, directory->temporary, name_of(shelf, account, name), 0600,
+                           token) &&
+           flush_shelf(directory, shelf);
 }
 
 bool rb_jwt_file_remove(const struct rb_jwt_directory *directory, enum rb_jwt_shelf shelf,

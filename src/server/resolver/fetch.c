@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "auth/creds.h"
+#include "base/out.h"
 #include "server/http/client.h"
 #include "tls/tls.h"
 
@@ -15,7 +16,7 @@ char *rb_fetch_url(const struct rb_config_resolver *options, const char *account
 {
     char url[RB_HTTP_URL_BYTES_MAX], shown[RB_HTTP_WHY_MAX];
     struct rb_tls_options tls;
-    struct rb_text body;
+
     (void)snprintf(url, sizeof(url), "%s%s", options->url, account);
     rb_config_tls_options(&options->tls, &tls);
     tls.client = true;
@@ -27,17 +28,18 @@ char *rb_fetch_url(const struct rb_config_resolver *options, const char *account
         .stays_secure = true,
         .cancel_fd = -1,
         /* The loader's timer ends the logins first. */
-        .patience_ns = (int64_t)(options->timeout_ns + RB_RESOLVER_SECOND_NS),
+        .patience_ns = (int64_t)(options->timeout_ns + RB_SECOND_NS),
     };
-    rb_text_init(&body, BODY_BYTES_MAX);
+    struct rb_out body = { .max = BODY_BYTES_MAX };
     if (rb_http_fetch(&call, &body) != RB_HTTP_ANSWERED) {
         (void)rb_jwt_refuse(why, "could not fetch <\"%s\">: %s",
                             rb_http_url_text(rb_slice_text(url), shown), call.why);
-        rb_text_deinit(&body);
+        rb_out_deinit(&body);
         return NULL;
     }
+    (void)rb_out_text(&body); /* an empty one has no bytes yet */
     *ret_len = body.len;
-    return body.ptr;
+    return (char *)body.bytes;
 }
 
 void rb_fetch_account(struct rb_resolver *resolver, struct rb_resolver_job *job)

@@ -16,7 +16,7 @@
 #include "core/account/records.h"
 #include "server/shard/shard.h"
 
-#define RETRY_MAX_NS (60 * RB_RESOLVER_SECOND_NS)
+#define RETRY_MAX_NS (60 * RB_SECOND_NS)
 #define LOG_BURST 20
 
 /* Entries */
@@ -33,9 +33,9 @@ static uint64_t entry_hash(const void *item)
 
 void rb_loader_init(struct rb_loader *loader)
 {
-    *loader = (struct rb_loader){ .due_ns = RB_RESOLVER_NEVER,
-                                  .log_limit = { .interval_ns = RB_RESOLVER_SECOND_NS,
-                                                 .burst = LOG_BURST } };
+    *loader =
+        (struct rb_loader){ .due_ns = RB_RESOLVER_NEVER,
+                            .log_limit = { .interval_ns = RB_SECOND_NS, .burst = LOG_BURST } };
     rb_map_init(&loader->entries, NULL, 0, entry_equal, entry_hash);
     rb_list_init(&loader->queued);
     rb_list_init(&loader->dirty);
@@ -139,7 +139,7 @@ static void set_why(struct rb_resolver_entry *entry, const char *why)
 /* Whole seconds, so that the search for entries that are due runs seldom. */
 static uint64_t second_after(uint64_t time_ns)
 {
-    return time_ns / RB_RESOLVER_SECOND_NS * RB_RESOLVER_SECOND_NS + RB_RESOLVER_SECOND_NS;
+    return time_ns / RB_SECOND_NS * RB_SECOND_NS + RB_SECOND_NS;
 }
 
 /* Returns when an account in force is looked up again (invariant 4). */
@@ -156,8 +156,7 @@ static void fail(struct rb_resolver *resolver, struct rb_resolver_entry *entry, 
 {
     struct rb_loader *loader = &resolver->loader;
     uint64_t now_ns = rb_env_now(&resolver->env), skipped;
-    uint64_t pause_ns =
-        entry->failures < 6 ? RB_RESOLVER_SECOND_NS << entry->failures : RETRY_MAX_NS;
+    uint64_t pause_ns = entry->failures < 6 ? RB_SECOND_NS << entry->failures : RETRY_MAX_NS;
     if (why != NULL || entry->why == NULL) {
         set_why(entry, why != NULL ? why : "account jwt not found");
     }
@@ -327,7 +326,7 @@ void rb_loader_want(struct rb_resolver *resolver, struct rb_resolver_job *job,
     }
     bool expired = entry->read != NULL && rb_jwt_has_expired(&entry->read->accounts[0].claims->jwt,
                                                              rb_resolver_now_s(resolver));
-    bool rested = rb_env_now(&resolver->env) >= entry->fetched_ns + RB_RESOLVER_SECOND_NS;
+    bool rested = rb_env_now(&resolver->env) >= entry->fetched_ns + RB_SECOND_NS;
     if (entry->read == NULL && entry->failures > 0 &&
         rb_resolver_is_system(resolver->loading.config, entry->name)) {
         then(resolver, job); /* its users need not wait: they may be the ones who push it */
@@ -540,7 +539,7 @@ uint64_t rb_loader_turn(struct rb_resolver *resolver, uint64_t now_ns)
     }
     rb_loader_apply(resolver, now_ns);
     /* The time of day may be set, so its times are looked at when each second begins. */
-    uint64_t second_ns = rb_env_now(&resolver->env) + RB_RESOLVER_SECOND_NS -
-                         resolver->env.wall_ns(resolver->env.ctx) % RB_RESOLVER_SECOND_NS;
+    uint64_t second_ns = rb_env_now(&resolver->env) + RB_SECOND_NS -
+                         resolver->env.wall_ns(resolver->env.ctx) % RB_SECOND_NS;
     return loader->due_s != 0 && second_ns < loader->due_ns ? second_ns : loader->due_ns;
 }

@@ -15,7 +15,7 @@
 #include "server/jetstream/jetstream.h"
 #include "server/shard/shard.h"
 
-#define ANNOUNCE_NS RB_RESOLVER_SECOND_NS
+#define ANNOUNCE_NS RB_SECOND_NS
 #define UPDATES_MAX 256 /* that go to the shards together */
 
 /* Linking */

@@ -10,7 +10,7 @@
 
 #include "auth/creds.h"
 #include "server/shard/shard.h"
-#include "server/text/json_out.h"
+#include "json/write.h"
 
 #define ANSWER_BYTES_MAX (1u << 20)
 
@@ -26,26 +26,24 @@ void rb_request_conclude(struct rb_resolver_job *job, const char *what, const ch
 void rb_request_answer(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
     bool named = job->account[0] != '\0';
-    struct rb_json_out json;
-    struct rb_text text;
+    struct rb_out text;
     rb_log_line(resolver->log, job->failed ? RB_LOG_ERR : RB_LOG_DBG, "%s%s%s", job->text,
                 named ? " - " : "", job->account);
-    rb_text_init(&text, ANSWER_BYTES_MAX);
-    rb_json_out_init(&json, &text, 0);
-    rb_json_out_object(&json);
-    rb_json_out_key(&json, "server");
-    resolver->host->write_server(resolver->node, &json);
-    rb_json_out_set_object(&json, job->failed ? "error" : "data");
-    rb_json_out_opt_text(&json, "account",
-                         named || job->msg.kind == RB_CLAIMS_DELETE ? job->account : "n/a");
-    rb_json_out_set_int(&json, "code", job->failed ? 500 : 200);
-    rb_json_out_set_text(&json, job->failed ? "description" : "message", job->text);
-    rb_json_out_object_end(&json);
-    rb_json_out_object_end(&json);
+    text = (struct rb_out){ .max = ANSWER_BYTES_MAX };
+    rb_json_object(&text);
+    rb_json_key(&text, "server");
+    resolver->host->write_server(resolver->node, &text);
+    rb_json_set_object(&text, job->failed ? "error" : "data");
+    rb_json_opt_text(&text, "account",
+                     named || job->msg.kind == RB_CLAIMS_DELETE ? job->account : "n/a");
+    rb_json_set_int(&text, "code", job->failed ? 500 : 200);
+    rb_json_set_text(&text, job->failed ? "description" : "message", job->text);
+    rb_json_object_end(&text);
+    rb_json_object_end(&text);
     if (!text.failed) {
-        rb_resolver_publish(resolver, job->msg.reply, rb_slice_of(text.ptr, text.len));
+        rb_resolver_publish(resolver, job->msg.reply, rb_out_slice(&text));
     }
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
     free(job);
 }
 

@@ -12,7 +12,7 @@
 
 int64_t rb_resolver_now_s(const struct rb_resolver *resolver)
 {
-    return (int64_t)(resolver->env.wall_ns(resolver->env.ctx) / RB_RESOLVER_SECOND_NS);
+    return (int64_t)(resolver->env.wall_ns(resolver->env.ctx) / RB_SECOND_NS);
 }
 
 bool rb_resolver_is_system(const struct rb_config *config, const char *account)
@@ -26,7 +26,7 @@ bool rb_resolver_is_aged(const struct rb_resolver *resolver, const struct rb_con
                          const struct rb_jwt_file *file)
 {
     const uint64_t ttl_ns = config->lists->resolver->ttl_ns;
-    const uint64_t used_ns = (uint64_t)file->status.st_mtim.tv_sec * RB_RESOLVER_SECOND_NS +
+    const uint64_t used_ns = (uint64_t)file->status.st_mtim.tv_sec * RB_SECOND_NS +
                              (uint64_t)file->status.st_mtim.tv_nsec;
     return ttl_ns != 0 && used_ns + ttl_ns <= resolver->env.wall_ns(resolver->env.ctx);
 }

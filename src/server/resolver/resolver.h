@@ -16,7 +16,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
-struct rb_json_out;
+struct rb_out;
 struct rb_node;
 struct rb_resolver;
 struct rb_shard;
@@ -48,7 +48,7 @@ struct rb_claims_msg {
 /** The system account's part, which lies above this room. */
 struct rb_resolver_host {
     /** Writes the "server" object of an answer. Any thread. */
-    void (*write_server)(struct rb_node *node, struct rb_json_out *json);
+    void (*write_server)(struct rb_node *node, struct rb_out *json);
     /** Publishes a request; on shard 0. If nobody listens, it passes an empty answer back. */
     void (*ask)(struct rb_shard *shard, const struct rb_claims_msg *msg);
 };

@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "auth/nkey.h"
+#include "base/duration.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "jwt/account.h"
@@ -13,10 +14,8 @@
 #include "server/resolver/directory.h"
 #include "server/resolver/resolver.h"
 
-#define RB_RESOLVER_SECOND_NS UINT64_C(1000000000)
 #define RB_RESOLVER_NEVER UINT64_MAX
-#define RB_RESOLVER_GREET_NS                                                                       \
-    (RB_RESOLVER_SECOND_NS / 2) /* for the interest of a new server to arrive */
+#define RB_RESOLVER_GREET_NS (RB_SECOND_NS / 2) /* for the interest of a new server to arrive */
 #define RB_RESOLVER_FETCHERS 8
 #define RB_RESOLVER_PULLS_MAX 16 /* for one comparison */
 

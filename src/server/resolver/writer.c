@@ -15,9 +15,9 @@
 
 #include "auth/creds.h"
 #include "server/shard/shard.h"
-#include "server/text/json_out.h"
+#include "json/write.h"
 
-#define SWEEP_NS (60 * RB_RESOLVER_SECOND_NS)
+#define SWEEP_NS (60 * RB_SECOND_NS)
 #define PACE_MSGS 128
 #define EVICTED_PART 16 /* of a large cache goes at once, since finding the oldest reads it all */
 #define LIST_BYTES_MAX (64u << 20)
@@ -313,7 +313,7 @@ void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_jo
     uint64_t now_ns = rb_env_now(&resolver->env);
     char why[RB_JWT_WHY_MAX];
     writer->tally.known = false;
-    writer->sweep_ns = now_ns + RB_RESOLVER_SECOND_NS;
+    writer->sweep_ns = now_ns + RB_SECOND_NS;
     writer->log_limit = (struct rb_log_limit){ .interval_ns = SWEEP_NS, .burst = 10 };
     if (writer->sync_ns == 0 || writer->sync_ns > now_ns + options->interval_ns) {
         writer->sync_ns = now_ns + options->interval_ns; /* reloads must not put it off */
@@ -334,7 +334,7 @@ void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_jo
 struct listing {
     struct rb_resolver *resolver;
     struct rb_slice reply;
-    struct rb_json_out *json; /* NULL: it is a PACK */
+    struct rb_out *json; /* NULL: it is a PACK */
     uint32_t count;
 };
 
@@ -346,43 +346,39 @@ static void list_one(void *ctx, const char *account)
     (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file);
     int64_t expires_s = rb_jwt_peek_expiry(file.token);
     if (file.token.len > 0 && (expires_s <= 0 || expires_s > rb_resolver_now_s(resolver))) {
-        struct rb_text line;
-        rb_text_init(&line, 2 * RB_JWT_BYTES_MAX);
+        struct rb_out line = { .max = 2 * RB_JWT_BYTES_MAX };
         if (listing->json != NULL) {
-            rb_json_out_string(listing->json, rb_slice_text(account));
+            rb_json_string(listing->json, rb_slice_text(account));
         } else {
-            rb_text_printf(&line, "%s|", account);
-            rb_text_slice(&line, file.token);
+            rb_out_printf(&line, "%s|", account);
+            rb_out_put(&line, file.token);
             rb_resolver_publish(resolver, line.failed ? RB_S("") : listing->reply,
-                                rb_slice_of(line.ptr, line.len));
+                                rb_out_slice(&line));
             rb_jwt_writer_pace(resolver, &listing->count);
         }
-        rb_text_deinit(&line);
+        rb_out_deinit(&line);
     }
     free(file.bytes);
 }
 
 void rb_jwt_writer_list(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
-    struct rb_json_out json;
-    struct rb_text text;
-    rb_text_init(&text, LIST_BYTES_MAX);
-    rb_json_out_init(&json, &text, 0);
-    rb_json_out_object(&json);
-    rb_json_out_set_array(&json, "data");
-    walk(resolver, list_one, &(struct listing){ .resolver = resolver, .json = &json });
-    rb_json_out_array_end(&json);
-    rb_json_out_key(&json, "server");
-    resolver->host->write_server(resolver->node, &json);
-    rb_json_out_object_end(&json);
+    struct rb_out text = { .max = LIST_BYTES_MAX };
+    rb_json_object(&text);
+    rb_json_set_array(&text, "data");
+    walk(resolver, list_one, &(struct listing){ .resolver = resolver, .json = &text });
+    rb_json_array_end(&text);
+    rb_json_key(&text, "server");
+    resolver->host->write_server(resolver->node, &text);
+    rb_json_object_end(&text);
     if (text.failed) {
         rb_request_conclude(job, "list request error", "the list is too long");
         rb_request_answer(resolver, job);
     } else {
-        rb_resolver_publish(resolver, job->msg.reply, rb_slice_of(text.ptr, text.len));
+        rb_resolver_publish(resolver, job->msg.reply, rb_out_slice(&text));
         free(job);
     }
-    rb_text_deinit(&text);
+    rb_out_deinit(&text);
 }
 
 void rb_jwt_writer_pack(struct rb_resolver *resolver, struct rb_resolver_job *job)

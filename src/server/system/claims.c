@@ -239,7 +239,7 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
     }
 }
 
-static void write_server(struct rb_node *node, struct rb_json_out *json)
+static void write_server(struct rb_node *node, struct rb_out *json)
 {
     const struct rb_event_origin origin = { rb_node_shared(node), rb_node_settings_hold(node) };
     struct rb_env env;

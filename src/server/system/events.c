@@ -18,12 +18,11 @@
 #include "server/node/node.h"
 #include "server/resolver/resolver.h"
 
-#define SECOND_NS UINT64_C(1000000000)
-#define STATSZ_FIRST_NS (SECOND_NS / 4)
-#define STATSZ_NS (10 * SECOND_NS)
-#define STATSZ_RATE_NS SECOND_NS
+#define STATSZ_FIRST_NS (RB_SECOND_NS / 4)
+#define STATSZ_NS (10 * RB_SECOND_NS)
+#define STATSZ_RATE_NS RB_SECOND_NS
 #define TRACE_GZIP_MAX 65536 /* the shard's connections wait while it compresses */
-#define ACCOUNTS_NS (30 * SECOND_NS)
+#define ACCOUNTS_NS (30 * RB_SECOND_NS)
 #define ACCOUNT_STEPS 16 /* accounts read in one step */
 #define SUBJECT_MAX 4096
 
@@ -54,17 +53,17 @@ listener(struct rb_events *events, char subject[SUBJECT_MAX], struct rb_slice *r
     return system;
 }
 
-static void publish(struct rb_account *account, struct rb_slice subject, const struct rb_text *text)
+static void publish(struct rb_account *account, struct rb_slice subject, const struct rb_out *text)
 {
     if (!text->failed && text->len > 0) {
-        (void)rb_account_publish(account, subject, RB_S(""), 0, rb_slice_of(text->ptr, text->len));
+        (void)rb_account_publish(account, subject, RB_S(""), 0, rb_out_slice(text));
     }
 }
 
-void rb_events_send(struct rb_account *account, struct rb_slice subject, struct rb_text *text)
+void rb_events_send(struct rb_account *account, struct rb_slice subject, struct rb_out *text)
 {
     publish(account, subject, text);
-    rb_text_deinit(text);
+    rb_out_deinit(text);
 }
 
 /* Connections */
@@ -85,8 +84,7 @@ static void account_changed(struct rb_events *events, struct rb_account *account
     if (old == NULL && system == NULL) {
         return;
     }
-    struct rb_text document;
-    rb_text_init(&document, RB_EVENT_BYTES_MAX);
+    struct rb_out document = { .max = RB_EVENT_BYTES_MAX };
     rb_event_account(&document, RB_ORIGIN(events), events->core->env, account);
     if (old != NULL) {
         publish(old, old_subject, &document);
@@ -94,7 +92,7 @@ static void account_changed(struct rb_events *events, struct rb_account *account
     if (system != NULL) {
         publish(system, subject, &document);
     }
-    rb_text_deinit(&document);
+    rb_out_deinit(&document);
 }
 
 struct changed_task {
@@ -143,8 +141,7 @@ static void leaf_up(struct rb_events *events, const struct rb_conn *conn)
     struct rb_account *system = listener(events, subject, &at, "$SYS.ACCOUNT.%.*s.LEAFNODE.CONNECT",
                                          RB_S_ARG(conn->account->name));
     if (system != NULL) {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_leaf_connect(&text, RB_ORIGIN(events), conn);
         rb_events_send(system, at, &text);
     }
@@ -158,8 +155,7 @@ static void conn_up(struct rb_events *events, struct rb_conn *conn)
     struct rb_account *system =
         listener(events, subject, &at, "$SYS.ACCOUNT.%.*s.CONNECT", RB_S_ARG(conn->account->name));
     if (system != NULL) {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_connect(&text, RB_ORIGIN(events), conn);
         rb_events_send(system, at, &text);
     }
@@ -176,8 +172,7 @@ static void conn_down(struct rb_events *events, struct rb_conn *conn)
 static void send_disconnect(struct rb_events *events, const struct rb_conn *conn,
                             struct rb_account *system, struct rb_slice subject)
 {
-    struct rb_text text;
-    rb_text_init(&text, RB_EVENT_BYTES_MAX);
+    struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_disconnect(&text, RB_ORIGIN(events), conn, conn->account,
                         rb_close_reason_text((enum rb_close_reason)conn->end_reason));
     rb_events_send(system, subject, &text);
@@ -211,8 +206,7 @@ static void callout_failed(struct rb_events *events, struct rb_conn *conn,
     const struct rb_slice subject = RB_S("$SYS.ACCOUNT.CLIENT.AUTH.ERR");
     if (rb_account_system(events->core) != NULL && !stopping(events) &&
         rb_account_wanted(account, subject)) {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_disconnect(&text, RB_ORIGIN(events), conn, account, why);
         rb_events_send(account, subject, &text);
     }
@@ -232,11 +226,11 @@ void rb_events_statsz(struct rb_events *events, struct rb_account *account, stru
     if (stopping(events) || !rb_account_wanted(account, subject)) {
         return;
     }
-    struct rb_text text;
+    struct rb_out text;
     if (events->shared->node != NULL) { /* a simulated process uses nothing */
         rb_process_usage_read(&events->usage, events->core->now_ns);
     }
-    rb_text_init(&text, RB_EVENT_BYTES_MAX);
+    text = (struct rb_out){ .max = RB_EVENT_BYTES_MAX };
     rb_event_statsz(&text, RB_ORIGIN(events), events->core, &events->usage,
                     rb_far_conns_foreign_count(events->far));
     rb_events_send(account, subject, &text);
@@ -324,31 +318,30 @@ static void on_timer(struct rb_core *core, struct rb_timer *timer)
 
 static void traced(struct rb_events *events, const struct rb_trace_document *document)
 {
-    struct rb_text text, packed;
+    struct rb_out text, packed;
     struct rb_env *env = events->core->env;
     if (rb_account_system(events->core) == NULL) {
         return;
     }
-    rb_text_init(&text, RB_TRACE_BYTES_MAX);
-    rb_text_init(&packed, RB_TRACE_BYTES_MAX);
+    text = (struct rb_out){ .max = RB_TRACE_BYTES_MAX };
+    packed = (struct rb_out){ .max = RB_TRACE_BYTES_MAX };
     struct rb_slice headers = { NULL, 0 };
     rb_event_trace(&text, RB_ORIGIN(events), env->wall_ns(env->ctx), document);
-    struct rb_slice body = rb_slice_of(text.ptr, text.len);
+    struct rb_slice body = rb_out_slice(&text);
     if (document->encoding == RB_ENCODING_GZIP && body.len <= TRACE_GZIP_MAX && !text.failed &&
         rb_gzip(body, &packed)) {
-        body = rb_slice_of(packed.ptr, packed.len);
+        body = rb_out_slice(&packed);
         headers = RB_S("NATS/1.0\r\nContent-Encoding: gzip\r\n\r\n");
     } else if (document->encoding != RB_ENCODING_NONE) {
         headers = RB_S("NATS/1.0\r\nContent-Encoding: identity\r\n\r\n");
     }
     if (headers.len > 0) {
-        struct rb_text whole;
-        rb_text_init(&whole, RB_TRACE_BYTES_MAX);
-        rb_text_slice(&whole, headers);
-        rb_text_slice(&whole, body);
-        rb_text_deinit(&text);
+        struct rb_out whole = { .max = RB_TRACE_BYTES_MAX };
+        rb_out_put(&whole, headers);
+        rb_out_put(&whole, body);
+        rb_out_deinit(&text);
         text = whole;
-        body = rb_slice_of(text.ptr, text.len);
+        body = rb_out_slice(&text);
     }
     if (!text.failed) {
         (void)rb_account_publish(document->account, document->destination, RB_S(""),
@@ -356,8 +349,8 @@ static void traced(struct rb_events *events, const struct rb_trace_document *doc
     } else if (rb_core_may_log(events->core, &events->core->err_limit)) {
         rb_log_wrn(events->core->log, "trace: document dropped, memory refused");
     }
-    rb_text_deinit(&packed);
-    rb_text_deinit(&text);
+    rb_out_deinit(&packed);
+    rb_out_deinit(&text);
 }
 
 static void announce(struct rb_events *events, enum rb_node_event event)
@@ -369,8 +362,7 @@ static void announce(struct rb_events *events, enum rb_node_event event)
         listener(events, subject, &at, "$SYS.SERVER.%s.%s", events->shared->server_id,
                  event == RB_NODE_SHUTDOWN ? "SHUTDOWN" : "LAMEDUCK");
     if (system != NULL) {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_bye(&text, RB_ORIGIN(events), env->wall_ns(env->ctx));
         rb_events_send(system, at, &text);
     }
@@ -383,8 +375,7 @@ static void advise(struct rb_events *events, const struct rb_node_advisory *advi
     struct rb_account *system = listener(events, subject, &at, "$SYS.SERVER.%s.%s",
                                          events->shared->server_id, advisory->subject);
     if (system != NULL) {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_advisory(&text, RB_ORIGIN(events), events->core->env, advisory);
         rb_events_send(system, at, &text);
     }

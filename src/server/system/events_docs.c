@@ -27,14 +27,14 @@ static uint64_t wall(const struct rb_env *env)
 
 /* Writes nats-server's switches between its own versions, with their defaults; ringbus has none of
  * them. */
-static void set_features(struct rb_json_out *json, const struct rb_node_shared *shared)
+static void set_features(struct rb_out *json, const struct rb_node_shared *shared)
 {
-    rb_json_out_set_object(json, "feature_flags");
-    rb_json_out_set_bool(json, "js_ack_fc_v2", shared->acks_name_domain);
-    rb_json_out_set_bool(json, "js_api_reply_v2", false);
-    rb_json_out_set_bool(json, "js_raft_delete_range", true);
-    rb_json_out_set_bool(json, "js_snapshot_sources", false);
-    rb_json_out_object_end(json);
+    rb_json_set_object(json, "feature_flags");
+    rb_json_set_bool(json, "js_ack_fc_v2", shared->acks_name_domain);
+    rb_json_set_bool(json, "js_api_reply_v2", false);
+    rb_json_set_bool(json, "js_raft_delete_range", true);
+    rb_json_set_bool(json, "js_snapshot_sources", false);
+    rb_json_object_end(json);
 }
 
 struct rb_cluster_name rb_event_cluster(const struct rb_event_origin *origin)
@@ -52,30 +52,28 @@ struct rb_cluster_name rb_event_cluster(const struct rb_event_origin *origin)
     return cluster;
 }
 
-void rb_event_server(struct rb_json_out *json, const struct rb_event_origin *origin,
-                     uint64_t wall_ns)
+void rb_event_server(struct rb_out *json, const struct rb_event_origin *origin, uint64_t wall_ns)
 {
     bool jetstream = origin->shared->jetstream != NULL;
-    rb_json_out_object(json);
-    rb_json_out_set_text(json, "name", origin->shared->server_name);
-    rb_json_out_set_string(json, "host", origin->settings->options.info.host);
-    rb_json_out_set_text(json, "id", origin->shared->server_id);
-    rb_json_out_opt_text(json, "cluster", rb_event_cluster(origin).text);
-    rb_json_out_opt_string(json, "domain", origin->settings->options.info.domain);
-    rb_json_out_set_text(json, "ver", RB_NATS_VERSION);
+    rb_json_object(json);
+    rb_json_set_text(json, "name", origin->shared->server_name);
+    rb_json_set_string(json, "host", origin->settings->options.info.host);
+    rb_json_set_text(json, "id", origin->shared->server_id);
+    rb_json_opt_text(json, "cluster", rb_event_cluster(origin).text);
+    rb_json_opt_string(json, "domain", origin->settings->options.info.domain);
+    rb_json_set_text(json, "ver", RB_NATS_VERSION);
     rb_doc_tags(json, origin->settings->lists);
     set_features(json, origin->shared);
-    rb_json_out_set_bool(json, "jetstream", jetstream);
-    rb_json_out_set_uint(json, "flags", jetstream ? FLAG_JETSTREAM : 0);
-    rb_json_out_set_uint(json, "seq", atomic_fetch_add(&origin->shared->event_seq, 1) + 1);
-    rb_json_out_set_time(json, "time", wall_ns, false);
-    rb_json_out_object_end(json);
+    rb_json_set_bool(json, "jetstream", jetstream);
+    rb_json_set_uint(json, "flags", jetstream ? FLAG_JETSTREAM : 0);
+    rb_json_set_uint(json, "seq", atomic_fetch_add(&origin->shared->event_seq, 1) + 1);
+    rb_json_set_time(json, "time", wall_ns);
+    rb_json_object_end(json);
 }
 
-static void set_server(struct rb_json_out *json, const struct rb_event_origin *origin,
-                       uint64_t wall_ns)
+static void set_server(struct rb_out *json, const struct rb_event_origin *origin, uint64_t wall_ns)
 {
-    rb_json_out_key(json, "server");
+    rb_json_key(json, "server");
     rb_event_server(json, origin, wall_ns);
 }
 
@@ -96,170 +94,156 @@ bool rb_event_meant(const struct rb_event_origin *origin, const struct rb_filter
     return rb_filter_meant(filter, &facts);
 }
 
-void rb_event_id(struct rb_text *out, const struct rb_event_origin *origin)
+void rb_event_id(struct rb_out *out, const struct rb_event_origin *origin)
 {
-    struct rb_json_out json;
-    rb_json_out_init(&json, out, 0);
-    rb_json_out_object(&json);
-    rb_json_out_set_text(&json, "name", origin->shared->server_name);
-    rb_json_out_set_string(&json, "host", origin->settings->options.info.host);
-    rb_json_out_set_text(&json, "id", origin->shared->server_id);
-    rb_json_out_object_end(&json);
+    rb_json_object(out);
+    rb_json_set_text(out, "name", origin->shared->server_name);
+    rb_json_set_string(out, "host", origin->settings->options.info.host);
+    rb_json_set_text(out, "id", origin->shared->server_id);
+    rb_json_object_end(out);
 }
 
-void rb_event_bye(struct rb_text *out, const struct rb_event_origin *origin, uint64_t wall_ns)
+void rb_event_bye(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns)
 {
-    struct rb_json_out json;
-    rb_json_out_init(&json, out, 0);
-    rb_event_server(&json, origin, wall_ns);
+    rb_event_server(out, origin, wall_ns);
 }
 
-void rb_event_error(struct rb_text *out, const struct rb_event_origin *origin, uint64_t wall_ns,
+void rb_event_error(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns,
                     int code, const char *description, bool null_data)
 {
-    struct rb_json_out json;
-    rb_json_out_init(&json, out, 0);
-    rb_json_out_object(&json);
-    set_server(&json, origin, wall_ns);
+    rb_json_object(out);
+    set_server(out, origin, wall_ns);
     if (null_data) {
-        rb_json_out_key(&json, "data");
-        rb_json_out_null(&json);
+        rb_json_key(out, "data");
+        rb_json_null(out);
     }
-    rb_json_out_set_object(&json, "error");
-    rb_json_out_set_int(&json, "code", code);
-    rb_json_out_opt_text(&json, "description", description);
-    rb_json_out_object_end(&json);
-    rb_json_out_object_end(&json);
+    rb_json_set_object(out, "error");
+    rb_json_set_int(out, "code", code);
+    rb_json_opt_text(out, "description", description);
+    rb_json_object_end(out);
+    rb_json_object_end(out);
 }
 
 /* Advisories */
 
 /* Writes everything up to and with "server"; the object stays open. */
-static uint64_t begin_typed(struct rb_json_out *json, struct rb_text *out, const char *type,
-                            struct rb_env *env)
+static uint64_t begin_typed(struct rb_out *json, const char *type, struct rb_env *env)
 {
     char id[RB_NUID_LEN];
     uint64_t now_ns = wall(env);
     rb_nuid(env, id);
-    rb_json_out_init(json, out, 0);
-    rb_json_out_object(json);
-    rb_json_out_set_text(json, "type", type);
-    rb_json_out_set_string(json, "id", rb_slice_of(id, sizeof(id)));
-    rb_json_out_set_time(json, "timestamp", now_ns, false);
+    rb_json_object(json);
+    rb_json_set_text(json, "type", type);
+    rb_json_set_string(json, "id", rb_slice_of(id, sizeof(id)));
+    rb_json_set_time(json, "timestamp", now_ns);
     return now_ns;
 }
 
-static uint64_t begin_event(struct rb_json_out *json, struct rb_text *out, const char *type,
+static uint64_t begin_event(struct rb_out *json, const char *type,
                             const struct rb_event_origin *origin, struct rb_env *env)
 {
-    uint64_t now_ns = begin_typed(json, out, type, env);
+    uint64_t now_ns = begin_typed(json, type, env);
     set_server(json, origin, now_ns);
     return now_ns;
 }
 
-void rb_event_advisory(struct rb_text *out, const struct rb_event_origin *origin,
-                       struct rb_env *env, const struct rb_node_advisory *advisory)
+void rb_event_advisory(struct rb_out *out, const struct rb_event_origin *origin, struct rb_env *env,
+                       const struct rb_node_advisory *advisory)
 {
-    struct rb_json_out json;
-    uint64_t now_ns = begin_typed(&json, out, advisory->type, env);
-    rb_json_out_raw_members(&json, advisory->members, NULL);
-    set_server(&json, origin, now_ns);
-    rb_json_out_set_text(&json, "reason", advisory->reason);
-    rb_json_out_object_end(&json);
+    uint64_t now_ns = begin_typed(out, advisory->type, env);
+    rb_json_raw(out, advisory->members);
+    set_server(out, origin, now_ns);
+    rb_json_set_text(out, "reason", advisory->reason);
+    rb_json_object_end(out);
 }
 
 /* `stop_ns` 0: the connection lives. */
-static void set_client(struct rb_json_out *json, const struct rb_conn *conn,
+static void set_client(struct rb_out *json, const struct rb_conn *conn,
                        const struct rb_account *account, uint64_t stop_ns)
 {
     const struct rb_conn_about *about = conn->about;
     bool unbound = rb_event_is_unbound(conn);
     char ip[RB_ADDR_TEXT_MAX];
-    rb_json_out_set_object(json, "client");
-    rb_json_out_set_time(json, "start", conn->start_wall_ns, false);
+    rb_json_set_object(json, "client");
+    rb_json_set_time(json, "start", conn->start_wall_ns);
     if (conn->peer.family != 0) {
-        rb_json_out_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
+        rb_json_set_text(json, "host", rb_addr_format_ip(&conn->peer, ip));
     }
-    rb_json_out_set_uint(json, "id", conn->cid);
-    rb_json_out_opt_string(json, "acc", unbound ? RB_S("N/A") : account->name);
-    rb_json_out_opt_string(json, "user",
-                           conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
-                                                                    : conn->identity);
+    rb_json_set_uint(json, "id", conn->cid);
+    rb_json_opt_string(json, "acc", unbound ? RB_S("N/A") : account->name);
+    rb_json_opt_string(json, "user",
+                       conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                : conn->identity);
     if (about != NULL) {
-        rb_json_out_opt_string(json, "name", about->name);
-        rb_json_out_opt_string(json, "lang", about->lang);
-        rb_json_out_opt_string(json, "ver", about->version);
+        rb_json_opt_string(json, "name", about->name);
+        rb_json_opt_string(json, "lang", about->lang);
+        rb_json_opt_string(json, "ver", about->version);
     }
     if (stop_ns != 0) {
-        rb_json_out_opt_uint(json, "rtt", conn->rtt_ns);
-        rb_json_out_set_time(json, "stop", stop_ns, false);
+        rb_json_opt_uint(json, "rtt", conn->rtt_ns);
+        rb_json_set_time(json, "stop", stop_ns);
     }
     if (conn->claims != NULL) {
         const struct rb_jwt *jwt = &conn->claims->jwt;
-        rb_json_out_opt_string(json, "jwt", rb_jwt_user_shown(conn->claims));
-        rb_json_out_set_string(json, "issuer_key", jwt->issuer);
-        rb_json_out_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
+        rb_json_opt_string(json, "jwt", rb_jwt_user_shown(conn->claims));
+        rb_json_set_string(json, "issuer_key", jwt->issuer);
+        rb_json_opt_strings(json, "tags", jwt->tags.items, jwt->tags.count);
     }
-    rb_json_out_opt_string(json, "name_tag", unbound ? RB_S("") : rb_account_label(account));
+    rb_json_opt_string(json, "name_tag", unbound ? RB_S("") : rb_account_label(account));
     if ((conn->type & RB_TYPE_LEAF) != 0) {
-        rb_json_out_set_text(json, "kind", "Leafnode");
+        rb_json_set_text(json, "kind", "Leafnode");
     } else {
-        rb_json_out_set_text(json, "kind", "Client");
-        rb_json_out_set_text(json, "client_type", rb_client_type_name(conn->type));
-        rb_json_out_opt_string(json, "client_id", rb_conn_mqtt_id(conn));
+        rb_json_set_text(json, "kind", "Client");
+        rb_json_set_text(json, "client_type", rb_client_type_name(conn->type));
+        rb_json_opt_string(json, "client_id", rb_conn_mqtt_id(conn));
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-void rb_event_connect(struct rb_text *out, const struct rb_event_origin *origin,
+void rb_event_connect(struct rb_out *out, const struct rb_event_origin *origin,
                       const struct rb_conn *conn)
 {
-    struct rb_json_out json;
-    (void)begin_event(&json, out, TYPE_CONNECT, origin, conn->core->env);
-    set_client(&json, conn, conn->account, 0);
-    rb_json_out_object_end(&json);
+    (void)begin_event(out, TYPE_CONNECT, origin, conn->core->env);
+    set_client(out, conn, conn->account, 0);
+    rb_json_object_end(out);
 }
 
-void rb_event_leaf_connect(struct rb_text *out, const struct rb_event_origin *origin,
+void rb_event_leaf_connect(struct rb_out *out, const struct rb_event_origin *origin,
                            const struct rb_conn *conn)
 {
-    struct rb_json_out json;
-    rb_json_out_init(&json, out, 0);
-    rb_json_out_object(&json);
-    set_server(&json, origin, wall(conn->core->env));
-    rb_json_out_set_string(&json, "acc", conn->account->name);
-    rb_json_out_object_end(&json);
+    rb_json_object(out);
+    set_server(out, origin, wall(conn->core->env));
+    rb_json_set_string(out, "acc", conn->account->name);
+    rb_json_object_end(out);
 }
 
-void rb_event_disconnect(struct rb_text *out, const struct rb_event_origin *origin,
+void rb_event_disconnect(struct rb_out *out, const struct rb_event_origin *origin,
                          const struct rb_conn *conn, const struct rb_account *account,
                          const char *reason)
 {
-    struct rb_json_out json;
-    uint64_t now_ns = begin_event(&json, out, TYPE_DISCONNECT, origin, conn->core->env);
-    set_client(&json, conn, account, now_ns);
-    rb_doc_traffic(&json, "sent", conn->in_msgs, conn->in_bytes);
-    rb_doc_traffic(&json, "received", conn->out_msgs, conn->out_bytes);
-    rb_json_out_set_text(&json, "reason", reason);
-    rb_json_out_object_end(&json);
+    uint64_t now_ns = begin_event(out, TYPE_DISCONNECT, origin, conn->core->env);
+    set_client(out, conn, account, now_ns);
+    rb_doc_traffic(out, "sent", conn->in_msgs, conn->in_bytes);
+    rb_doc_traffic(out, "received", conn->out_msgs, conn->out_bytes);
+    rb_json_set_text(out, "reason", reason);
+    rb_json_object_end(out);
 }
 
-void rb_event_account(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
+void rb_event_account(struct rb_out *out, const struct rb_event_origin *origin, struct rb_env *env,
                       const struct rb_account *part)
 {
     const struct rb_account_record *account = part->record;
-    struct rb_json_out json;
     struct rb_account_sum sum;
     int64_t conns = atomic_load(&account->conns), leafs = atomic_load(&account->leafnodes);
     rb_account_sum(account, &sum);
-    (void)begin_event(&json, out, TYPE_CONNECTIONS, origin, env);
-    rb_json_out_set_string(&json, "acc", part->name);
-    rb_json_out_set_string(&json, "name", rb_account_label(part));
-    rb_json_out_set_int(&json, "conns", conns);
-    rb_json_out_set_int(&json, "leafnodes", leafs);
-    rb_json_out_set_int(&json, "total_conns", conns + leafs);
-    rb_doc_account_stats(&json, &sum);
-    rb_json_out_object_end(&json);
+    (void)begin_event(out, TYPE_CONNECTIONS, origin, env);
+    rb_json_set_string(out, "acc", part->name);
+    rb_json_set_string(out, "name", rb_account_label(part));
+    rb_json_set_int(out, "conns", conns);
+    rb_json_set_int(out, "leafnodes", leafs);
+    rb_json_set_int(out, "total_conns", conns + leafs);
+    rb_doc_account_stats(out, &sum);
+    rb_json_object_end(out);
 }
 
 /* STATSZ */
@@ -293,32 +277,32 @@ static uint32_t add_up(const struct rb_event_origin *origin, const struct rb_cor
 
 static void add_route(void *ctx, const char *peer_name, const struct rb_route_stats *figures)
 {
-    struct rb_json_out *json = ctx;
-    rb_json_out_object(json);
-    rb_json_out_set_uint(json, "rid", figures->cid);
-    rb_json_out_opt_text(json, "name", peer_name);
+    struct rb_out *json = ctx;
+    rb_json_object(json);
+    rb_json_set_uint(json, "rid", figures->cid);
+    rb_json_opt_text(json, "name", peer_name);
     rb_doc_traffic(json, "sent", figures->out_msgs, figures->out_bytes);
     rb_doc_traffic(json, "received", figures->in_msgs, figures->in_bytes);
-    rb_json_out_set_uint(json, "pending", figures->pending_bytes);
-    rb_json_out_object_end(json);
+    rb_json_set_uint(json, "pending", figures->pending_bytes);
+    rb_json_object_end(json);
 }
 
 /* Returns the number of other servers. */
-static uint32_t set_routes(struct rb_json_out *json, struct rb_members *members)
+static uint32_t set_routes(struct rb_out *json, struct rb_members *members)
 {
     struct rb_members_count count = { 0 };
     if (members != NULL) {
         count = rb_members_count(members);
     }
     if (count.routes > 0) {
-        rb_json_out_set_array(json, "routes");
+        rb_json_set_array(json, "routes");
         rb_members_routes(members, add_route, json);
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
     return count.peers;
 }
 
-static void set_gateways(struct rb_json_out *json, struct rb_gateway_table *table)
+static void set_gateways(struct rb_out *json, struct rb_gateway_table *table)
 {
     bool begun = false;
     for (uint32_t number = 0; table != NULL && number < RB_GATEWAYS_MAX; number++) {
@@ -327,24 +311,24 @@ static void set_gateways(struct rb_json_out *json, struct rb_gateway_table *tabl
             continue;
         }
         if (!begun) {
-            rb_json_out_set_array(json, "gateways");
+            rb_json_set_array(json, "gateways");
         }
         begun = true;
-        rb_json_out_object(json);
-        rb_json_out_set_uint(json, "gwid", about.outbound.cid);
-        rb_json_out_set_text(json, "name", about.name);
+        rb_json_object(json);
+        rb_json_set_uint(json, "gwid", about.outbound.cid);
+        rb_json_set_text(json, "name", about.name);
         rb_doc_traffic(json, "sent", about.out_msgs, about.out_bytes);
         rb_doc_traffic(json, "received", about.in_msgs, about.in_bytes);
-        rb_json_out_set_uint(json, "inbound_connections", about.inbound_count);
-        rb_json_out_object_end(json);
+        rb_json_set_uint(json, "inbound_connections", about.inbound_count);
+        rb_json_object_end(json);
     }
     if (begun) {
-        rb_json_out_array_end(json);
+        rb_json_array_end(json);
     }
 }
 
 /* As in /varz. */
-static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin *origin)
+static void set_jetstream(struct rb_out *json, const struct rb_event_origin *origin)
 {
     struct rb_jetstream_totals js;
     if (origin->shared->jetstream == NULL) {
@@ -357,57 +341,54 @@ static void set_jetstream(struct rb_json_out *json, const struct rb_event_origin
     rb_node_config_release(config);
 }
 
-void rb_event_statsz(struct rb_text *out, const struct rb_event_origin *origin,
-                     struct rb_core *core, const struct rb_process_usage *usage,
-                     uint32_t foreign_count)
+void rb_event_statsz(struct rb_out *out, const struct rb_event_origin *origin, struct rb_core *core,
+                     const struct rb_process_usage *usage, uint32_t foreign_count)
 {
     struct rb_monitor_totals sum;
-    struct rb_json_out json;
     uint32_t active_count = add_up(origin, core, &sum);
-    rb_json_out_init(&json, out, 0);
-    rb_json_out_object(&json);
-    set_server(&json, origin, wall(core->env));
-    rb_json_out_set_object(&json, "statsz");
-    rb_json_out_set_time(&json, "start", origin->shared->start_wall_ns, false);
-    rb_json_out_set_uint(&json, "mem", usage->rss_bytes);
-    rb_json_out_set_uint(&json, "cores", origin->shared->core_count);
-    rb_json_out_set_float(&json, "cpu", usage->cpu_percent);
-    rb_json_out_set_uint(&json, "connections", sum.conns);
-    rb_json_out_set_uint(&json, "total_connections", sum.conns_total);
-    rb_json_out_set_uint(&json, "active_accounts", active_count);
-    rb_json_out_set_uint(&json, "subscriptions", sum.subs);
-    rb_doc_traffic(&json, "sent", sum.out_msgs + sum.links.out_msgs,
+    rb_json_object(out);
+    set_server(out, origin, wall(core->env));
+    rb_json_set_object(out, "statsz");
+    rb_json_set_time(out, "start", origin->shared->start_wall_ns);
+    rb_json_set_uint(out, "mem", usage->rss_bytes);
+    rb_json_set_uint(out, "cores", origin->shared->core_count);
+    rb_json_set_float(out, "cpu", usage->cpu_percent);
+    rb_json_set_uint(out, "connections", sum.conns);
+    rb_json_set_uint(out, "total_connections", sum.conns_total);
+    rb_json_set_uint(out, "active_accounts", active_count);
+    rb_json_set_uint(out, "subscriptions", sum.subs);
+    rb_doc_traffic(out, "sent", sum.out_msgs + sum.links.out_msgs,
                    sum.out_bytes + sum.links.out_bytes);
-    rb_doc_traffic(&json, "sent_to_clients", sum.out_msgs, sum.out_bytes);
-    rb_doc_traffic(&json, "received", sum.in_msgs + sum.links.in_msgs,
+    rb_doc_traffic(out, "sent_to_clients", sum.out_msgs, sum.out_bytes);
+    rb_doc_traffic(out, "received", sum.in_msgs + sum.links.in_msgs,
                    sum.in_bytes + sum.links.in_bytes);
-    rb_doc_traffic(&json, "received_from_clients", sum.in_msgs, sum.in_bytes);
-    rb_json_out_set_uint(&json, "slow_consumers", sum.slow.all);
+    rb_doc_traffic(out, "received_from_clients", sum.in_msgs, sum.in_bytes);
+    rb_json_set_uint(out, "slow_consumers", sum.slow.all);
     if (sum.slow.all > 0) {
-        rb_doc_by_kind(&json, "slow_consumer_stats", &sum.slow);
+        rb_doc_by_kind(out, "slow_consumer_stats", &sum.slow);
     }
-    rb_json_out_opt_uint(&json, "stale_connections", sum.stale.all);
+    rb_json_opt_uint(out, "stale_connections", sum.stale.all);
     if (sum.stale.all > 0) {
-        rb_doc_by_kind(&json, "stale_connection_stats", &sum.stale);
+        rb_doc_by_kind(out, "stale_connection_stats", &sum.stale);
     }
-    rb_json_out_opt_uint(&json, "stalled_clients", sum.stalled);
-    uint32_t peer_count = set_routes(&json, origin->shared->members);
-    set_gateways(&json, origin->shared->gateway_table);
-    rb_json_out_set_uint(&json, "active_servers", 1 + peer_count + foreign_count);
-    set_jetstream(&json, origin);
-    rb_json_out_set_uint(&json, "gomaxprocs", origin->shared->shard_count);
-    rb_json_out_object_end(&json);
-    rb_json_out_object_end(&json);
+    rb_json_opt_uint(out, "stalled_clients", sum.stalled);
+    uint32_t peer_count = set_routes(out, origin->shared->members);
+    set_gateways(out, origin->shared->gateway_table);
+    rb_json_set_uint(out, "active_servers", 1 + peer_count + foreign_count);
+    set_jetstream(out, origin);
+    rb_json_set_uint(out, "gomaxprocs", origin->shared->shard_count);
+    rb_json_object_end(out);
+    rb_json_object_end(out);
 }
 
 /* USER.INFO */
 
-static void opt_list(struct rb_json_out *json, const char *key, const struct rb_perm_list *list)
+static void opt_list(struct rb_out *json, const char *key, const struct rb_perm_list *list)
 {
     if (!list->set || list->count == 0) {
         return;
     }
-    rb_json_out_set_array(json, key);
+    rb_json_set_array(json, key);
     for (uint32_t i = 0; i < list->count; i++) {
         const struct rb_perm_entry *entry = &list->entries[i];
         char text[2 * RB_CONTROL_LINE_DEFAULT];
@@ -417,85 +398,77 @@ static void opt_list(struct rb_json_out *json, const char *key, const struct rb_
             rb_write_u8(&writer, ' ');
             rb_write_slice(&writer, entry->queue);
         }
-        rb_json_out_string(json,
-                           writer.ok ? rb_slice_of(text, rb_writer_len(&writer)) : entry->subject);
+        rb_json_string(json,
+                       writer.ok ? rb_slice_of(text, rb_writer_len(&writer)) : entry->subject);
     }
-    rb_json_out_array_end(json);
+    rb_json_array_end(json);
 }
 
-static void set_lists(struct rb_json_out *json, const char *key, const struct rb_perm_list *allow,
+static void set_lists(struct rb_out *json, const char *key, const struct rb_perm_list *allow,
                       const struct rb_perm_list *deny)
 {
-    rb_json_out_set_object(json, key);
+    rb_json_set_object(json, key);
     opt_list(json, "allow", allow);
     opt_list(json, "deny", deny);
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-static void set_permissions(struct rb_json_out *json, const struct rb_permissions *permissions)
+static void set_permissions(struct rb_out *json, const struct rb_permissions *permissions)
 {
-    rb_json_out_set_object(json, "permissions");
+    rb_json_set_object(json, "permissions");
     set_lists(json, "publish", &permissions->publish_allow, &permissions->publish_deny);
     set_lists(json, "subscribe", &permissions->subscribe_allow, &permissions->subscribe_deny);
     if (permissions->responses) {
-        rb_json_out_set_object(json, "responses");
-        rb_json_out_set_int(json, "max", permissions->responses_max);
-        rb_json_out_set_int(json, "ttl", permissions->responses_ttl_ns);
-        rb_json_out_object_end(json);
+        rb_json_set_object(json, "responses");
+        rb_json_set_int(json, "max", permissions->responses_max);
+        rb_json_set_int(json, "ttl", permissions->responses_ttl_ns);
+        rb_json_object_end(json);
     }
-    rb_json_out_object_end(json);
+    rb_json_object_end(json);
 }
 
-void rb_event_user(struct rb_text *out, const struct rb_event_origin *origin, struct rb_env *env,
+void rb_event_user(struct rb_out *out, const struct rb_event_origin *origin, struct rb_env *env,
                    const struct rb_conn *conn)
 {
-    struct rb_json_out json;
     struct rb_slice nothing = { NULL, 0 };
-    rb_json_out_init(&json, out, 0);
-    rb_json_out_object(&json);
-    set_server(&json, origin, wall(env));
-    rb_json_out_set_object(&json, "data");
-    rb_json_out_set_string(&json, "user",
-                           conn == NULL                               ? nothing
-                           : conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
-                                                                      : conn->identity);
-    rb_json_out_set_string(&json, "account", conn == NULL ? nothing : conn->account->name);
-    rb_json_out_opt_string(&json, "account_name",
-                           conn == NULL ? nothing : rb_account_label(conn->account));
+    rb_json_object(out);
+    set_server(out, origin, wall(env));
+    rb_json_set_object(out, "data");
+    rb_json_set_string(out, "user",
+                       conn == NULL                               ? nothing
+                       : conn->identity_kind == RB_IDENTITY_TOKEN ? RB_S("[REDACTED]")
+                                                                  : conn->identity);
+    rb_json_set_string(out, "account", conn == NULL ? nothing : conn->account->name);
+    rb_json_opt_string(out, "account_name",
+                       conn == NULL ? nothing : rb_account_label(conn->account));
     if (conn != NULL && conn->claims != NULL) {
-        rb_json_out_opt_string(&json, "user_name", conn->claims->jwt.name);
+        rb_json_opt_string(out, "user_name", conn->claims->jwt.name);
     }
     if (conn != NULL && conn->perms != NULL) {
-        set_permissions(&json, rb_perms_source(conn->perms));
+        set_permissions(out, rb_perms_source(conn->perms));
     }
     if (conn != NULL) {
-        rb_json_out_opt_uint(&json, "expires", rb_doc_since(conn->expires_ns, conn->core->now_ns));
+        rb_json_opt_uint(out, "expires", rb_doc_since(conn->expires_ns, conn->core->now_ns));
     }
-    rb_json_out_object_end(&json);
-    rb_json_out_object_end(&json);
+    rb_json_object_end(out);
+    rb_json_object_end(out);
 }
 
 /* Message traces: their parts are JSON already (core/deliver/trace.c). */
 
-void rb_event_trace(struct rb_text *out, const struct rb_event_origin *origin, uint64_t wall_ns,
+void rb_event_trace(struct rb_out *out, const struct rb_event_origin *origin, uint64_t wall_ns,
                     const struct rb_trace_document *trace)
 {
-    struct rb_json_out json;
-    rb_text_puts(out, "{\"server\":");
-    rb_json_out_init(&json, out, 0);
-    rb_event_server(&json, origin, wall_ns);
-    rb_text_puts(out, ",\"request\":");
-    rb_text_slice(out, trace->request);
-    if (trace->hops > 0) {
-        rb_text_printf(out, ",\"hops\":%u", trace->hops);
-    }
-    rb_text_puts(out, ",\"events\":[");
-    rb_text_slice(out, trace->ingress);
-    if (trace->error.len > 0) {
-        rb_text_puts(out, ",\"error\":");
-        rb_text_slice(out, trace->error);
-    }
-    rb_text_puts(out, trace->events.len > 0 ? "}," : "}");
-    rb_text_slice(out, trace->events);
-    rb_text_puts(out, "]}");
+    rb_json_object(out);
+    set_server(out, origin, wall_ns);
+    rb_json_opt_raw(out, "request", trace->request);
+    rb_json_opt_uint(out, "hops", trace->hops);
+    rb_json_set_array(out, "events");
+    rb_json_object(out);
+    rb_json_raw(out, trace->ingress);
+    rb_json_opt_string(out, "error", trace->error);
+    rb_json_object_end(out);
+    rb_json_raw(out, trace->events);
+    rb_json_array_end(out);
+    rb_json_object_end(out);
 }

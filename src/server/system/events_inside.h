@@ -111,4 +111,4 @@ void rb_events_statsz(struct rb_events *events, struct rb_account *account,
 /** Sends the next broadcast of STATSZ at once. */
 void rb_events_broadcast(struct rb_events *events);
 /** Publishes a finished text in `account` and frees it. */
-void rb_events_send(struct rb_account *account, struct rb_slice subject, struct rb_text *text);
+void rb_events_send(struct rb_account *account, struct rb_slice subject, struct rb_out *text);

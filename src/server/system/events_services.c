@@ -85,9 +85,8 @@ static const struct definition imported_services[RB_IMPORTED_SERVICES] = {
 static void answer_error(struct rb_events *events, struct rb_account *account,
                          struct rb_slice reply, int code, const char *why)
 {
-    struct rb_text text;
     struct rb_env *env = events->core->env;
-    rb_text_init(&text, RB_EVENT_BYTES_MAX);
+    struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_error(&text, RB_ORIGIN(events), env->wall_ns(env->ctx), code, why, false);
     rb_events_send(account, reply, &text);
 }
@@ -130,8 +129,7 @@ static void answer_conns(struct rb_events *events, struct rb_account *account,
     if (asked == NULL || atomic_load(&asked->record->conns) == 0) {
         return;
     }
-    struct rb_text text;
-    rb_text_init(&text, RB_EVENT_BYTES_MAX);
+    struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_account(&text, RB_ORIGIN(events), events->core->env, asked);
     rb_events_send(account, msg->reply, &text);
 }
@@ -141,8 +139,7 @@ static void answer_conns(struct rb_events *events, struct rb_account *account,
 static void answer_user(struct rb_events *events, struct rb_account *account,
                         const struct rb_msg *msg, bool own)
 {
-    struct rb_text text;
-    rb_text_init(&text, RB_EVENT_BYTES_MAX);
+    struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
     rb_event_user(&text, RB_ORIGIN(events), events->core->env, own ? msg->from : NULL);
     rb_events_send(account, msg->reply, &text);
 }
@@ -239,8 +236,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     }
     switch ((enum rb_request_kind)service->kind) {
     case RB_REQUEST_IDZ: {
-        struct rb_text text;
-        rb_text_init(&text, RB_EVENT_BYTES_MAX);
+        struct rb_out text = { .max = RB_EVENT_BYTES_MAX };
         rb_event_id(&text, RB_ORIGIN(events));
         rb_events_send(account, msg->reply, &text);
         break;

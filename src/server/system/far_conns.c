@@ -20,7 +20,7 @@
 #include <stdlib.h>
 
 #include "cluster/members/members.h"
-#include "proto/json_read.h"
+#include "json/doc.h"
 #include "proto/subject.h"
 #include "server/node/node.h"
 #include "core/client/orders.h"
@@ -215,35 +215,48 @@ static bool is_of_other_server(const struct rb_msg *msg)
     return msg->origin.kind != RB_ORIGIN_SERVER && msg->origin.kind != RB_ORIGIN_CLIENT;
 }
 
+struct report {
+    struct rb_slice id, cluster, account;
+    int64_t conns, leafnodes;
+};
+
+#define DOC struct report
+static const struct rb_doc_field server_fields[] = {
+    RB_DOC_FIELD("id", STRING, 0, id),
+    RB_DOC_FIELD("cluster", STRING, 0, cluster),
+};
+static const struct rb_doc_type server_type = RB_DOC_TYPE("ServerInfo", DOC, server_fields);
+static const struct rb_doc_field report_fields[] = {
+    { "server", RB_DOC_INLINE, .type = &server_type },
+    RB_DOC_FIELD("acc", STRING, 0, account),
+    RB_DOC_FIELD("conns", INT, 0, conns),
+    RB_DOC_FIELD("leafnodes", INT, 0, leafnodes),
+};
+static const struct rb_doc_type report_type = RB_DOC_TYPE("AccountNumConns", DOC, report_fields);
+
 /* Takes the connections of an account, or a STATSZ, which has no account. */
 static bool take_report(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_events *events = ctx;
-    json_t *server = NULL;
-    struct rb_slice id = { NULL, 0 }, cluster = { NULL, 0 }, name = { NULL, 0 };
-    int64_t conns = 0, leafnodes = 0;
-    const struct rb_json_field fields[] = { { "server", RB_JSON_OBJECT, &server },
-                                            { "acc", RB_JSON_TEXT, &name },
-                                            { "conns", RB_JSON_INT, &conns },
-                                            { "leafnodes", RB_JSON_INT, &leafnodes } };
-    const struct rb_json_field server_fields[] = { { "id", RB_JSON_TEXT, &id },
-                                                   { "cluster", RB_JSON_TEXT, &cluster } };
+    struct report report = { 0 };
     if (!is_of_other_server(msg)) {
         return false;
     }
-    json_t *root = rb_json_load(
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len));
-    if (root != NULL && json_is_object(root) && rb_json_read_fields(root, fields, 4) &&
-        server != NULL && rb_json_read_fields(server, server_fields, 2)) {
+    struct rb_arena *const texts = rb_doc_parse(
+        &report_type,
+        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len),
+        &report);
+    if (texts != NULL && report.id.len > 0) {
         struct rb_cluster_name own = rb_event_cluster(RB_ORIGIN(events));
-        bool foreign = rb_events_reach_beyond(events) && !is_member(events, id) &&
-                       (own.text[0] == 0 || !rb_slice_equal(cluster, rb_slice_text(own.text)));
-        struct far_server *sender = need_server(events, id, foreign);
+        bool foreign =
+            rb_events_reach_beyond(events) && !is_member(events, report.id) &&
+            (own.text[0] == 0 || !rb_slice_equal(report.cluster, rb_slice_text(own.text)));
+        struct far_server *sender = need_server(events, report.id, foreign);
         if (sender != NULL) {
-            take_count(events, sender, name, conns, leafnodes);
+            take_count(events, sender, report.account, report.conns, report.leafnodes);
         }
     }
-    json_decref(root);
+    rb_arena_destroy(texts);
     return true;
 }
 

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "proto/gojson.h"
+#include "json/syntax.h"
 
 struct decoder {
     const char *type;

@@ -72,7 +72,7 @@ static void publish_reply(struct rb_shard *shard, struct rb_task *task)
     free(reply);
 }
 
-bool rb_gzip(struct rb_slice in, struct rb_text *out)
+bool rb_gzip(struct rb_slice in, struct rb_out *out)
 {
     z_stream z = { 0 };
     if (in.len > UINT32_MAX || deflateInit2(&z, Z_DEFAULT_COMPRESSION, Z_DEFLATED, 15 + 16, 8,
@@ -80,10 +80,10 @@ bool rb_gzip(struct rb_slice in, struct rb_text *out)
         return false;
     }
     bool done = false;
-    if (rb_text_reserve(out, deflateBound(&z, in.len))) {
+    if (rb_out_reserve(out, deflateBound(&z, in.len))) {
         z.next_in = (uint8_t *)(uintptr_t)in.ptr;
         z.avail_in = (uInt)in.len;
-        z.next_out = (uint8_t *)out->ptr;
+        z.next_out = out->bytes;
         z.avail_out = (uInt)(out->cap - 1);
         done = deflate(&z, Z_FINISH) == Z_STREAM_END;
         out->len = z.total_out;
@@ -95,12 +95,11 @@ bool rb_gzip(struct rb_slice in, struct rb_text *out)
 static void send_answer(struct rb_services *services, const struct rb_request *request,
                         struct rb_slice body)
 {
-    struct rb_text packed;
     struct rb_slice headers = { NULL, 0 };
-    rb_text_init(&packed, RB_ANSWER_BYTES_MAX);
+    struct rb_out packed = { .max = RB_ANSWER_BYTES_MAX };
     enum rb_encoding encoding = request->encoding;
     if (encoding == RB_ENCODING_GZIP && rb_gzip(body, &packed)) {
-        body = rb_slice_of(packed.ptr, packed.len);
+        body = rb_out_slice(&packed);
         headers = RB_S("NATS/1.0\r\nContent-Encoding: gzip\r\n\r\n");
     } else if (encoding != RB_ENCODING_NONE) {
         headers = RB_S("NATS/1.0\r\nContent-Encoding: identity\r\n\r\n");
@@ -121,7 +120,7 @@ static void send_answer(struct rb_services *services, const struct rb_request *r
             free(reply);
         }
     }
-    rb_text_deinit(&packed);
+    rb_out_deinit(&packed);
 }
 
 /* The thread */
@@ -146,12 +145,11 @@ static void *services_main(void *arg)
     struct rb_services *services = arg;
     (void)pthread_setname_np(pthread_self(), "services");
     for (struct rb_request *request; (request = take_request(services)) != NULL;) {
-        struct rb_text text;
-        rb_text_init(&text, RB_ANSWER_BYTES_MAX);
+        struct rb_out text = { .max = RB_ANSWER_BYTES_MAX };
         if (rb_services_answer(&services->answerer, request, &text)) {
-            send_answer(services, request, rb_slice_of(text.ptr, text.len));
+            send_answer(services, request, rb_out_slice(&text));
         }
-        rb_text_deinit(&text);
+        rb_out_deinit(&text);
         free(request);
     }
     return NULL;

@@ -60,7 +60,7 @@ struct rb_request *rb_request_create(struct rb_slice account, struct rb_slice re
                                      struct rb_slice body);
 
 /** Writes a gzip stream of `in`. False: no memory, or above the text's limit. */
-bool rb_gzip(struct rb_slice in, struct rb_text *out);
+bool rb_gzip(struct rb_slice in, struct rb_out *out);
 /** Returns the encoding for "Accept-Encoding" (rb_header_encoding). */
 enum rb_encoding rb_request_encoding(struct rb_slice headers);
 
@@ -92,4 +92,4 @@ struct rb_answerer {
  * services'.
  */
 bool rb_services_answer(struct rb_answerer *answerer, const struct rb_request *request,
-                        struct rb_text *out);
+                        struct rb_out *out);

@@ -20,7 +20,7 @@ struct answer {
     const struct rb_request *request;
     struct rb_node_shared *shared;
     const struct rb_core_settings *settings; /* holds a count */
-    struct rb_text *out;
+    struct rb_out *out;
     struct rb_filter filter;
     uint64_t now_ns;
 };
@@ -63,32 +63,29 @@ static const char *options_name(const struct rb_request *request)
 
 static bool fail(struct answer *a, int code, const char *text, bool null_data)
 {
-    size_t max = a->out->max;
-    rb_text_deinit(a->out); /* drops the incomplete answer */
-    rb_text_init(a->out, max);
+    rb_out_deinit(a->out); /* drops the incomplete answer */
     rb_event_error(a->out, &(struct rb_event_origin){ a->shared, a->settings }, a->now_ns, code,
                    text, null_data);
     return !a->out->failed;
 }
 
-static void begin(struct answer *a, struct rb_json_out *json)
+static void begin(struct answer *a)
 {
-    rb_json_out_init(json, a->out, 0);
-    rb_json_out_object(json);
-    rb_json_out_key(json, "server");
-    rb_event_server(json, &(struct rb_event_origin){ a->shared, a->settings }, a->now_ns);
+    rb_json_object(a->out);
+    rb_json_key(a->out, "server");
+    rb_event_server(a->out, &(struct rb_event_origin){ a->shared, a->settings }, a->now_ns);
 }
 
-static bool finish(struct answer *a, struct rb_json_out *json)
+static bool finish(struct answer *a)
 {
-    rb_json_out_object_end(json);
+    rb_json_object_end(a->out);
     return a->out->failed ? fail(a, 500, "the answer is too large", false) : true;
 }
 
 /* Documents of the monitor */
 
 static bool write_doc(struct answer *a, const struct rb_monitor_view *view,
-                      const struct rb_doc_options *options, struct rb_json_out *json,
+                      const struct rb_doc_options *options, struct rb_out *json,
                       struct rb_doc_error *error)
 {
     if (a->request->kind == RB_REQUEST_ACCOUNT_INFO) {
@@ -100,11 +97,11 @@ static bool write_doc(struct answer *a, const struct rb_monitor_view *view,
     return rb_doc_build(a->request->doc, view, options, true, json, error);
 }
 
-static bool nothing_listed(const struct rb_text *text)
+static bool nothing_listed(const struct rb_out *text)
 {
     static const char empty[] = "\"account_statz\":[]}";
     size_t len = sizeof(empty) - 1;
-    return text->len >= len && memcmp(text->ptr + text->len - len, empty, len) == 0;
+    return text->len >= len && memcmp(text->bytes + text->len - len, empty, len) == 0;
 }
 
 static bool build(struct answer *a, struct rb_monitor_view *view,
@@ -112,22 +109,21 @@ static bool build(struct answer *a, struct rb_monitor_view *view,
 {
     struct rb_report_request wanted;
     struct rb_doc_error error = { 0 };
-    struct rb_json_out json;
     if (rb_doc_plan(a->request->doc, view, options, &wanted)) {
         enum rb_err err = a->by->source.collect(a->by->source.ctx, &wanted, &view->report);
         if (err != RB_OK) {
             return fail(a, 500, rb_err_text(err), true);
         }
     }
-    begin(a, &json);
-    rb_json_out_key(&json, "data");
-    if (!write_doc(a, view, options, &json, &error)) {
+    begin(a);
+    rb_json_key(a->out, "data");
+    if (!write_doc(a, view, options, a->out, &error)) {
         return !error.silent && fail(a, 500, error.text, true);
     }
     if (a->request->kind == RB_REQUEST_STATZ && !options->unused && nothing_listed(a->out)) {
         return false;
     }
-    return finish(a, &json);
+    return finish(a);
 }
 
 static void fill_process(struct rb_answerer *by, struct rb_monitor_view *view,
@@ -222,24 +218,22 @@ static bool answer_profilez(struct answer *a)
     } else {
         (void)snprintf(text, sizeof(text), "Profile \"%s\" not found", options.name);
     }
-    struct rb_json_out json;
-    begin(a, &json);
-    rb_json_out_set_object(&json, "data");
-    rb_json_out_key(&json, "profile");
-    rb_json_out_null(&json);
-    rb_json_out_set_text(&json, "error", text);
-    rb_json_out_object_end(&json);
+    begin(a);
+    rb_json_set_object(a->out, "data");
+    rb_json_key(a->out, "profile");
+    rb_json_null(a->out);
+    rb_json_set_text(a->out, "error", text);
+    rb_json_object_end(a->out);
     rb_doc_options_deinit(&options);
-    return finish(a, &json);
+    return finish(a);
 }
 
 /* Commands */
 
 static bool done(struct answer *a)
 {
-    struct rb_json_out json;
-    begin(a, &json);
-    return finish(a, &json);
+    begin(a);
+    return finish(a);
 }
 
 static bool answer_conn(struct answer *a)
@@ -279,7 +273,7 @@ static bool answer_count(struct answer *a)
     if (rb_count_subs(a->by->node, &question, ASK_NS, &count) != RB_OK) {
         return false;
     }
-    rb_text_printf(a->out, "%llu", (unsigned long long)count);
+    rb_out_printf(a->out, "%llu", (unsigned long long)count);
     return !a->out->failed;
 }
 
@@ -319,7 +313,7 @@ static bool answer(struct answer *a)
 }
 
 bool rb_services_answer(struct rb_answerer *answerer, const struct rb_request *request,
-                        struct rb_text *out)
+                        struct rb_out *out)
 {
     struct rb_env env;
     rb_env_init_system(&env);

@@ -8,9 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <openssl/evp.h>
-
-#include "proto/json.h"
+#include "json/write.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "server/monitor/count_subs.h"
@@ -91,17 +89,15 @@ static bool take_count(struct rb_account *account, void *ctx, const struct rb_ms
 static size_t write_question(struct rb_slice account, const struct rb_count_question *question,
                              uint8_t *out, size_t cap)
 {
-    struct rb_writer w = rb_writer_over(out, cap);
-    rb_json_text(&w, RB_S("{\"acc\":"), account);
-    rb_json_text(&w, RB_S(",\"subject\":"), rb_slice_text(question->subject));
+    struct rb_out w = rb_out_over(out, cap);
+    rb_json_object(&w);
+    rb_json_set_string(&w, "acc", account);
+    rb_json_set_text(&w, "subject", question->subject);
     if (question->queued) {
-        uint8_t base64[2 * RB_COUNT_SUBJECT_MAX];
-        int len =
-            EVP_EncodeBlock(base64, (const uint8_t *)question->queue, (int)strlen(question->queue));
-        rb_json_text(&w, RB_S(",\"queue\":"), rb_slice_of(base64, (size_t)len));
+        rb_json_opt_base64(&w, "queue", rb_slice_text(question->queue));
     }
-    rb_write_u8(&w, '}');
-    return w.ok ? rb_writer_len(&w) : 0;
+    rb_json_object_end(&w);
+    return w.failed ? 0 : w.len;
 }
 
 bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const struct rb_msg *msg,

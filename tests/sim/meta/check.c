@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/out.h"
 #include "ringbus/check.h"
 #include "world.h"
 

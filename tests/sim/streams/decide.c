@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "homes.h"
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/meta/assign.h"
 #include "js/meta/place.h"
 #include "ringbus/check.h"

@@ -1,5 +1,5 @@
 /* test_folders.c - each new folder is synced into its parent. This program's fsync() notes for which folder it was called. */
-#include "base/folders.h"
+#include "base/files.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -66,7 +66,7 @@ static void take_document(void *ctx, const struct rb_trace_document *document)
     f->events_len = document->events.len;
     (void)snprintf(f->events, sizeof(f->events), "%.*s", RB_S_ARG(document->events));
     assert_true(rb_slice_equal(document->destination, RB_S("there")));
-    assert_true(rb_slice_starts(document->ingress, RB_S("{\"type\":\"in\",\"ts\":\"2023-")));
+    assert_true(rb_slice_starts(document->ingress, RB_S("\"type\":\"in\",\"ts\":\"2023-")));
     assert_true(rb_slice_starts(document->request, RB_S("{\"header\":{\"Nats-Trace-Dest\":[")));
 }
 

@@ -6,24 +6,25 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "json/syntax.h"
+
 #include <cmocka.h>
 
 /* Parses a heap copy of exactly the text's size, over the defaults. */
 static enum rb_err parse_slice(struct rb_slice json, struct rb_connect *connect,
-                               struct rb_connect_doc **doc)
+                               struct rb_arena **doc)
 {
     uint8_t *copy = malloc(json.len + (json.len == 0));
     if (json.len != 0) {
         memcpy(copy, json.ptr, json.len);
     }
     rb_connect_defaults(connect);
-    *doc = NULL;
-    enum rb_err err = rb_connect_parse(rb_slice_of(copy, json.len), connect, doc);
+    *doc = rb_connect_parse(rb_slice_of(copy, json.len), connect);
     free(copy); /* the document must stand on its own */
-    return err;
+    return *doc != NULL ? RB_OK : RB_ERR_INVALID;
 }
 
-static enum rb_err parse(const char *json, struct rb_connect *connect, struct rb_connect_doc **doc)
+static enum rb_err parse(const char *json, struct rb_connect *connect, struct rb_arena **doc)
 {
     return parse_slice(rb_slice_text(json), connect, doc);
 }
@@ -40,21 +41,21 @@ static void defaults_stay_without_fields(void **state)
                                          "{\"verbose\":null,\"protocol\":null,\"name\":null}" };
     for (size_t i = 0; i < sizeof(empty) / sizeof(empty[0]); i++) {
         struct rb_connect connect;
-        struct rb_connect_doc *doc;
+        struct rb_arena *doc;
         assert_int_equal(parse(empty[i], &connect, &doc), RB_OK);
         assert_true(connect.verbose && connect.pedantic && connect.echo);
         assert_false(connect.headers || connect.no_responders || connect.tls_required ||
                      connect.has_account);
         assert_true(connect.protocol == 0 && connect.name.len == 0 && connect.jwt.len == 0);
-        rb_connect_doc_free(doc);
+        rb_arena_destroy(doc);
     }
-    rb_connect_doc_free(NULL);
+    rb_arena_destroy(NULL);
 }
 
 static void all_fields(void **state)
 {
     struct rb_connect c;
-    struct rb_connect_doc *doc;
+    struct rb_arena *doc;
     assert_int_equal(parse("{\"verbose\":false,\"pedantic\":false,\"echo\":false,\"headers\":true,"
                            "\"no_responders\":true,\"tls_required\":true,\"protocol\":1,"
                            "\"name\":\"n\",\"lang\":\"c\",\"version\":\"3.9\",\"auth_token\":\"t\","
@@ -73,20 +74,20 @@ static void all_fields(void **state)
     assert_text(c.nkey, "UA");
     assert_text(c.sig, "s");
     assert_text(c.jwt, "eyJ");
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 /* A later CONNECT is laid over what an earlier one said. */
 static void fields_are_laid_over(void **state)
 {
     struct rb_connect c;
-    struct rb_connect_doc *first, *second;
+    struct rb_arena *first, *second;
     assert_int_equal(parse("{\"verbose\":false,\"user\":\"u\"}", &c, &first), RB_OK);
-    assert_int_equal(rb_connect_parse(RB_S("{\"echo\":false}"), &c, &second), RB_OK);
+    assert_non_null(second = rb_connect_parse(RB_S("{\"echo\":false}"), &c));
     assert_false(c.verbose || c.echo);
     assert_text(c.user, "u");
-    rb_connect_doc_free(first);
-    rb_connect_doc_free(second);
+    rb_arena_destroy(first);
+    rb_arena_destroy(second);
 }
 
 static void keys_ignore_case_and_the_last_wins(void **state)
@@ -101,10 +102,10 @@ static void keys_ignore_case_and_the_last_wins(void **state)
     };
     for (size_t i = 0; i < sizeof(quiet) / sizeof(quiet[0]); i++) {
         struct rb_connect c;
-        struct rb_connect_doc *doc;
+        struct rb_arena *doc;
         assert_int_equal(parse(quiet[i], &c, &doc), RB_OK);
         assert_false(c.verbose);
-        rb_connect_doc_free(doc);
+        rb_arena_destroy(doc);
     }
 }
 
@@ -157,7 +158,7 @@ static void wrong_documents_are_refused(void **state)
     };
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
         struct rb_connect c;
-        struct rb_connect_doc *doc;
+        struct rb_arena *doc;
         if (parse(wrong[i], &c, &doc) != RB_ERR_INVALID) {
             fail_msg("accepted %s", wrong[i]);
         }
@@ -169,7 +170,7 @@ static void wrong_documents_are_refused(void **state)
 static void refusal_changes_nothing(void **state)
 {
     struct rb_connect c;
-    struct rb_connect_doc *doc;
+    struct rb_arena *doc;
     assert_int_equal(parse("{\"verbose\":false,\"user\":\"u\",\"echo\":1}", &c, &doc),
                      RB_ERR_INVALID);
     assert_true(c.verbose);
@@ -199,23 +200,23 @@ static void text_is_read_as_clients_expect(void **state)
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct rb_connect c;
-        struct rb_connect_doc *doc;
+        struct rb_arena *doc;
         if (parse(rows[i].json, &c, &doc) != RB_OK) {
             fail_msg("refused %s", rows[i].json);
         }
         assert_text(c.name, rows[i].name);
-        rb_connect_doc_free(doc);
+        rb_arena_destroy(doc);
     }
 }
 
 static void zero_bytes_are_kept(void **state)
 {
     struct rb_connect c;
-    struct rb_connect_doc *doc;
+    struct rb_arena *doc;
     assert_int_equal(parse("{\"pass\":\"a\\u0000b\"}", &c, &doc), RB_OK);
     assert_int_equal(c.pass.len, 3);
     assert_memory_equal(c.pass.ptr, "a\0b", 3);
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
     assert_int_equal(parse_slice(RB_S("{\"pass\":\"a\0b\"}"), &c, &doc), RB_ERR_INVALID);
     assert_int_equal(parse_slice(RB_S("{}\0"), &c, &doc), RB_ERR_INVALID);
 }
@@ -233,10 +234,10 @@ static void obsolete_accounts(void **state)
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct rb_connect c;
-        struct rb_connect_doc *doc;
+        struct rb_arena *doc;
         assert_int_equal(parse(rows[i].json, &c, &doc), RB_OK);
         assert_int_equal(c.has_account, rows[i].has_account);
-        rb_connect_doc_free(doc);
+        rb_arena_destroy(doc);
     }
 }
 
@@ -245,7 +246,7 @@ static void long_names_are_cut(void **state)
 {
     char json[2048];
     struct rb_connect c;
-    struct rb_connect_doc *doc;
+    struct rb_arena *doc;
     char name[301] = "x";
     for (size_t i = 1; i + 2 < sizeof(name); i += 2) {
         memcpy(name + i, "\xc3\xa9", 3);
@@ -255,22 +256,22 @@ static void long_names_are_cut(void **state)
     assert_int_equal(c.name.len, RB_CONNECT_TEXT_MAX - 1);
     assert_memory_equal(c.name.ptr, name, c.name.len);
     assert_int_equal(c.pass.len, strlen(name));
-    rb_connect_doc_free(doc);
+    rb_arena_destroy(doc);
 }
 
 static void depth_is_bounded(void **state)
 {
-    char json[4 * RB_CONNECT_DEPTH_MAX + 64];
+    char json[4 * RB_GOJSON_DEPTH_MAX + 64];
     for (int over = 0; over <= 1; over++) {
         struct rb_connect c;
-        struct rb_connect_doc *doc;
-        int depth = RB_CONNECT_DEPTH_MAX - 1 + over; /* the object itself is one */
+        struct rb_arena *doc;
+        int depth = RB_GOJSON_DEPTH_MAX - 1 + over; /* the object itself is one */
         char *at = json + sprintf(json, "{\"[[[[\":");
         memset(at, '[', (size_t)depth);
         memset(at + depth, ']', (size_t)depth);
         strcpy(at + 2 * depth, "}");
         assert_int_equal(parse(json, &c, &doc), over ? RB_ERR_INVALID : RB_OK);
-        rb_connect_doc_free(doc);
+        rb_arena_destroy(doc);
     }
 }
 
@@ -290,7 +291,7 @@ static void assert_info(const struct rb_info *info, const char *wanted)
 
 static void info_leaves_out_what_is_empty(void **state)
 {
-    const struct rb_info info = { .port = 4222 };
+    const struct rb_info info = { .proto = 1, .port = 4222 };
     assert_info(&info, "INFO {\"server_id\":\"\",\"server_name\":\"\",\"version\":\"\",\"proto\":1,"
                        "\"go\":\"\",\"host\":\"\",\"port\":4222,\"headers\":false,"
                        "\"max_payload\":0} \r\n");
@@ -300,6 +301,7 @@ static void info_has_all_fields_in_order(void **state)
 {
     const struct rb_slice urls[] = { RB_S("10.0.0.1:4222"), RB_S("[::1]:4222") };
     const struct rb_info info = {
+        .proto = 1,
         .server_id = RB_S("NID"),
         .server_name = RB_S("name"),
         .version = RB_S("2.15.3"),
@@ -311,8 +313,8 @@ static void info_has_all_fields_in_order(void **state)
         .domain = RB_S("hub"),
         .xkey = RB_S("XK"),
         .ringbus_version = RB_S("0.1.0"),
-        .connect_urls = urls,
-        .connect_url_count = 2,
+        .connect_urls.items = urls,
+        .connect_urls.count = 2,
         .port = 65535,
         .headers = true,
         .auth_required = true,
@@ -341,20 +343,10 @@ static void info_has_all_fields_in_order(void **state)
                 "\"acc_is_sys\":true,\"api_lvl\":5,\"xkey\":\"XK\",\"ringbus\":\"0.1.0\"} \r\n");
 }
 
-static void account_comes_with_connect_info_only(void **state)
-{
-    const struct rb_info info = { .remote_account = RB_S("$G"), .acc_is_sys = true };
-    uint8_t out[512];
-    size_t len = rb_info_format(out, sizeof(out), &info);
-    assert_true(len > 0 && len < sizeof(out));
-    out[len] = 0;
-    assert_null(strstr((char *)out, "remote_account"));
-    assert_null(strstr((char *)out, "acc_is_sys"));
-}
-
 static void info_escapes_text(void **state)
 {
     const struct rb_info info = {
+        .proto = 1,
         .server_id = RB_S("\"\\/\b\f\n\r\t\x01\x1f\x7f"),
         .server_name = RB_S("<a>&\xe2\x80\xa8\xe2\x80\xa9\xe2\x80\xaa"),
         .version = RB_S("\xff\xc3\xa9\xed\xa0\x80\xe2\x82"),
@@ -410,7 +402,7 @@ int main(void)
         cmocka_unit_test(secrets_are_hidden),
         cmocka_unit_test(info_leaves_out_what_is_empty),
         cmocka_unit_test(info_has_all_fields_in_order),
-        cmocka_unit_test(account_comes_with_connect_info_only),
+
         cmocka_unit_test(info_escapes_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

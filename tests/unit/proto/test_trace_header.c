@@ -111,10 +111,10 @@ static void written(const char *block, const char *want)
     struct rb_trace_wish wish = wish_of(block);
     struct rb_trace_field *fields = calloc(wish.field_count, sizeof(*fields));
     assert_non_null(fields);
-    struct rb_writer out = rb_writer_over(text, sizeof(text));
+    struct rb_out out = rb_out_over(text, sizeof(text));
     rb_trace_write_headers(&out, rb_slice_text(block), fields, wish.field_count);
-    assert_true(out.ok);
-    is(rb_slice_of(text, rb_writer_len(&out)), want);
+    assert_false(out.failed);
+    is(rb_out_slice(&out), want);
     free(fields);
 }
 

@@ -50,7 +50,6 @@ static void restore(struct js_rig *rig)
     struct rb_arena *arena;
     rb_out_put(&entry, RB_S("{\"config\":"));
     rb_doc_write(&entry, &rb_js_consumer_config_type, consumer->config);
-    rb_out_put(&entry, RB_S(","));
     rb_js_consumer_write_state(&entry, consumer, 1);
     rb_out_put(&entry, RB_S("}"));
     js_rig_expect(rig, "$JS.API.CONSUMER.DELETE.S.c", NULL, "", "success");

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/doc/duration.h"
+#include "base/duration.h"
 #include "js/stream/rules.h"
 #include "js_rig.h"
 
@@ -318,21 +318,21 @@ static void durations(void **state)
         { -5000000000, "-5s" },
         { INT64_MAX, "2562047h47m16.854775807s" },
     };
-    char out[RB_JS_DURATION_MAX];
+    char out[RB_DURATION_TEXT_MAX];
     int64_t ns;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        assert_int_equal(rb_js_duration_format(rows[i].ns, out), strlen(rows[i].text));
+        rb_duration_text(rows[i].ns, out);
         assert_string_equal(out, rows[i].text);
-        assert_true(rb_js_duration_parse(rb_slice_text(out), &ns));
+        assert_true(rb_duration_parse(rb_slice_text(out), &ns));
         assert_int_equal(ns, rows[i].ns);
     }
     static const char *const bad[] = {
         "", "5", "s", "1x", "-", ".s", "1h5", "9223372036855s", "1 s"
     };
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        assert_false(rb_js_duration_parse(rb_slice_text(bad[i]), &ns));
+        assert_false(rb_duration_parse(rb_slice_text(bad[i]), &ns));
     }
-    assert_true(rb_js_duration_parse(RB_S("+1.5h"), &ns));
+    assert_true(rb_duration_parse(RB_S("+1.5h"), &ns));
     assert_int_equal(ns, INT64_C(5400000000000));
 }
 

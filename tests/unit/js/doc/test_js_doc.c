@@ -8,7 +8,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 
 /* A document with a field of each kind, nested as those of the API are. */
 struct part {
@@ -265,8 +265,10 @@ static void times_are_those_of_go(void **state)
     assert_true(read(f, "{\"limits\":{\"since\":\"9999-01-01T00:00:00Z\"}}", true));
     assert_true(f->request.base.limits.since == INT64_MAX);
     f->out.len = 0;
-    rb_out_time(&f->out, -1);
-    rb_out_time(&f->out, RB_DOC_NO_TIME);
+    rb_json_begin(&f->out);
+    rb_json_time(&f->out, -1);
+    rb_json_begin(&f->out);
+    rb_json_time(&f->out, RB_DOC_NO_TIME);
     assert_true(rb_slice_equal(rb_out_slice(&f->out),
                                RB_S("\"1969-12-31T23:59:59.999999999Z\"\"0001-01-01T00:00:00Z\"")));
 }

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/doc/errors.h"
 
 static void every_code_has_its_words(void **state)

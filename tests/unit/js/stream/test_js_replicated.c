@@ -9,7 +9,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "js/doc/doc.h"
+#include "json/doc.h"
 #include "js/group/saved.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/replica/peers.h"

@@ -14,7 +14,7 @@
 #include "js/lifecycle/lifecycle.h"
 #include "js/state/state.h"
 #include "js_rig.h"
-#include "proto/gotime.h"
+#include "base/time_text.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -26,9 +26,9 @@ static int setup(void **state)
 
 static uint64_t time_of(const char *text)
 {
-    char error[RB_GO_TIME_ERROR_MAX];
+    char error[RB_TIME_ERROR_MAX];
     int64_t ns;
-    if (!rb_go_time(rb_slice_text(text), &ns, error)) {
+    if (!rb_time_parse(rb_slice_text(text), &ns, error)) {
         fail_msg("%s: %s", text, error);
     }
     return (uint64_t)ns;

@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "base/out.h"
 #include "server/http/http_inside.h"
 
 #define OK "HTTP/1.1 200 OK\r\n"
@@ -20,16 +21,16 @@ static struct rb_slice next_byte(void *ctx)
 /* The body is "body", and may not be longer. */
 static enum rb_http_outcome read_reply(const char *text)
 {
-    struct rb_text location, body;
+    struct rb_out location, body;
     struct rb_http_reply reply = { next_byte, (void *)&text, &location, &body };
-    rb_text_init(&location, 8);
-    rb_text_init(&body, 4);
+    location = (struct rb_out){ .max = 8 };
+    body = (struct rb_out){ .max = 4 };
     const enum rb_http_outcome outcome = rb_http_reply_read(&reply);
     if (outcome == RB_HTTP_ANSWERED) {
-        assert_string_equal(body.ptr, "body");
+        assert_string_equal(rb_out_text(&body), "body");
     }
-    rb_text_deinit(&location);
-    rb_text_deinit(&body);
+    rb_out_deinit(&location);
+    rb_out_deinit(&body);
     return outcome;
 }
 
@@ -78,11 +79,10 @@ static void a_redirect_keeps_the_login_within_its_origin(void **state)
     struct rb_http_url base;
     assert_true(rb_http_url_parse(RB_S("https://u@h/a/b?q"), &base));
     for (size_t i = 0; i < sizeof(pairs) / sizeof(pairs[0]); i++) {
-        struct rb_text next;
-        rb_text_init(&next, 100);
+        struct rb_out next = { .max = 100 };
         rb_http_url_follow(&base, rb_slice_text(pairs[i][0]), &next);
-        assert_string_equal(next.ptr, pairs[i][1]);
-        rb_text_deinit(&next);
+        assert_string_equal(rb_out_text(&next), pairs[i][1]);
+        rb_out_deinit(&next);
     }
 }
 
@@ -91,17 +91,18 @@ static void a_url_adds_no_line_to_a_request(void **state)
     static const char *const wrong[] = { "ftp://h", "http://", "http://h:65536", "http://[::1",
                                          "http://h\r\nA/" };
     struct rb_http_url url;
-    struct rb_text text;
+    struct rb_out text;
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
         assert_false(rb_http_url_parse(rb_slice_text(wrong[i]), &url));
     }
     assert_true(rb_http_url_parse(RB_S("http://a:%40@[::1]:81?x y\r\n"), &url));
     assert_true(rb_slice_equal(url.host, RB_S("::1")) && rb_slice_equal(url.port, RB_S("81")));
-    rb_text_init(&text, 200);
+    text = (struct rb_out){ .max = 200 };
     rb_http_url_request(&url, "GET", &text);
     assert_string_equal(
-        text.ptr, "GET /?x%20y%0D%0A HTTP/1.1\r\nHost: [::1]:81\r\nAuthorization: Basic YTpA\r\n");
-    rb_text_deinit(&text);
+        rb_out_text(&text),
+        "GET /?x%20y%0D%0A HTTP/1.1\r\nHost: [::1]:81\r\nAuthorization: Basic YTpA\r\n");
+    rb_out_deinit(&text);
 }
 
 int main(void)

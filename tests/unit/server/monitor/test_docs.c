@@ -11,6 +11,7 @@
 
 #include <cmocka.h>
 
+#include "base/out.h"
 #include "docs_rig.h"
 
 /* RB_GOLDEN_WRITE=1 writes the files anew; then look at what changed. */
@@ -267,7 +268,7 @@ static void routes_are_shown(void **state)
                                                     "    \"tls_timeout\": 2,\n"
                                                     "    \"pool_size\": 3\n"
                                                     "  },"));
-    assert_non_null(strstr(f->text.ptr, "\"routes\": 2,\n  \"remotes\": 1,"));
+    assert_non_null(strstr(rb_out_text(&f->text), "\"routes\": 2,\n  \"remotes\": 1,"));
 }
 
 static void clusters_pages_are_truly_empty(void **state)
@@ -308,11 +309,10 @@ static void usage_is_read_from_proc(void **state)
 
 static void stacksz_names_threads(void **state)
 {
-    struct rb_text text;
-    rb_text_init(&text, 1 << 20);
+    struct rb_out text = { .max = 1 << 20 };
     rb_page_stacksz(&text);
-    assert_non_null(strstr(text.ptr, "test_docs"));
-    rb_text_deinit(&text);
+    assert_non_null(strstr(rb_out_text(&text), "test_docs"));
+    rb_out_deinit(&text);
 }
 
 /* Links of the root page lead below the base path, whose last part is no folder for a browser. */
@@ -320,16 +320,15 @@ static void root_page_links_below_the_base(void **state)
 {
     struct fixture *f = *state;
     struct rb_monitor_view view;
-    struct rb_text text;
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
-    rb_text_init(&text, 1 << 20);
+    struct rb_out text = { .max = 1 << 20 };
     rb_page_root(&view, "", &text);
-    assert_non_null(strstr(text.ptr, "href=\"./varz\""));
-    rb_text_deinit(&text);
-    rb_text_init(&text, 1 << 20);
+    assert_non_null(strstr(rb_out_text(&text), "href=\"./varz\""));
+    rb_out_deinit(&text);
+    text = (struct rb_out){ .max = 1 << 20 };
     rb_page_root(&view, "/a/base", &text);
-    assert_non_null(strstr(text.ptr, "href=\"./base/varz\""));
-    rb_text_deinit(&text);
+    assert_non_null(strstr(rb_out_text(&text), "href=\"./base/varz\""));
+    rb_out_deinit(&text);
     f->source.close(f->source.ctx, &view);
 }
 

@@ -22,13 +22,10 @@ static json_t *written(uint64_t count)
                                                               .js_delivered = 10 * n + 5,
                                                               .conns = 10 * n + 6 });
     }
-    struct rb_text text;
-    struct rb_json_out json;
-    rb_text_init(&text, 1 << 20);
-    rb_json_out_init(&json, &text, 0);
-    rb_history_write(&history, &json);
-    json_t *parsed = json_loadb(text.ptr, text.len, 0, NULL);
-    rb_text_deinit(&text);
+    struct rb_out text = { .max = 1 << 20 };
+    rb_history_write(&history, &text);
+    json_t *parsed = json_loadb(rb_out_text(&text), text.len, 0, NULL);
+    rb_out_deinit(&text);
     assert_non_null(parsed);
     return parsed;
 }

@@ -44,7 +44,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
     bool half = rb_slice_equal(request->path, RB_S("/half")); /* fits RB_HTTP_CONNS_MAX times */
     if (half || rb_slice_equal(request->path, RB_S("/big"))) {
         for (uint32_t i = 0; i < BIG_BYTES / (half ? 32 : 16); i++) {
-            rb_text_puts(&response->body, "0123456789abcdef");
+            rb_out_puts(&response->body, "0123456789abcdef");
         }
         return;
     }
@@ -52,7 +52,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
         response->body.failed = true;
         return;
     }
-    rb_text_printf(&response->body, "you asked for %.*s\n", RB_S_ARG(request->target));
+    rb_out_printf(&response->body, "you asked for %.*s\n", RB_S_ARG(request->target));
 }
 
 static int set_up(void **state)
@@ -255,7 +255,7 @@ static void answers_later(void **state)
     pass(f, 2 * RB_HTTP_IDLE_TIMEOUT_NS);
     assert_int_equal(f->later_count, 2);
     for (uint32_t i = 0; i < 2; i++) {
-        rb_text_puts(&f->later[i].body, "at last\n");
+        rb_out_puts(&f->later[i].body, "at last\n");
         rb_http_server_answer(f->server, &f->later[i]);
     }
     text = ask(f, &peer, "");

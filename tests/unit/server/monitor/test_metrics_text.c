@@ -166,7 +166,7 @@ static double value_of(const struct reader *r, const char *name, const char *lab
 struct fixture {
     struct fake_view fake;
     struct rb_monitor_source source;
-    struct rb_text text;
+    struct rb_out text;
     uint64_t requests[RB_PAGE_COUNTED];
 };
 
@@ -183,7 +183,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     struct fixture *f = *state;
-    rb_text_deinit(&f->text);
+    rb_out_deinit(&f->text);
     fake_deinit(&f->fake);
     free(f);
     return 0;
@@ -204,12 +204,12 @@ static struct reader scrape(struct fixture *f)
     view.http_requests = f->requests;
     f->requests[RB_PAGE_ROOT] = 3;
     assert_int_equal(f->source.collect(f->source.ctx, &request, &view.report), RB_OK);
-    rb_text_deinit(&f->text);
-    rb_text_init(&f->text, 4 << 20);
+    rb_out_deinit(&f->text);
+    f->text = (struct rb_out){ .max = 4 << 20 };
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);
     assert_false(f->text.failed);
-    return read_all(f->text.ptr);
+    return read_all(rb_out_text(&f->text));
 }
 
 /* The names that prometheus-nats-exporter 0.18 gives for the same server. */
@@ -299,9 +299,10 @@ static void exporters_names_are_there(void **state)
                              "server_name=\"fake <1>\",cluster=\"\",domain=\"\",meta_leader=\"\","
                              "is_meta_leader=\"true\"") == (i == 0));
     }
-    assert_null(strstr(f->text.ptr, "gnatsd_varz_leaf_"));
-    assert_null(strstr(f->text.ptr, "gnatsd_varz_now")); /* a time that the exporter leaves out */
-    assert_null(strstr(f->text.ptr, "gnatsd_varz_go{"));
+    assert_null(strstr(rb_out_text(&f->text), "gnatsd_varz_leaf_"));
+    assert_null(
+        strstr(rb_out_text(&f->text), "gnatsd_varz_now")); /* a time that the exporter leaves out */
+    assert_null(strstr(rb_out_text(&f->text), "gnatsd_varz_go{"));
     free(r.list);
 }
 
@@ -342,7 +343,7 @@ static void leaders_tell_of_replicas(void **state)
                          "account=\"A\",stream_name=\"ORDERS\",consumer_name=\"C\"") == 1);
     assert_true(value_of(&r, "ringbus_stream_healthy", "stream_name=\"ORDERS\"") == 1);
     assert_true(value_of(&r, "ringbus_jetstream_storage_failed", "") == 0);
-    assert_null(strstr(f->text.ptr, "ringbus_meta_"));
+    assert_null(strstr(rb_out_text(&f->text), "ringbus_meta_"));
     free(r.list);
     f->fake.replicas = true;
     f->fake.behind = "stream catching up";
@@ -350,8 +351,8 @@ static void leaders_tell_of_replicas(void **state)
         .cluster = "C", .leader = "two", .lag = 3, .others = { { .name = "two" } }, .other_count = 1
     };
     r = scrape(f);
-    assert_null(strstr(f->text.ptr, "ringbus_consumer_stalled{"));
-    assert_null(strstr(f->text.ptr, "stream_name=\"ORDERS\",peer="));
+    assert_null(strstr(rb_out_text(&f->text), "ringbus_consumer_stalled{"));
+    assert_null(strstr(rb_out_text(&f->text), "stream_name=\"ORDERS\",peer="));
     assert_true(value_of(&r, "ringbus_stream_healthy", "stream_name=\"ORDERS\"") == 0);
     assert_true(value_of(&r, "ringbus_stream_replica_online", "\"SPARE\",peer=\"fake <1>\"") == 1);
     assert_true(value_of(&r, "ringbus_stream_replica_online", "\"SPARE\",peer=\"two\"") == 0);
@@ -423,7 +424,8 @@ static void streams_have_their_series(void **state)
     assert_true(value_of(&r, "jetstream_stream_source_lag", "source_name=\"SPARE\"") == 4);
     assert_true(value_of(&r, "jetstream_account_storage_used", "account_name=\"A\"") == 71);
     assert_true(value_of(&r, "jetstream_consumer_last_delivery_seconds", "") == 1.5);
-    assert_null(strstr(f->text.ptr, "jetstream_consumer_last_ack_seconds{")); /* it never did */
+    assert_null(
+        strstr(rb_out_text(&f->text), "jetstream_consumer_last_ack_seconds{")); /* it never did */
     assert_true(value_of(&r, "jetstream_consumer_num_pending",
                          "consumer_desc=\"a \\\"quoted\\\" one\"") == 2);
     assert_true(value_of(&r, "ringbus_jetstream_log_batches_total", "shard=\"0\"") == 0);
@@ -460,15 +462,15 @@ static void the_log_has_its_histograms(void **state)
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     f->fake.shards[1].js_write_ns = &write;
     f->fake.shards[1].js_batch_records = &records;
-    rb_text_init(&f->text, 4 << 20);
+    f->text = (struct rb_out){ .max = 4 << 20 };
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);
-    struct reader r = read_all(f->text.ptr);
+    struct reader r = read_all(rb_out_text(&f->text));
     assert_true(value_of(&r, "jetstream_write_seconds_count", "shard=\"1\"") == 1);
     assert_true(value_of(&r, "jetstream_batch_records_bucket", "shard=\"1\",le=\"1\"") == 1);
     assert_true(value_of(&r, "jetstream_batch_records_bucket", "shard=\"1\",le=\"511\"") == 2);
     assert_true(value_of(&r, "jetstream_batch_records_sum", "shard=\"1\"") == 501);
-    assert_null(strstr(f->text.ptr, "jetstream_commit_seconds"));
+    assert_null(strstr(rb_out_text(&f->text), "jetstream_commit_seconds"));
     free(r.list);
 }
 
@@ -480,10 +482,10 @@ static void routes_are_named(void **state)
     f->fake.cluster = true;
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     assert_int_equal(f->source.collect(f->source.ctx, &wanted, &view.report), RB_OK);
-    rb_text_init(&f->text, 4 << 20);
+    f->text = (struct rb_out){ .max = 4 << 20 };
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);
-    struct reader r = read_all(f->text.ptr);
+    struct reader r = read_all(rb_out_text(&f->text));
     assert_true(value_of(&r, "gnatsd_routez_num_routes", "server_id=\"" FAKE_ID "\"") == 2);
     assert_true(value_of(&r, "gnatsd_varz_remotes", "server_id=\"" FAKE_ID "\"") == 1);
     const char *second = "peer=\"two\",route=\"1\"";
@@ -507,11 +509,11 @@ static void missing_histograms_are_left_out(void **state)
     assert_int_equal(f->source.open(f->source.ctx, &view), RB_OK);
     f->fake.shards[0].turn_ns = NULL;
     f->fake.shards[1].turn_ns = NULL;
-    rb_text_init(&f->text, 4 << 20);
+    f->text = (struct rb_out){ .max = 4 << 20 };
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);
-    assert_null(strstr(f->text.ptr, "ringbus_loop_seconds"));
-    struct reader r = read_all(f->text.ptr);
+    assert_null(strstr(rb_out_text(&f->text), "ringbus_loop_seconds"));
+    struct reader r = read_all(rb_out_text(&f->text));
     assert_true(r.count > 100);
     free(r.list);
 }
@@ -521,7 +523,7 @@ static void a_port_has_its_series(void **state)
 {
     struct fixture *f = *state;
     struct reader r = scrape(f);
-    assert_null(strstr(f->text.ptr, "ringbus_port_"));
+    assert_null(strstr(rb_out_text(&f->text), "ringbus_port_"));
     free(r.list);
     f->fake.port = true;
     r = scrape(f);

@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include "base/out.h"
 #include "fake_view.h"
 #include "limit.h"
 #include "server/text/text.h"
@@ -389,16 +390,16 @@ static struct rb_tls_context *context_of(const struct rb_tls_options *options)
 
 static bool to_text(void *ctx, const uint8_t *bytes, size_t len)
 {
-    rb_text_add(ctx, bytes, len);
+    rb_out_add(ctx, bytes, len);
     return true;
 }
 
-static void flush(int fd, struct rb_text *out)
+static void flush(int fd, struct rb_out *out)
 {
     if (out->len > 0) {
-        assert_int_equal(write(fd, out->ptr, out->len), out->len);
-        rb_text_deinit(out);
-        rb_text_init(out, 1 << 20);
+        assert_int_equal(write(fd, out->bytes, out->len), out->len);
+        rb_out_deinit(out);
+        *out = (struct rb_out){ .max = 1 << 20 };
     }
 }
 
@@ -408,8 +409,7 @@ static const char *get_secure(struct fixture *f, struct rb_tls_context *client, 
     int fd = dial("127.0.0.1", rb_monitor_port(f->monitor));
     assert_true(fd >= 0);
     struct rb_tls *tls;
-    struct rb_text out;
-    rb_text_init(&out, 1 << 20);
+    struct rb_out out = { .max = 1 << 20 };
     assert_int_equal(rb_tls_create(client, &tls), RB_OK);
     struct rb_slice in = { 0 };
     assert_int_equal(rb_tls_handshake(tls, &in, to_text, &out), RB_TLS_MORE);
@@ -441,7 +441,7 @@ static const char *get_secure(struct fixture *f, struct rb_tls_context *client, 
     }
     f->answer[have] = '\0';
     rb_tls_destroy(tls);
-    rb_text_deinit(&out);
+    rb_out_deinit(&out);
     (void)close(fd);
     return f->answer;
 }

@@ -134,14 +134,13 @@ static void files_that_are_gone_are_named(void **state)
 static struct rb_core_settings *make_blocks(const char *text)
 {
     char error[RB_CONFIG_ERROR_MAX];
-    struct rb_text whole;
     struct rb_config config;
     struct rb_arena *arena;
-    rb_text_init(&whole, 4096);
+    struct rb_out whole = { .max = 4096 };
     for (; *text != 0; text++) {
-        rb_text_slice(&whole, *text == '@' ? rb_slice_text(folder) : rb_slice_of(text, 1));
+        rb_out_put(&whole, *text == '@' ? rb_slice_text(folder) : rb_slice_of(text, 1));
     }
-    load(&config, whole.ptr);
+    load(&config, rb_out_text(&whole));
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
     struct rb_core_settings *made = rb_arena_take(arena, sizeof(*made));
     made->ref_count = 1;
@@ -150,7 +149,7 @@ static struct rb_core_settings *make_blocks(const char *text)
     assert_int_equal(rb_gateway_tls_make(config.lists->gateway, arena, &made->gateway_tls, error),
                      RB_OK);
     rb_config_deinit(&config);
-    rb_text_deinit(&whole);
+    rb_out_deinit(&whole);
     return made;
 }
 

@@ -66,7 +66,7 @@ static void fields_are_as_the_text(void **state)
     load(&text, &other);
     assert_int_equal(one.jetstream.enabled, other.jetstream.enabled);
     assert_int_equal(rb_config_diff(&one, &other, &changes, error), RB_OK);
-    assert_int_equal(changes.count, 2);                /* and so do these lines */
+    assert_int_equal(changes.count, 2); /* and so do these lines */
     assert_true(one.lists->cluster_tls.verify);
     rb_config_deinit(&one);
     rb_config_deinit(&other);

@@ -1,0 +1,101 @@
+/* test_encodings.c - base64, varints, UTF-8 and the errors of durations. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "base/base64.h"
+#include "base/duration.h"
+#include "base/utf8.h"
+#include "base/varint.h"
+
+/* The examples of RFC 4648, section 10. */
+static void base64_goes_both_ways(void **state)
+{
+    static const char *const texts[] = { "",         "Zg==",     "Zm8=",    "Zm9v",
+                                         "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy" };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        const struct rb_slice plain = rb_slice_of("foobar", i), text = rb_slice_text(texts[i]);
+        uint8_t out[8];
+        size_t len;
+        assert_true(rb_slice_equal(rb_base64_encode(plain, out), text));
+        assert_true(rb_base64_decode(text, out, i, &len));
+        assert_true(rb_slice_equal(rb_slice_of(out, len), plain));
+        assert_true(i == 0 || !rb_base64_decode(text, out, i - 1, &len));
+    }
+}
+
+static void bad_base64_is_refused(void **state)
+{
+    const struct rb_slice texts[] = { RB_S("Zg"),   RB_S("Z==="), RB_S("===="),
+                                      RB_S("Zg=v"), RB_S("Zm-v"), RB_S("Zm9\0") };
+    for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
+        uint8_t out[8];
+        size_t len;
+        assert_false(rb_base64_decode(texts[i], out, sizeof(out), &len));
+    }
+}
+
+static void varints_end_at_64_bits(void **state)
+{
+    static const uint64_t values[] = { 0, 127, 128, UINT32_MAX, UINT64_MAX };
+    uint8_t bytes[RB_VARINT_MAX];
+    uint64_t value;
+    for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++) {
+        const size_t len = (size_t)(rb_varint_put(bytes, values[i]) - bytes);
+        struct rb_reader reader = rb_reader_over(rb_slice_of(bytes, len));
+        assert_int_equal(rb_read_varint(&reader), values[i]);
+        assert_true(reader.ok && reader.at == reader.end);
+        assert_int_equal(rb_varint_take(&(struct rb_slice){ bytes, len - 1 }, &value), 0);
+        assert_int_equal(rb_unzigzag(rb_zigzag(values[i])), values[i]);
+    }
+    bytes[RB_VARINT_MAX - 1] = 2;
+    assert_int_equal(rb_varint_take(&(struct rb_slice){ bytes, sizeof(bytes) }, &value), -1);
+}
+
+static void every_code_point_goes_both_ways(void **state)
+{
+    for (uint32_t code = 0; code <= 0x110000; code += code < 0x10100 ? 1 : 0x100) {
+        uint8_t bytes[RB_UTF8_MAX];
+        uint32_t read = code;
+        const size_t len = rb_utf8_encode(code, bytes);
+        const bool valid = code < 0xd800 || (code > 0xdfff && code <= 0x10ffff);
+        assert_int_equal(rb_utf8_decode(bytes, len, &read), valid ? len : 0);
+        assert_int_equal(read, code);
+        assert_int_equal(rb_utf8_boundary(bytes, len - 1), 0);
+        assert_true(len == 1 || !rb_utf8_valid(rb_slice_of(bytes, len - 1)));
+    }
+}
+
+static void durations_name_their_fault(void **state)
+{
+    static const char *const cases[][2] = {
+        { "-", "time: invalid duration \"-\"" },
+        { ".s", "time: invalid duration \".s\"" },
+        { "1s2", "time: missing unit in duration \"1s2\"" },
+        { "00", "time: missing unit in duration \"00\"" },
+        { "1 s", "time: unknown unit \" s\" in duration \"1 s\"" },
+        { "2562048h", "time: invalid duration \"2562048h\"" },
+        { "2562047h1h", "time: invalid duration \"2562047h1h\"" },
+    };
+    char text[128];
+    int64_t ns;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_false(rb_duration_read(rb_slice_text(cases[i][0]), &ns, text, sizeof(text)));
+        assert_string_equal(text, cases[i][1]);
+    }
+    assert_string_equal(rb_duration_text(INT64_MIN, text), "-2562047h47m16.854775808s");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(base64_goes_both_ways),
+        cmocka_unit_test(bad_base64_is_refused),
+        cmocka_unit_test(varints_end_at_64_bits),
+        cmocka_unit_test(every_code_point_goes_both_ways),
+        cmocka_unit_test(durations_name_their_fault),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
