@@ -1,6 +1,6 @@
 lib_cluster_static = static_library('rbcluster',
   'link/cert.c', 'link/compress.c', 'link/dialer.c', 'link/endpoint.c', 'link/link.c', 'link/login.c', 'link/lookup.c',
-  'link/message.c', 'link/opening.c',
+  'link/message.c', 'link/opening.c', 'link/replay.c', 'link/round.c',
   'gateway/dial.c', 'gateway/gateway.c', 'gateway/gateways.c', 'gateway/handshake.c', 'gateway/interest.c',
   'gateway/jetstream.c', 'gateway/messages.c', 'gateway/replies.c',
   'members/distant.c', 'members/gateway_table.c',

@@ -73,3 +73,8 @@ static inline bool rb_msg_is_remote(const struct rb_msg *msg)
 {
     return msg->origin.kind >= RB_ORIGIN_ROUTE;
 }
+
+static inline struct rb_slice rb_msg_body(const struct rb_msg *msg)
+{
+    return rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+}

@@ -12,6 +12,7 @@
 
 #include "acct.h"
 #include "core/account/account.h"
+#include "core/account/sub.h"
 #include "core/sublist/sublist.h"
 
 uint32_t acct_members_most(struct acct_world *a, uint32_t account)
@@ -345,6 +346,11 @@ struct interest {
     uint32_t remote[RB_SHARDS_MAX];
 };
 
+static enum rb_queue_kind kind_of(const struct interest *item)
+{
+    return rb_queue_kind(rb_slice_of(item->queue, strlen(item->queue)));
+}
+
 struct interests {
     struct sim_world *w;
     uint32_t shard, count, cap;
@@ -393,14 +399,14 @@ static uint32_t check_interest(struct sim_world *w, const char *account, uint32_
     collect_interest(&all, id);
     for (uint32_t i = 0; i < all.count && !w->failed; i++) {
         const struct interest *item = &all.items[i];
-        bool own = strcmp(item->queue, " ") == 0; /* every shard has one; it counts once */
+        bool own = kind_of(item) == RB_QUEUE_LOCAL; /* every shard has one; it counts once */
         bool service = strncmp(item->subject, "$SYS.", 5) == 0;
         *ret_own += own ? (item->shard == 0 ? item->local : 0) : service ? item->local : 0;
         local += own || service || strncmp(item->subject, "_R_.", 4) == 0 ? 0 : item->local;
         for (uint32_t other = 0; other < w->plan.shard_count; other++) {
             const struct interest *theirs = find_interest(&all, item, other);
             uint32_t truth = theirs == NULL || own ? 0 : theirs->local;
-            bool plain = item->queue[0] == '\0' || strcmp(item->queue, "  ") == 0;
+            bool plain = item->queue[0] == '\0' || kind_of(item) == RB_QUEUE_IMPORT;
             truth = plain && truth > 0 ? 1 : truth;
             if (other != item->shard && item->remote[other] != truth) {
                 sim_fail(w, "%s: shard %u thinks shard %u wants '%s' '%s' %u times, not %u",
@@ -544,7 +550,7 @@ void acct_check_empty(struct sim_world *w)
         collect_interest(&all, id);
         for (uint32_t i = 0; i < all.count && !w->failed; i++) {
             const struct interest *item = &all.items[i];
-            if (strcmp(item->queue, " ") != 0 && strncmp(item->subject, "_R_.", 4) != 0 &&
+            if (kind_of(item) != RB_QUEUE_LOCAL && strncmp(item->subject, "_R_.", 4) != 0 &&
                 strncmp(item->subject, "$SYS.", 5) != 0) {
                 sim_fail(w, "%.*s: shard %u still lists '%s' '%s' when all are gone",
                          RB_S_ARG(w->accounts.blocks[0][id].name), item->shard, item->subject,

@@ -228,7 +228,7 @@ static void collect_interest(void *ctx, struct rb_slice subject, struct rb_slice
                              uint32_t local, const uint32_t *remote_weight)
 {
     struct interests *all = ctx;
-    if (rb_slice_equal(queue, RB_LOCAL_QUEUE)) {
+    if (rb_queue_kind(queue) == RB_QUEUE_LOCAL) {
         return; /* the server's own */
     }
     all->items = sim_grow(all->items, &all->cap, all->count + 1, sizeof(*all->items));

@@ -231,8 +231,7 @@ bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
     return rig_listens(the_rig, subject);
 }
 
-bool rb_account_publish(struct rb_account *account, struct rb_slice subject, struct rb_slice reply,
-                        uint32_t header_len, struct rb_slice payload)
+bool rb_deliver_publish(struct rb_account *account, const struct rb_msg *msg)
 {
     fail_msg("this rig has no stream for dead letters");
     return false;

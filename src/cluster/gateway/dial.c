@@ -1,23 +1,20 @@
 /* dial.c - keeps one outbound connection to each other cluster.
  *
- * A round tries each known URL, from a random one on, and each address of its name. A pause follows
- * a round that failed. A discovered cluster is forgotten after `connect_retries` further rounds.
+ * A discovered cluster is forgotten after `connect_retries` further rounds.
  */
 #include "cluster/gateway/gateway_inside.h"
 
 #include "base/duration.h"
+#include "cluster/link/round.h"
 
 #define PAUSE_NS RB_SECOND_NS
 #define PAUSE_MAX_NS (30 * RB_SECOND_NS)
 #define JITTER_NS UINT32_C(100000000)
 #define LOG_ROUNDS 60 /* every so many failed rounds are logged */
-#define ADDRS_MAX 16
 
 struct gateway_dialer {
     struct rb_dialer dialer;
-    uint32_t rounds; /* failed ones in a row */
-    uint32_t url_at, urls_left, addrs_left;
-    struct rb_addr addrs[ADDRS_MAX]; /* of the URL under way */
+    struct rb_round round;
 };
 
 static struct gateway_dialer *own_of(const struct rb_dialer *dialer)
@@ -28,21 +25,6 @@ static struct gateway_dialer *own_of(const struct rb_dialer *dialer)
 static struct rb_gateway_slot *slot_of(const struct rb_link_port *port)
 {
     return RB_CONTAINER(port, struct rb_gateway_slot, port);
-}
-
-/* An address is often gossiped for a server whose certificate has only a name. So every other
- * round expects the first name among the URLs. */
-static void set_tls_host(struct gateway_dialer *own, const struct rb_gateway_urls *urls,
-                         bool configured)
-{
-    struct rb_endpoint named = own->dialer.endpoint, other;
-    bool by_name = own->rounds % 2 == configured;
-    for (uint32_t i = 0; by_name && i < urls->count && rb_host_is_number(named.host); i++) {
-        if (rb_gateway_endpoint(urls->items[i], &other) && !rb_host_is_number(other.host)) {
-            named = other;
-        }
-    }
-    memcpy(own->dialer.tls_host, named.host, sizeof(named.host));
 }
 
 static bool prepare(struct rb_dialer *dialer)
@@ -56,37 +38,30 @@ static bool prepare(struct rb_dialer *dialer)
     if (slot->sweeping || slot->about.name[0] == '\0') {
         return false;
     }
-    if (own->addrs_left > 0) {
-        dialer->endpoint.addr = own->addrs[--own->addrs_left];
-        return true;
-    }
+
     rb_gateway_table_urls(slot->gateways->table, slot->about.ref.number, &urls);
     if (urls.count == 0) {
         (void)rb_gateway_table_forget(slot->gateways->table, slot->about.ref);
         rb_dialer_arm(dialer, PAUSE_NS, 0);
         return false;
     }
-    if (own->urls_left == 0) {
-        own->urls_left = urls.count;
-        own->url_at = rb_env_below(dialer->port->core->env, urls.count);
+    struct rb_endpoint url;
+    const uint32_t at = rb_round_url(&own->round, dialer, urls.count);
+    (void)rb_gateway_endpoint(urls.items[at], &url); /* the table has checked it */
+    rb_round_aim(&own->round, dialer, url);
+    /* The certificate may have the address or a name, so the rounds take turns. */
+    const bool by_name = own->round.failed_count % 2 == (at < urls.configured_count);
+    for (uint32_t i = 0; by_name && i < urls.count; i++) {
+        if (rb_gateway_endpoint(urls.items[i], &url)) {
+            rb_dialer_offer_name(dialer, url.host);
+        }
     }
-    own->urls_left--;
-    uint32_t at = own->url_at++ % urls.count;
-    (void)rb_gateway_endpoint(urls.items[at], &dialer->endpoint); /* the table has checked it */
-    set_tls_host(own, &urls, at < urls.configured_count);
     return true;
 }
 
 static bool resolved(struct rb_dialer *dialer, const struct rb_addr *addrs, uint32_t count)
 {
-    struct gateway_dialer *own = own_of(dialer);
-    if (count > 0) {
-        uint32_t first = rb_env_below(dialer->port->core->env, count);
-        for (; own->addrs_left < count && own->addrs_left < ADDRS_MAX; own->addrs_left++) {
-            own->addrs[own->addrs_left] = addrs[(first + own->addrs_left) % count];
-        }
-        rb_dialer_arm(dialer, 0, 0);
-    }
+    rb_round_resolved(&own_of(dialer)->round, dialer, addrs, count);
     return true;
 }
 
@@ -105,27 +80,23 @@ static void failed(struct rb_dialer *dialer, const char *why)
     const struct rb_gateway_slot *slot = slot_of(dialer->port);
     const struct rb_gateway_options *options = rb_gateways_options(slot->gateways);
     char text[RB_ENDPOINT_TEXT_MAX];
-    rb_log_line(dialer->port->core->log, own->rounds % LOG_ROUNDS == 0 ? RB_LOG_ERR : RB_LOG_DBG,
+    rb_log_line(dialer->port->core->log,
+                own->round.failed_count % LOG_ROUNDS == 0 ? RB_LOG_ERR : RB_LOG_DBG,
                 "Error connecting to %s gateway \"%s\" at %s (attempt %u): %s",
                 slot->about.configured ? "explicit" : "implicit", slot->about.name,
-                rb_endpoint_format(&dialer->endpoint, text), own->rounds + 1, why);
-    if (own->addrs_left + own->urls_left > 0) {
-        rb_dialer_arm(dialer, 0, 0);
-        return;
-    }
-    dialer->attempts = ++own->rounds;
-    if (own->rounds > options->connect_retries &&
+                rb_endpoint_format(&dialer->endpoint, text), own->round.failed_count + 1, why);
+    if (rb_round_failed(&own->round, dialer, PAUSE_NS,
+                        options->connect_backoff ? PAUSE_MAX_NS : PAUSE_NS) &&
+        own->round.failed_count > options->connect_retries &&
         rb_gateway_table_forget(slot->gateways->table, slot->about.ref)) {
         rb_log_inf(dialer->port->core->log, "Gateway \"%s\" is forgotten after %u attempts",
-                   slot->about.name, own->rounds);
+                   slot->about.name, own->round.failed_count);
     }
-    rb_dialer_back_off(dialer, PAUSE_NS, options->connect_backoff ? PAUSE_MAX_NS : PAUSE_NS);
 }
 
 static void begin_anew(struct rb_dialer *dialer)
 {
-    struct gateway_dialer *own = own_of(dialer);
-    own->rounds = own->urls_left = own->addrs_left = 0;
+    own_of(dialer)->round = (struct rb_round){ 0 };
 }
 
 static void lost(struct rb_dialer *dialer, const struct rb_link *link)

@@ -11,7 +11,7 @@ static void check_gateway(const struct rb_link *link)
               (gateway->sub_count == 0 && gateway->state != RB_GATEWAY_LOGGING_IN));
     rb_assert((rb_gateway_slot(gateway)->outbound == gateway) ==
               (established && gateway->outbound));
-    rb_assert(!gateway->replaying || (established && !gateway->outbound));
+    rb_assert(!rb_replay_runs(&gateway->link.replay) || (established && !gateway->outbound));
     rb_assert(!gateway->outbound || !established || !rb_gateway_slot(gateway)->sweeping);
 }
 
@@ -159,7 +159,7 @@ static void fire_timer(struct rb_link *link)
 
 static void finish_send(struct rb_link *link)
 {
-    rb_gateway_resume_replay(rb_gateway_of(link));
+    rb_replay_resume(link);
     share_counters(rb_gateway_of(link));
 }
 
@@ -195,7 +195,7 @@ static void end_gateway(struct rb_link *link)
         }
     } else {
         rb_gateways_count_inbound(gateways, false);
-        rb_gateway_stop_replay(gateway);
+        rb_replay_stop(&gateway->link);
         rb_gateway_table_depart(gateways->table, gateway->ref);
     }
 }

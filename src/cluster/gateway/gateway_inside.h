@@ -48,10 +48,6 @@ struct rb_gateway {
     uint64_t counted_msgs, counted_bytes; /* that the table has */
     /* Of an inbound one: */
     uint64_t gossiped;
-    bool replaying;     /* it is being told all interest */
-    uint32_t replay_at; /* the account's slot */
-    struct rb_chore replay;
-    struct rb_account_walk walk;
 };
 
 /** Another cluster, as one shard knows it. */
@@ -178,9 +174,6 @@ uint64_t rb_gateways_listeners(void *ctx);
 void rb_gateways_count_inbound(struct rb_gateways *gateways, bool in);
 /** Begins to tell an inbound connection all interest. */
 void rb_gateway_replay(struct rb_gateway *gateway);
-/** Goes on with that, if it waited for the connection. */
-void rb_gateway_resume_replay(struct rb_gateway *gateway);
-void rb_gateway_stop_replay(struct rb_gateway *gateway);
 void rb_gateway_apply_interest(struct rb_gateway *gateway, const struct rb_route_op *op);
 /** Withdraws a cluster's interest in slices, and dials again. */
 void rb_gateway_sweep(struct rb_gateway_slot *slot);

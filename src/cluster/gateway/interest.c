@@ -15,8 +15,6 @@
 #include "core/account/leaf_interest.h"
 #include "proto/subject.h"
 
-/* Pending output of a connection that is told everything: above it waits for the other side. */
-#define PENDING_HIGH (8u << 20)
 #define SUBJECT_STEPS 2
 #define FOREIGN_NAME_MAX 1024
 #define SWEEP_STEPS 16 /* between two looks at the mail */
@@ -101,7 +99,8 @@ void rb_gateways_tell_interest(void *ctx, struct rb_account *account,
     const bool wanted = rb_account_source_count(account, key->subject, key->queue) > 0;
     for (struct rb_gateway *gateway = NULL;
          (gateway = rb_gateway_next(gateways, gateway)) != NULL;) {
-        if (rb_gateway_listens(gateway) && (notice->added || !wanted || gateway->replaying)) {
+        if (rb_gateway_listens(gateway) &&
+            (notice->added || !wanted || rb_replay_runs(&gateway->link.replay))) {
             write_interest(gateway, account, key->subject, key->queue, wanted);
         }
     }
@@ -109,60 +108,22 @@ void rb_gateways_tell_interest(void *ctx, struct rb_account *account,
 
 static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
-    struct rb_gateway *gateway = ctx;
+    struct rb_gateway *gateway = rb_gateway_of(ctx);
     rb_steps_take(SUBJECT_STEPS);
     if (key->kind != RB_OF_GATEWAYS && (key->flags & RB_LEAF_SPOKE) == 0 &&
         !rb_queue_is_about_leader(key->queue) && rb_conn_open(&gateway->link.conn)) {
-        write_interest(gateway, gateway->link.conn.core->accounts[gateway->replay_at], key->subject,
-                       key->queue, true);
+        write_interest(gateway, rb_replay_account(ctx), key->subject, key->queue, true);
     }
 }
 
-static bool replay_some(struct rb_chore *chore, uint32_t steps)
+static bool replay_some(struct rb_link *link, uint32_t steps)
 {
-    struct rb_gateway *gateway = RB_CONTAINER(chore, struct rb_gateway, replay);
-    const struct rb_conn *conn = &gateway->link.conn;
-    if (!rb_conn_open(conn) || rb_conn_pending(conn) > PENDING_HIGH) {
-        return false; /* rb_gateway_resume_replay() resumes it */
-    }
-    while (steps > 0 && gateway->replaying) {
-        bool more;
-        struct rb_account *account = rb_account_in_slot(conn->core, gateway->replay_at, &more);
-        steps -= account == NULL;
-        if (account == NULL ||
-            !rb_account_walk_on(account, &gateway->walk, replay_one, gateway, &steps)) {
-            rb_account_walk_end(&gateway->walk);
-            gateway->replay_at++;
-            gateway->replaying = more;
-        }
-    }
-    return gateway->replaying;
-}
-
-void rb_gateway_stop_replay(struct rb_gateway *gateway)
-{
-    if (gateway->replaying) {
-        rb_chore_cancel(&gateway->replay);
-        rb_account_walk_end(&gateway->walk);
-        gateway->replaying = false;
-    }
+    return rb_replay_accounts(link, NULL, replay_one, steps);
 }
 
 void rb_gateway_replay(struct rb_gateway *gateway)
 {
-    rb_gateway_stop_replay(gateway);
-    gateway->replaying = true;
-    gateway->replay_at = 0;
-    rb_chore_init(&gateway->replay, "telling a gateway what this cluster wants", replay_some);
-    rb_gateway_resume_replay(gateway);
-}
-
-void rb_gateway_resume_replay(struct rb_gateway *gateway)
-{
-    struct rb_conn *conn = &gateway->link.conn;
-    if (gateway->replaying && rb_conn_pending(conn) <= PENDING_HIGH / 2) {
-        rb_chores_add(&conn->core->chores, &gateway->replay);
-    }
+    rb_replay_begin(&gateway->link, replay_some, 0);
 }
 
 /* Another cluster's interest */

@@ -19,7 +19,6 @@
 #include "core/account/share.h"
 #include "proto/node_hash.h"
 
-#define PENDING_HIGH (8u << 20) /* of output: above it the first list waits for the other side */
 #define SUBJECT_STEPS 4
 #define FIRST_STEPS 256                /* of the first list, sent at once */
 #define WEIGHED_MAX 32                 /* entries of a group that count (invariant 5) */
@@ -63,7 +62,6 @@ enum part { PART_EXTRAS, PART_CLUSTER, PART_GATEWAYS, PART_LEAFS, PART_END };
 struct rb_leaf_replay {
     struct rb_list item;
     struct rb_leaf *leaf;
-    struct rb_chore chore;
     struct rb_sublist_walk walk;
     enum part part;
 };
@@ -97,7 +95,9 @@ static uint32_t peers_weight(struct rb_sublist *sublist, struct rb_slice subject
 }
 
 /* Of a plain subject: the sublist's own groups that stand for it, in the order of the first list. */
-#define OWN_GROUPS { RB_S(""), RB_IMPORT_QUEUE, RB_SERVER_QUEUE, RB_LOCAL_QUEUE }
+#define OWN_GROUPS                                                                                 \
+    { RB_S(""), rb_queue_name(RB_QUEUE_IMPORT), rb_queue_name(RB_QUEUE_SERVER),                    \
+      rb_queue_name(RB_QUEUE_LOCAL) }
 
 /* Sums what the view sees in the parts before `end`, of which none is PART_LEAFS. */
 static uint32_t weight_before(const struct rb_leaf_audience *audience, uint32_t view, enum part end,
@@ -439,16 +439,14 @@ static void end_replay(struct rb_leaf *leaf)
     leaf->replay = NULL;
 }
 
-static bool replay_some(struct rb_chore *chore, uint32_t steps)
+static bool replay_some(struct rb_link *link, uint32_t steps)
 {
-    struct rb_leaf_replay *replay = RB_CONTAINER(chore, struct rb_leaf_replay, chore);
-    struct rb_leaf *leaf = replay->leaf;
+    struct rb_leaf *const leaf = rb_leaf_of(&link->conn);
+    struct rb_leaf_replay *const replay = leaf->replay;
     rb_leaf_catch_up(leaf); /* an older change must not undo what the list says */
     for (; replay->part < PART_END; replay->part++) {
         struct rb_sublist *sublist = sublist_of(leaf, replay->part);
-        if (rb_conn_pending(&leaf->link.conn) > PENDING_HIGH) {
-            return false; /* until rb_leaf_resume_replay() */
-        }
+
         if (replay->walk.sublist == NULL && sublist != NULL) {
             rb_sublist_walk_begin(&replay->walk, sublist);
         }
@@ -458,13 +456,6 @@ static bool replay_some(struct rb_chore *chore, uint32_t steps)
     }
     end_replay(leaf);
     return false;
-}
-
-void rb_leaf_resume_replay(struct rb_leaf *leaf)
-{
-    if (leaf->replay != NULL && rb_conn_pending(&leaf->link.conn) <= PENDING_HIGH / 2) {
-        rb_chores_add(&leaf->link.conn.core->chores, &leaf->replay->chore);
-    }
 }
 
 /* Subjects without a subscription. Destination 0 has them; WANTED marks those that stay. */
@@ -601,10 +592,7 @@ bool rb_leaf_begin_announcing(struct rb_leaf *leaf)
     leaf->replay = replay;
     rb_list_init(&replay->item);
     rb_list_append(&audience->replays, &replay->item);
-    rb_chore_init(&replay->chore, "telling a leaf node what is wanted", replay_some);
-    if (replay_some(&replay->chore, FIRST_STEPS)) {
-        rb_leaf_resume_replay(leaf);
-    }
+    rb_replay_begin(&leaf->link, replay_some, FIRST_STEPS);
     return true;
 }
 
@@ -615,7 +603,7 @@ void rb_leaf_end_announcing(struct rb_leaf *leaf)
         return;
     }
     if (leaf->replay != NULL) {
-        rb_chore_cancel(&leaf->replay->chore);
+        rb_replay_stop(&leaf->link);
         end_replay(leaf);
     }
     rb_list_remove(&leaf->in_audience);

@@ -169,7 +169,7 @@ static void fire_timer(struct rb_link *link)
 
 static void finish_send(struct rb_link *link)
 {
-    rb_leaf_resume_replay(rb_leaf_of(&link->conn));
+    rb_replay_resume(link);
 }
 
 static void miss_deadline(struct rb_link *link)

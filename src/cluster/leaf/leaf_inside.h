@@ -184,8 +184,6 @@ bool rb_leaf_begin_announcing(struct rb_leaf *leaf);
 void rb_leaf_end_announcing(struct rb_leaf *leaf);
 /** Sends the changes that the connection has not been told yet. */
 void rb_leaf_catch_up(struct rb_leaf *leaf);
-/** Continues the first list after output was sent, if it waited. */
-void rb_leaf_resume_replay(struct rb_leaf *leaf);
 /** Announces the account's mappings as they are after a reload; once for each reload. */
 void rb_leaf_announce_mappings(struct rb_leaf *leaf);
 

@@ -9,9 +9,9 @@
 #include "cluster/leaf/leaf_inside.h"
 
 #include "base/duration.h"
+#include "cluster/link/round.h"
 
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
-#define ADDRS_MAX 16      /* of one name that are tried in a round */
 #define DISCOVERED_MAX 64 /* URLs */
 #define REASONS_MAX 8     /* that are remembered as logged */
 #define LOG_EACH 3600u    /* rounds */
@@ -25,9 +25,7 @@ struct remote {
     uint32_t index; /* in the options, when they were last looked at */
     struct rb_endpoint *discovered;
     uint32_t discovered_count;
-    uint32_t url_at, urls_tried, rounds;
-    struct rb_addr addrs[ADDRS_MAX]; /* of the URL's name */
-    uint32_t addr_at, addr_count;
+    struct rb_round round;
     bool by_address; /* the certificate must have the address, not a configured name */
     uint64_t logged[REASONS_MAX];
     uint32_t logged_count;
@@ -66,7 +64,7 @@ static const struct rb_cluster_route *url_of(struct remote *remote, bool for_log
 {
     const struct rb_leaf_remote *options = options_of(remote);
     const struct rb_cluster_route *url =
-        &options->urls[remote->url_at < options->url_count ? remote->url_at : 0];
+        &options->urls[remote->round.url_at < options->url_count ? remote->round.url_at : 0];
     for (uint32_t i = 0; for_login && url->user == NULL && i < options->url_count; i++) {
         url = options->urls[i].user != NULL ? &options->urls[i] : url;
     }
@@ -110,30 +108,6 @@ static struct rb_link_options link_options(const struct rb_link_port *port)
 
 /* Attempts */
 
-static uint32_t url_count(struct remote *remote)
-{
-    return options_of(remote)->url_count + remote->discovered_count;
-}
-
-static void begin_round(struct remote *remote)
-{
-    remote->urls_tried = remote->addr_count = 0;
-    remote->url_at = options_of(remote)->no_randomize
-                         ? 0
-                         : rb_env_below(remote->port.core->env, url_count(remote));
-}
-
-/* Servers tell each other addresses, and their certificates have names. */
-static const char *tls_host_of(const struct remote *remote, const struct rb_leaf_remote *options,
-                               const char *host)
-{
-    for (uint32_t i = 0; !remote->by_address && rb_host_is_number(host) && i < options->url_count;
-         i++) {
-        host = rb_host_is_number(options->urls[i].host) ? host : options->urls[i].host;
-    }
-    return host;
-}
-
 static bool prepare(struct rb_dialer *dialer)
 {
     struct remote *remote = remote_of(dialer->port);
@@ -142,33 +116,22 @@ static bool prepare(struct rb_dialer *dialer)
         rb_dialer_arm(dialer, RB_SECOND_NS, 0); /* the reload under way ends the remote */
         return false;
     }
-    remote->url_at %= url_count(remote);
-    const struct rb_cluster_route *url = url_of(remote, false);
-    dialer->endpoint = remote->url_at < options->url_count
-                           ? rb_endpoint_of(url->host, url->port)
-                           : remote->discovered[remote->url_at - options->url_count];
-    if (remote->addr_count > 0) {
-        dialer->endpoint.addr = remote->addrs[remote->addr_at];
+    remote->round.in_order = options->no_randomize;
+    const uint32_t at =
+        rb_round_url(&remote->round, dialer, options->url_count + remote->discovered_count);
+    rb_round_aim(&remote->round, dialer,
+                 at < options->url_count
+                     ? rb_endpoint_of(options->urls[at].host, options->urls[at].port)
+                     : remote->discovered[at - options->url_count]);
+    for (uint32_t i = 0; !remote->by_address && i < options->url_count; i++) {
+        rb_dialer_offer_name(dialer, options->urls[i].host);
     }
-    rb_copy_text(dialer->tls_host,
-                 rb_slice_text(tls_host_of(remote, options, dialer->endpoint.host)));
     return true;
 }
 
 static bool resolved(struct rb_dialer *dialer, const struct rb_addr *addrs, uint32_t count)
 {
-    struct remote *remote = remote_of(dialer->port);
-    uint32_t first = count == 0 || options_of(remote)->no_randomize
-                         ? 0
-                         : rb_env_below(remote->port.core->env, count);
-    remote->addr_at = 0;
-    remote->addr_count = count < ADDRS_MAX ? count : ADDRS_MAX;
-    for (uint32_t i = 0; i < remote->addr_count; i++) {
-        remote->addrs[i] = addrs[(first + i) % count];
-    }
-    if (count > 0) {
-        rb_dialer_arm(dialer, 0, 0);
-    }
+    rb_round_resolved(&remote_of(dialer->port)->round, dialer, addrs, count);
     return true;
 }
 
@@ -176,7 +139,7 @@ static void dialled(struct rb_dialer *dialer)
 {
     const struct remote *remote = remote_of(dialer->port);
     rb_leaf_of(&dialer->link->conn)->leafs = remote->leafs;
-    dialer->link->conn.quiet = remote->rounds > 0;
+    dialer->link->conn.quiet = remote->round.failed_count > 0;
 }
 
 /* Invariant 3. */
@@ -191,12 +154,12 @@ static void log_failure(struct remote *remote, const char *why)
             return;
         }
     }
-    if (remote->logged_count < REASONS_MAX || remote->rounds == 0 ||
-        remote->urls_tried + 1 == url_count(remote)) {
+    if (remote->logged_count < REASONS_MAX || remote->round.failed_count == 0 ||
+        remote->round.urls_tried + 1 == remote->round.url_count) {
         remote->logged[remote->logged_count++ % REASONS_MAX] = hash;
         rb_log_err(remote->port.core->log,
                    "Error trying to connect as leafnode to remote server \"%s\" (attempt %u): %s",
-                   place, remote->rounds + 1, why);
+                   place, remote->round.failed_count + 1, why);
     }
 }
 
@@ -204,25 +167,19 @@ static void failed(struct rb_dialer *dialer, const char *why)
 {
     struct remote *remote = remote_of(dialer->port);
     uint64_t pause_ns = rb_leafs_options(remote->leafs)->reconnect_ns;
-    if (++remote->addr_at < remote->addr_count) { /* as "localhost" does without "::1" */
-        rb_dialer_arm(dialer, 0, 0);
-        if (!rb_slice_starts(rb_slice_text(why), RB_S("no connection"))) {
-            log_failure(remote, why);
-        }
-        return;
+    const bool last = !rb_round_has_address_left(&remote->round);
+    /* An address that another follows often has no listener, as "::1" of "localhost". */
+    if (last || !rb_slice_starts(rb_slice_text(why), RB_S("no connection"))) {
+        log_failure(remote, why);
     }
-    log_failure(remote, why);
-    rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
-    remote->addr_count = 0;
-    remote->url_at++;
-    if (++remote->urls_tried < url_count(remote)) {
-        rb_dialer_arm(dialer, 0, 0);
-        return;
+    if (last) {
+        rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
     }
-    begin_round(remote);
-    dialer->attempts = ++remote->rounds;
-    remote->logged_count = remote->rounds % LOG_EACH == 0 ? 0 : remote->logged_count;
-    rb_dialer_back_off(dialer, pause_ns, pause_ns > PAUSE_MAX_NS ? pause_ns : PAUSE_MAX_NS);
+    if (rb_round_failed(&remote->round, dialer, pause_ns,
+                        pause_ns > PAUSE_MAX_NS ? pause_ns : PAUSE_MAX_NS) &&
+        remote->round.failed_count % LOG_EACH == 0) {
+        remote->logged_count = 0;
+    }
 }
 
 static void lost(struct rb_dialer *dialer, const struct rb_link *link)
@@ -240,7 +197,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     remote->by_address = false;
     if (leaf->state == RB_LEAF_UP) {
         rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
-        begin_round(remote);
+        rb_round_end(&remote->round);
         /* All leaf nodes of a hub lose it at the same time. */
         rb_dialer_arm(dialer, pause_ns,
                       (uint32_t)(pause_ns < RB_SECOND_NS ? pause_ns : RB_SECOND_NS));
@@ -265,7 +222,7 @@ static const struct rb_dialer_kind dialer_kind = {
 void rb_remote_connected(const struct rb_leaf *leaf)
 {
     struct remote *remote = remote_of(leaf->link.port);
-    remote->rounds = remote->logged_count = 0;
+    remote->round.failed_count = remote->logged_count = 0;
     rb_leaf_table_set_remote(remote->leafs->table, remote->key, NULL);
 }
 
@@ -345,7 +302,7 @@ static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
     remote->index = index;
     rb_list_init(&remote->item);
     rb_list_append(&leafs->remotes, &remote->item);
-    begin_round(remote);
+
     rb_dialer_arm(remote->dialer, 0, 0);
 }
 

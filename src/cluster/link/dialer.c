@@ -106,11 +106,25 @@ static void finish_lookup(void *owner, const struct rb_addr *addrs, uint32_t cou
     }
 }
 
+void rb_dialer_offer_name(struct rb_dialer *dialer, const char *host)
+{
+    if (dialer->tls_host[0] == '\0' && rb_host_is_number(dialer->endpoint.host) &&
+        !rb_host_is_number(host)) {
+        rb_copy_text(dialer->tls_host, rb_slice_text(host));
+    }
+}
+
 void rb_dialer_dial(struct rb_dialer *dialer)
 {
-    if (dialer->link != NULL || dialer->lookup != NULL || rb_timer_armed(&dialer->timer) ||
-        !dialer->kind->prepare(dialer)) {
+    if (dialer->link != NULL || dialer->lookup != NULL || rb_timer_armed(&dialer->timer)) {
         return;
+    }
+    dialer->tls_host[0] = '\0';
+    if (!dialer->kind->prepare(dialer)) {
+        return;
+    }
+    if (dialer->tls_host[0] == '\0') {
+        rb_copy_text(dialer->tls_host, rb_slice_text(dialer->endpoint.host));
     }
     const struct rb_link_proxy *proxy = dialer->port->options(dialer->port).proxy;
     struct rb_endpoint to =

@@ -13,7 +13,10 @@
 struct rb_dialer_kind {
     size_t bytes; /* of the owner's struct, which begins with the dialer */
     const struct rb_link_kind *link;
-    /** Sets `tls_host` before an attempt, and may change `endpoint`. False: no attempt is made. */
+    /**
+     * Comes before an attempt. It may change `endpoint`, and set `tls_host`, which is otherwise the
+     * endpoint's host. False: no attempt is made.
+     */
     bool (*prepare)(struct rb_dialer *dialer);
     /** True: the owner has used the addresses of the name. Else, or if NULL, one is dialled. */
     bool (*resolved)(struct rb_dialer *dialer, const struct rb_addr *addrs, uint32_t count);
@@ -45,6 +48,11 @@ void *rb_dialer_acquire(struct rb_link_port *port, const struct rb_dialer_kind *
 void rb_dialer_end(struct rb_dialer *dialer);
 /** Ends the dialer and its link. */
 void rb_dialer_abort(struct rb_dialer *dialer, bool drop_output);
+/**
+ * For a kind's `prepare`. Servers tell each other addresses, but their certificates have names. So if the
+ * endpoint is an address, the first of these hosts that is a name becomes `tls_host`.
+ */
+void rb_dialer_offer_name(struct rb_dialer *dialer, const char *host);
 /** Makes an attempt, unless one is under way or the dialer pauses. */
 void rb_dialer_dial(struct rb_dialer *dialer);
 /** Sets the time of the next attempt: after `after_ns`, plus a random part of `jitter_ns`. */

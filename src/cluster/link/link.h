@@ -16,6 +16,7 @@
 #include "base/steps.h"
 #include "cluster/link/endpoint.h"
 #include "cluster/link/options.h"
+#include "cluster/link/replay.h"
 #include "core/conn/conn.h"
 #include "proto/route.h"
 #include "ringbus/check.h"
@@ -94,6 +95,7 @@ struct rb_link {
     bool is_local;    /* it was dialled from the address that it goes to */
     bool misdirected; /* it has led to another server than the one that was meant */
     bool outdated;    /* a reload has changed the login while it was dialled */
+    struct rb_replay replay;
     struct rb_link_exchange *exchange; /* an HTTP request that awaits its answer; NULL: none */
     uint64_t secured_ns;               /* when it came to LOGIN or OPEN */
     uint64_t stuck_send_ns;            /* start of the send that last missed its deadline */

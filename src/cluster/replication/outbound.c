@@ -152,8 +152,9 @@ static bool prepare(struct rb_dialer *dialer)
     /* A distant server's certificate has its own host, or the name at which its cluster was reached. */
     bool by_own = member.ref.peer >= RB_PEERS_MAX &&
                   dialer->attempts % 2 == rb_host_is_number(dialer->endpoint.host);
-    memcpy(dialer->tls_host, by_own ? dialer->endpoint.host : member.replication.tls_host,
-           sizeof(dialer->tls_host));
+    if (!by_own) {
+        rb_copy_text(dialer->tls_host, rb_slice_text(member.replication.tls_host));
+    }
     /* If the peer has left, rb_replicator_update ends the sender. */
     return rb_members_is_there(sender->home->members, sender->peer->ref);
 }

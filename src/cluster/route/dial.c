@@ -44,20 +44,6 @@ static bool is_wanted(const struct rb_route_dialer *self)
             (accounts_of(routes, self->ref.peer) & rb_dedicated_bit(self->slot)) != 0);
 }
 
-/* Returns the name that the certificate of the dialled server must have. For an address that is the
- * first name among the configured routes, as in nats-server, since servers tell each other addresses
- * only; after a failure the address itself. */
-static const char *tls_host_of(const struct rb_route_dialer *self)
-{
-    const struct rb_cluster_options *options = rb_routes_options(self->routes);
-    const char *host = self->dialer.endpoint.host;
-    for (uint32_t i = 0; !self->by_address && rb_host_is_number(host) && i < options->route_count;
-         i++) {
-        host = rb_host_is_number(options->routes[i].host) ? host : options->routes[i].host;
-    }
-    return host;
-}
-
 static bool prepare(struct rb_dialer *dialer)
 {
     struct rb_route_dialer *self = rb_route_dialer_of(dialer);
@@ -71,7 +57,10 @@ static bool prepare(struct rb_dialer *dialer)
     if (self->origin == RB_DIAL_CONFIGURED && dialer->endpoint.addr.family != 0) {
         rb_discover_refresh(self);
     }
-    rb_copy_text(dialer->tls_host, rb_slice_text(tls_host_of(self)));
+    const struct rb_cluster_options *const options = rb_routes_options(self->routes);
+    for (uint32_t i = 0; !self->by_address && i < options->route_count; i++) {
+        rb_dialer_offer_name(dialer, options->routes[i].host);
+    }
     return true;
 }
 

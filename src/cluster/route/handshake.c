@@ -193,7 +193,7 @@ static void start(struct rb_route *route, const struct rb_info *info)
     if (link->dialer != NULL) {
         rb_route_send_info(link);
     }
-    rb_route_replay(route, RB_REPLAY_SENDING);
+    rb_route_replay(route, false);
     rb_link_arm(link, FIRST_TICK_NS);
 }
 

@@ -138,7 +138,7 @@ void rb_route_read_info(struct rb_route *route, struct rb_slice json, struct rb_
         rb_dial_gossiped(route->routes, &info);
     } else if (rb_route_is_registered(route)) {
         if (rb_route_keep_info(route, &info)) { /* the peer dropped what it did not accept before */
-            rb_route_replay(route, RB_REPLAY_SENDING);
+            rb_route_replay(route, false);
         }
         if (route->peer.ringbus && !info.ldm) { /* a new login makes it forget what it was told */
             route->gossiped = route->gateways_gossiped = 0;

@@ -13,7 +13,7 @@
  *    forbidden interest of the peer is removed.
  * 5. Interest in an account that this server does not have is kept like any other: a reload may add
  *    the account, and the peer does not tell it again.
- * 6. Functions of the server that every shard has (RB_SERVER_QUEUE), and imports of streams, are
+ * 6. Functions of the server that every shard has (RB_QUEUE_SERVER), and imports of streams, are
  *    plain interest to a peer.
  * 7. Interest of leaf nodes is told as "LS+" with their origin, and kept apart by the receiver
  *    (core/account/leaf_interest.h).
@@ -24,8 +24,6 @@
 #include "core/account/leaf_interest.h"
 #include "proto/subject.h"
 
-/* Pending output of a route that is told everything: above it waits for the peer. */
-#define PENDING_HIGH (8u << 20)
 #define SUBJECT_STEPS 2
 
 static void write_interest(struct rb_route *route, const struct rb_account *account,
@@ -89,12 +87,12 @@ void rb_routes_send_interest(void *ctx, struct rb_account *account,
 
 static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
-    struct rb_route *route = ctx;
-    struct rb_account *account = route->routes->core->accounts[route->replay_account];
-    const bool revises = route->replay == RB_REPLAY_REVISING;
+    struct rb_route *route = rb_route_of(ctx);
+    struct rb_account *account = rb_replay_account(ctx);
+    const bool revises = route->revises;
     rb_steps_take(SUBJECT_STEPS);
     if (dests.shards != 0 && (key->flags & RB_LEAF_SPOKE) == 0 &&
-        !rb_slice_equal(key->queue, RB_LATE_QUEUE)) {
+        rb_queue_kind(key->queue) != RB_QUEUE_LATE) {
         if (rb_routes_may_import(route->routes, key->subject)) {
             write_interest(route, account, key, weight_to_tell(route->routes, account, key));
         } else if (revises) {
@@ -107,83 +105,32 @@ static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_d
     }
 }
 
-/* Returns the next account of the route; NULL: there is none. */
-static struct rb_account *next_account(struct rb_route *route)
+static bool carries(const struct rb_link *link, const struct rb_account *account)
 {
-    for (bool more = true; more; route->replay_account++) {
-        struct rb_account *account =
-            rb_account_in_slot(route->link.conn.core, route->replay_account, &more);
-        if (account != NULL &&
-            rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot) {
-            return account;
-        }
-        rb_account_walk_end(&route->replay_walk);
-        rb_steps_take(1);
+    const struct rb_route *const route = rb_route_of(link);
+    return rb_routes_interest_slot(route->routes, route->id.ref.peer, account) == route->id.slot;
+}
+
+static bool replay_some(struct rb_link *link, uint32_t steps)
+{
+    struct rb_route *const route = rb_route_of(link);
+    const struct rb_core *const core = link->conn.core;
+    rb_link_check(link);
+    const bool more = (route->revises && (core->mail_tight || core->interest_behind != 0)) ||
+                      rb_replay_accounts(link, carries, replay_one, steps);
+    route->revises &= more;
+    if (!more && route->pings == 0 && rb_conn_open(&link->conn)) {
+        link->conn.pings_out = 1; /* the peer takes the first PING as the end of the list */
+        (void)rb_route_ping(route);
     }
-    return NULL;
-}
-
-static void set_state(struct rb_route *route, enum rb_replay_state state)
-{
-    /* A revision that begins anew stays one. */
-    route->replay = state == RB_REPLAY_IDLE || state > route->replay ? state : route->replay;
-}
-
-static bool replay_some(struct rb_route *route, uint32_t steps)
-{
-    const struct rb_core *core = route->link.conn.core;
-    while (steps > 0 && rb_conn_open(&route->link.conn)) {
-        if (rb_conn_pending(&route->link.conn) > PENDING_HIGH) {
-            return false; /* rb_route_resume_replay() resumes it */
-        }
-        if (route->replay == RB_REPLAY_REVISING &&
-            (core->mail_tight || core->interest_behind != 0)) {
-            return true;
-        }
-        struct rb_account *account = next_account(route);
-        if (account == NULL) {
-            set_state(route, RB_REPLAY_IDLE);
-            if (route->pings == 0) { /* the peer takes the first one as the end of the list */
-                route->link.conn.pings_out = 1;
-                (void)rb_route_ping(route);
-            }
-            return false;
-        }
-        if (!rb_account_walk_on(account, &route->replay_walk, replay_one, route, &steps)) {
-            route->replay_account++;
-        }
-    }
-    return rb_conn_open(&route->link.conn);
-}
-
-static bool run_replay(struct rb_chore *chore, uint32_t steps)
-{
-    struct rb_route *route = RB_CONTAINER(chore, struct rb_route, replay_chore);
-    rb_link_check(&route->link);
-    bool more = replay_some(route, steps);
-    rb_link_check(&route->link);
+    rb_link_check(link);
     return more;
 }
 
-void rb_route_replay(struct rb_route *route, enum rb_replay_state state)
+void rb_route_replay(struct rb_route *route, bool revises)
 {
-    if (route->replay != RB_REPLAY_IDLE) {
-        rb_chore_cancel(&route->replay_chore);
-    }
-    rb_account_walk_end(&route->replay_walk);
-    set_state(route, state);
-    route->replay_account = 0;
-    if (state != RB_REPLAY_IDLE) {
-        rb_chore_init(&route->replay_chore, "telling a peer what this server wants", run_replay);
-        rb_chores_add(&route->routes->core->chores, &route->replay_chore);
-    }
-}
-
-void rb_route_resume_replay(struct rb_route *route)
-{
-    if (route->replay != RB_REPLAY_IDLE && rb_conn_pending(&route->link.conn) <= PENDING_HIGH / 2) {
-        rb_chores_add(&route->routes->core->chores, &route->replay_chore);
-    }
+    route->revises |= revises; /* a revision that begins anew stays one */
+    rb_replay_begin(&route->link, replay_some, 0);
 }
 
 /* Interest of a peer */

@@ -394,9 +394,9 @@ void rb_move_update(struct rb_route *route)
     route->active = active;
     route->past &= active;
     route->awaits = (route->awaits | came) & active;
-    if ((came != 0 && route->replay != RB_REPLAY_IDLE) || carried(route, returned) != 0) {
+    if ((came != 0 && rb_replay_runs(&route->link.replay)) || carried(route, returned) != 0) {
         /* Without those that came, with those that returned. */
-        rb_route_replay(route, RB_REPLAY_SENDING);
+        rb_route_replay(route, false);
     }
     ask(route, wanted);
     known =

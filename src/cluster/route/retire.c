@@ -126,7 +126,7 @@ void rb_retire_reload(struct rb_routes *routes)
                 route->gossiped = route->gateways_gossiped = 0;
             }
             if (permissions) {
-                rb_route_replay(route, RB_REPLAY_REVISING);
+                rb_route_replay(route, true);
             }
         }
     }

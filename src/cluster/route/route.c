@@ -22,7 +22,8 @@ static void check_registered(const struct rb_route *route)
               (!listed && !rb_members_is_there(route->members, route->id.ref)));
     rb_assert(route->retire != RB_RETIRE_RENEWING || link->dialer == NULL);
     /* The peer waits for the PING that ends the first list of interest. */
-    rb_assert(route->pings > 0 || route->replay != RB_REPLAY_IDLE || !rb_conn_open(&link->conn));
+    rb_assert(route->pings > 0 || rb_replay_runs(&route->link.replay) ||
+              !rb_conn_open(&link->conn));
     rb_assert(route->final_ping <= route->pings && route->fence_ping <= route->pings);
 }
 
@@ -50,7 +51,7 @@ static void check_route(const struct rb_link *link)
         rb_assert(link->conn.in_msgs == 0 && link->conn.out_msgs == 0);
     }
     if (!rb_route_is_registered(route) || link->state == RB_LINK_ENDED) {
-        rb_assert(route->replay == RB_REPLAY_IDLE && route->move == RB_MOVE_SETTLED);
+        rb_assert(!rb_replay_runs(&route->link.replay) && route->move == RB_MOVE_SETTLED);
     }
     check_move(route);
 }
@@ -202,7 +203,7 @@ static void fire_timer(struct rb_link *link)
 
 static void finish_send(struct rb_link *link)
 {
-    rb_route_resume_replay(rb_route_of(link));
+    rb_replay_resume(link);
     share_stats(rb_route_of(link));
 }
 
@@ -222,7 +223,7 @@ static void end_route(struct rb_link *link)
     if (!rb_route_is_registered(route)) {
         return;
     }
-    rb_route_replay(route, RB_REPLAY_IDLE);
+    rb_replay_stop(&route->link);
     rb_move_end(route);
     rb_route_unlist(route);
     if (link->dialer != NULL && route->handshake == RB_HANDSHAKE_REGISTERED) {

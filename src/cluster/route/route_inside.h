@@ -25,16 +25,6 @@ enum rb_handshake_state {
     RB_HANDSHAKE_SYNCED,     /* the peer has sent all its interest */
 };
 
-/* interest.c: the whole list of this node's interest, sent in slices.
- *   IDLE --registered, lame duck, an account returns--> SENDING --end of the list--> IDLE
- *     `----------------permissions have changed------------`--> REVISING --end--> IDLE
- */
-enum rb_replay_state {
-    RB_REPLAY_IDLE,
-    RB_REPLAY_SENDING,
-    RB_REPLAY_REVISING, /* forbidden interest is withdrawn, too, in both directions */
-};
-
 /* move.c: accounts that come to this route from another one. Input waits in FORGETTING and FENCED.
  *   an account's own route: EXPECTING --input--> FORGETTING --done--> FENCED --PONG--> SETTLED
  *   a shared route:         SETTLED --an account returns--> FORGETTING --done--> SETTLED
@@ -61,7 +51,7 @@ struct rb_route {
     struct rb_routes *routes;
     struct rb_members *members;
     enum rb_handshake_state handshake;
-    enum rb_replay_state replay;
+    bool revises; /* the replay under way withdraws forbidden interest, too, in both directions */
     enum rb_move_state move;
     enum rb_retire_state retire;
     struct rb_joined id;
@@ -86,9 +76,7 @@ struct rb_route {
     uint32_t pings, pongs;
     uint32_t final_ping; /* retire.c: the one behind the last message; 0: not sent */
     /* interest.c */
-    struct rb_chore replay_chore;
-    struct rb_account_walk replay_walk;
-    uint32_t replay_account;
+
     /* move.c; sets of accounts */
     uint64_t active;  /* with routes of their own, as this route knows them */
     uint64_t awaits;  /* of those: the peer has sent no interest here since */
@@ -241,10 +229,8 @@ struct rb_slice rb_route_format_gossip(const struct rb_route *route, const struc
 void rb_route_send_gossip(struct rb_route *route);
 
 /* interest.c - this node's interest, sent to peers, and theirs */
-/** Begins to send the whole list, anew if that is under way; `state` IDLE stops it. */
-void rb_route_replay(struct rb_route *route, enum rb_replay_state state);
-/** Continues that after output was sent, if it waited. */
-void rb_route_resume_replay(struct rb_route *route);
+/** Begins to send the whole list, anew if that is under way. `revises`: permissions have changed. */
+void rb_route_replay(struct rb_route *route, bool revises);
 /** The hook `interest`: sends a change on every route of this shard that carries the account. */
 void rb_routes_send_interest(void *ctx, struct rb_account *account,
                              const struct rb_interest_key *key);

@@ -177,7 +177,7 @@ static void relieve(void *ctx)
     routes->relieved = true;
     for (struct rb_route *route = NULL; (route = rb_route_next(routes, route)) != NULL;) {
         if (rb_route_is_registered(route) && rb_conn_open(&route->link.conn)) {
-            rb_route_replay(route, RB_REPLAY_SENDING);
+            rb_route_replay(route, false);
         }
     }
 }

@@ -53,8 +53,8 @@ static uint32_t leaf_count(const struct rb_account *account, struct rb_slice sub
 uint32_t rb_account_plain_weight(const struct rb_account *account, struct rb_slice subject)
 {
     return weights_of(account, RB_OF_CLUSTER, subject, RB_S("")).of_shards +
-           weights_of(account, RB_OF_CLUSTER, subject, RB_IMPORT_QUEUE).of_shards +
-           own_count(account, subject, RB_SERVER_QUEUE);
+           weights_of(account, RB_OF_CLUSTER, subject, rb_queue_name(RB_QUEUE_IMPORT)).of_shards +
+           own_count(account, subject, rb_queue_name(RB_QUEUE_SERVER));
 }
 
 uint32_t rb_account_source_count(const struct rb_account *account, struct rb_slice subject,
@@ -83,7 +83,7 @@ bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
         (void)rb_leaf_interest_entries(account, subject, queue, &own_leafs);
     }
     return has_in_cluster(account, subject, queue) ||
-           (queue.len == 0 && has_in_cluster(account, subject, RB_IMPORT_QUEUE)) ||
+           (queue.len == 0 && has_in_cluster(account, subject, rb_queue_name(RB_QUEUE_IMPORT))) ||
            own_leafs + leaf_count(account, subject, queue, 0) > 0 ||
            weights_of(account, RB_OF_GATEWAYS, subject, queue).of_peers > 0;
 }
@@ -183,7 +183,7 @@ static uint64_t find_listeners(const struct rb_account *account, bool edge,
     uint64_t routes = 0, gateways = 0;
     if (key->kind != RB_OF_GATEWAYS && (key->flags & RB_LEAF_SPOKE) == 0) {
         if (core->cluster.listeners != NULL && notice->dest < RB_DEST_PEERS && (edge || !plain) &&
-            !rb_slice_equal(key->queue, RB_LATE_QUEUE)) {
+            rb_queue_kind(key->queue) != RB_QUEUE_LATE) {
             routes = core->cluster.listeners(core->cluster.ctx, account);
         }
         if (core->gateways.listeners != NULL && edge && !rb_queue_is_about_leader(key->queue)) {
@@ -369,7 +369,7 @@ static void visit_own(void *ctx, struct rb_slice subject, struct rb_slice queue,
                       const uint32_t *remote_weight)
 {
     const struct visitor *visitor = ctx;
-    if (rb_slice_equal(queue, RB_SERVER_QUEUE)) {
+    if (rb_queue_kind(queue) == RB_QUEUE_SERVER) {
         visitor->visit(visitor->ctx,
                        &(struct rb_interest_key){ .subject = subject, .queue = queue },
                        (struct rb_dests){ .shards = own_bit(visitor->core) });

@@ -27,7 +27,7 @@ static inline struct rb_interest_sum rb_account_weights(const struct rb_account 
 {
     return rb_interest_get(&account->core->interest, &account->record->interest, key, dest);
 }
-/** Counts the shards with plain interest of any sort (RB_IMPORT_QUEUE, RB_SERVER_QUEUE). */
+/** Counts the shards with plain interest of any sort (RB_QUEUE_IMPORT, RB_QUEUE_SERVER). */
 uint32_t rb_account_plain_weight(const struct rb_account *account, struct rb_slice subject);
 /** Counts the sources of interest in this cluster and its spokes: 0, 1, or more for more. */
 uint32_t rb_account_source_count(const struct rb_account *account, struct rb_slice subject,
@@ -58,7 +58,7 @@ struct rb_account_walk {
     struct rb_interest_walk shared;
     bool in_table;
 };
-/** Visits the members of RB_SERVER_QUEUE, then the table. False: it has ended, and is zeroed. */
+/** Visits the members of RB_QUEUE_SERVER, then the table. False: it has ended, and is zeroed. */
 bool rb_account_walk_on(struct rb_account *account, struct rb_account_walk *walk,
                         rb_interest_visit visit, void *ctx, uint32_t *steps);
 /** Ends it early; harmless after its end. */

@@ -65,41 +65,52 @@ struct rb_importer {
     struct rb_list link; /* of account->importers */
 };
 
-/**
- * Queue name of internal subscriptions that are taken on the publishing shard only: a blank, which no client can
- * write.
- */
-#define RB_LOCAL_QUEUE RB_S(" ")
-/**
- * The same, but other servers of the cluster are told of the interest; the shard that receives
- * their messages takes them.
- */
-#define RB_SERVER_QUEUE RB_S("   ")
-/**
- * Queue name of shadows of plain subscriptions. All members take a message, on every shard, but
- * none that came by a service import.
- */
-#define RB_IMPORT_QUEUE RB_S("  ")
-/**
- * Queue name of internal subscriptions that draw no messages, since other servers are not told of them. They get
- * what another server or shard has sent for interest that has ended meanwhile, and what
- * plain subscribers get.
- */
-#define RB_LATE_QUEUE RB_S("    ")
+/** The server's own groups in a sublist. Their queue names begin with a blank, which no client can write. */
+enum rb_queue_kind {
+    RB_QUEUE_OTHER, /* a name that a client can write, or none */
+    /** Internal subscriptions that are taken on the publishing shard only. */
+    RB_QUEUE_LOCAL,
+    /** The same, but other servers are told of the interest; the shard that receives their messages takes them. */
+    RB_QUEUE_SERVER,
+    /**
+     * Shadows of plain subscriptions. All members take a message, on every shard, but none that came by
+     * a service import.
+     */
+    RB_QUEUE_IMPORT,
+    /**
+     * Internal subscriptions that draw no messages, since other servers are not told of them. They get what
+     * another server or shard has sent for interest that has ended meanwhile, and what plain subscribers get.
+     */
+    RB_QUEUE_LATE,
+};
+
+/** A blank, and the kind as a digit. */
+static inline struct rb_slice rb_queue_name(enum rb_queue_kind kind)
+{
+    static const char names[] = " 0 1 2 3 4";
+    return rb_slice_of(names + 2 * (size_t)kind, 2);
+}
+
+static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
+{
+    return queue.len == 2 && queue.ptr[0] == ' ' ? (enum rb_queue_kind)(queue.ptr[1] - '0')
+                                                 : RB_QUEUE_OTHER;
+}
+
 /** The replicas of a stream that answer direct gets; nats-server's name, which clients may not use. */
 #define RB_REPLICA_QUEUE RB_S("_sys_")
 /**
  * Queue names for a change of a stream's leader (js/leader/handover.c). Their members get no messages.
  * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
  * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
- * RB_LATE_QUEUE then does not get it, nor does a stream if it was refused. Routes carry the names, so
+ * RB_QUEUE_LATE then does not get it, nor does a stream if it was refused. Routes carry the names, so
  * they have no blanks; clients may not use them.
  */
 #define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
 
-/** True for the names with blanks above. To other servers their members are plain interest. */
+/** True for the server's own groups. To other servers their members are plain interest. */
 static inline bool rb_queue_is_internal(struct rb_slice queue)
 {
     return queue.len > 0 && queue.ptr[0] == ' ';
@@ -112,5 +123,5 @@ static inline bool rb_queue_is_handover(struct rb_slice queue)
 
 static inline bool rb_queue_is_about_leader(struct rb_slice queue)
 {
-    return rb_slice_equal(queue, RB_LATE_QUEUE) || rb_queue_is_handover(queue);
+    return rb_queue_kind(queue) == RB_QUEUE_LATE || rb_queue_is_handover(queue);
 }

@@ -43,7 +43,7 @@ void rb_account_announce(struct rb_account *account, const struct rb_interest_ne
 /* Invariant 1. False for the queue names that each shard has, and so the table has not. */
 static bool is_shared(struct rb_slice queue)
 {
-    return !rb_slice_equal(queue, RB_LOCAL_QUEUE) && !rb_slice_equal(queue, RB_SERVER_QUEUE);
+    return rb_queue_kind(queue) != RB_QUEUE_LOCAL && rb_queue_kind(queue) != RB_QUEUE_SERVER;
 }
 
 /* Tells those on this shard that do not hear of it from the table. */
@@ -55,7 +55,7 @@ static void tell_here(struct rb_account *account, struct rb_slice subject, struc
         account, &(struct rb_interest_news){ .subject = subject, .queue = queue, .added = added });
     if (is_shared(queue)) {
         rb_account_tell_watches(account, subject);
-    } else if (rb_slice_equal(queue, RB_SERVER_QUEUE)) {
+    } else if (rb_queue_kind(queue) == RB_QUEUE_SERVER) {
         rb_account_notice(
             account, &(struct rb_interest_notice){ .key = { .subject = subject, .queue = queue },
                                                    .dest = (uint8_t)core->options.shard_index,
@@ -70,7 +70,7 @@ static enum rb_err share(struct rb_account *account, struct rb_slice subject, st
                          uint32_t weight)
 {
     const struct rb_interest_key key = { .subject = subject, .queue = queue };
-    return !is_shared(queue) || (weight > 1 && rb_slice_equal(queue, RB_IMPORT_QUEUE))
+    return !is_shared(queue) || (weight > 1 && rb_queue_kind(queue) == RB_QUEUE_IMPORT)
                ? RB_OK
                : rb_account_share(account, &key, account->core->options.shard_index, weight);
 }
@@ -244,7 +244,8 @@ static enum rb_err add_shadow(struct rb_account *account, struct rb_slice subjec
     shadow->into = account;
     shadow->import = import;
     bool grouped = queue.len == 0 && (sub->flags & RB_SUB_LEAF) == 0; /* invariant 1 */
-    enum rb_err err = add_sub(from, pattern, grouped ? RB_IMPORT_QUEUE : queue, &shadow->sub);
+    enum rb_err err =
+        add_sub(from, pattern, grouped ? rb_queue_name(RB_QUEUE_IMPORT) : queue, &shadow->sub);
     if (err != RB_OK) {
         rb_free(account->core->budget, shadow, sizeof(*shadow));
         return err;
@@ -337,8 +338,9 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
                               struct rb_internal_sub *internal)
 {
     internal->sub = (struct rb_sub){ .flags = RB_SUB_INTERNAL };
-    enum rb_err err = add_sub(account, subject, internal->local ? RB_LOCAL_QUEUE : internal->queue,
-                              &internal->sub);
+    enum rb_err err =
+        add_sub(account, subject, internal->local ? rb_queue_name(RB_QUEUE_LOCAL) : internal->queue,
+                &internal->sub);
     if (err != RB_OK) {
         return err;
     }

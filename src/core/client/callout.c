@@ -6,8 +6,6 @@
  */
 #include "core/client/pending.h"
 
-#include <stdio.h>
-
 #include "base/duration.h"
 #include "core/account/account.h"
 #include "core/conn/codec.h"
@@ -50,9 +48,7 @@ void rb_callout_begin(struct rb_pending_login *login, struct rb_account *account
 
 void rb_callout_end(struct rb_pending_login *login)
 {
-    if (login->inbox.take != NULL) {
-        rb_account_unlisten(login->service, &login->inbox);
-    }
+    rb_inbox_close(&login->inbox);
     if (login->service != NULL) {
         rb_account_release(login->service);
     }
@@ -127,11 +123,10 @@ static struct rb_slice make_request(struct rb_pending_login *login,
     return rb_callout_request(login->arena, core->env, about, &facts, ret_header_len);
 }
 
-static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     struct rb_pending_login *login = ctx;
-    struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice body = rb_msg_body(msg);
     if (login->state == RB_LOGIN_AWAIT_ANSWER) {
         const char *copy = body.len > RB_JWT_BYTES_MAX ? NULL : rb_arena_copy(login->arena, body);
         login->answer = rb_slice_of(copy, copy == NULL ? 0 : body.len);
@@ -142,20 +137,18 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
 
 static bool send_request(struct rb_pending_login *login, const struct rb_callout_case *about)
 {
-    char inbox[sizeof(RB_CALLOUT_INBOX) + sizeof(login->user_key) + 16];
     uint32_t header_len;
     struct rb_slice request = make_request(login, about, &header_len);
     /* As nats-server's it has four tokens, which the permissions of a service may count on. */
-    (void)snprintf(inbox, sizeof(inbox), RB_CALLOUT_INBOX "%.8s.%s", about->keys->id + 2,
-                   login->user_key);
-    login->inbox = (struct rb_internal_sub){ .take = take_answer, .ctx = login };
     if (request.len == 0 ||
-        rb_account_listen(login->service, rb_slice_text(inbox), &login->inbox) != RB_OK) {
-        login->inbox.take = NULL;
+        !rb_inbox_open(&login->inbox, login->service, take_answer, login,
+                       RB_CALLOUT_INBOX "%.8s.%s", about->keys->id + 2, login->user_key)) {
         return false;
     }
-    (void)rb_account_publish(login->service, RB_S(RB_CALLOUT_SUBJECT), rb_slice_text(inbox),
-                             header_len, request);
+    (void)rb_inbox_ask(&login->inbox, RB_S(""),
+                       (struct rb_msg){ .subject = RB_S(RB_CALLOUT_SUBJECT),
+                                        .payload = request,
+                                        .header_len = header_len });
     return true;
 }
 
@@ -171,12 +164,12 @@ void rb_callout_ask(struct rb_pending_login *login)
         (void)rb_jwt_refuse(
             login->why, "Authorization callout response not received in time on account \"%.*s\"%s",
             RB_S_ARG(login->service->name),
-            login->inbox.take != NULL ? "" : ": no service listens on " RB_CALLOUT_SUBJECT);
+            rb_inbox_is_open(&login->inbox) ? "" : ": no service listens on " RB_CALLOUT_SUBJECT);
         rb_login_refuse(login);
         return;
     }
-    bool sends =
-        login->inbox.take == NULL && rb_account_wanted(login->service, RB_S(RB_CALLOUT_SUBJECT));
+    bool sends = !rb_inbox_is_open(&login->inbox) &&
+                 rb_account_wanted(login->service, RB_S(RB_CALLOUT_SUBJECT));
     login->state = RB_LOGIN_AWAIT_ANSWER;
     rb_wheel_arm(&core->wheel, &login->timer,
                  sends || look_ns > login->deadline_ns ? login->deadline_ns : look_ns);

@@ -16,6 +16,7 @@
 #include "auth/nkey.h"
 #include "core/account/sub.h"
 #include "core/conn/conn.h"
+#include "core/deliver/request.h"
 #include "jwt/token.h"
 
 enum rb_login_state {
@@ -42,8 +43,8 @@ struct rb_pending_login {
     char why[RB_JWT_WHY_MAX];
 
     /* Of a callout */
-    struct rb_account *service;   /* held; NULL: there is no callout */
-    struct rb_internal_sub inbox; /* listens while it has `take` */
+    struct rb_account *service; /* held; NULL: there is no callout */
+    struct rb_inbox inbox;
     uint64_t deadline_ns;
     uint64_t terms; /* the policy's callout_terms when it began */
     char user_key[RB_NKEY_PUBLIC_LEN + 1];

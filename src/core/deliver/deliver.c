@@ -331,7 +331,7 @@ INLINE void send_to_shards(struct rb_core *core, uint32_t account, const struct 
 /* True for the queue names of server functions, which the publishing shard calls. */
 static bool is_local(struct rb_slice queue)
 {
-    return rb_slice_equal(queue, RB_LOCAL_QUEUE) || rb_slice_equal(queue, RB_SERVER_QUEUE);
+    return rb_queue_kind(queue) == RB_QUEUE_LOCAL || rb_queue_kind(queue) == RB_QUEUE_SERVER;
 }
 
 /* Delivers to every member of the group of plain shadows. */
@@ -365,7 +365,7 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
         const struct rb_match_group *group = &match->groups[i];
         if (is_local(group->queue)) {
             if (way == NULL || way->from != RB_FROM_GATEWAY ||
-                !rb_slice_equal(group->queue, RB_LOCAL_QUEUE)) {
+                rb_queue_kind(group->queue) != RB_QUEUE_LOCAL) {
                 note_local(d, group);
             }
             continue;
@@ -374,7 +374,7 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
             leader_moves = true;
             continue;
         }
-        if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
+        if (rb_queue_kind(group->queue) == RB_QUEUE_IMPORT) {
             if (msg->import_count == 0) { /* invariant 4 */
                 delivered |= deliver_imports(d, group, traced) || group->remote_count > 0;
                 plain |= shards_of(group);
@@ -566,13 +566,13 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         for (uint32_t i = 0; i < match->plain_count; i++) {
             (void)give(&d, sub_of(match->plain[i]), traced);
         }
-        const struct rb_match_group *imports = find_group(match, RB_IMPORT_QUEUE);
+        const struct rb_match_group *imports = find_group(match, rb_queue_name(RB_QUEUE_IMPORT));
         if (imports != NULL) {
             (void)deliver_imports(&d, imports, traced);
         }
-        const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
+        const struct rb_match_group *late = find_group(match, rb_queue_name(RB_QUEUE_LATE));
         if (rb_delivery_obey_handover(&d, queues, queue_count).len == 0 && late != NULL &&
-            !is_named(queues, queue_count, RB_LATE_QUEUE)) {
+            !is_named(queues, queue_count, rb_queue_name(RB_QUEUE_LATE))) {
             note_local(&d, late);
         }
     }
@@ -648,7 +648,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
     begin_served(way->in_cluster, match);
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
-        if (way->from == RB_FROM_HUB && rb_slice_equal(group->queue, RB_LOCAL_QUEUE)) {
+        if (way->from == RB_FROM_HUB && rb_queue_kind(group->queue) == RB_QUEUE_LOCAL) {
             rb_delivery_note_from_hub(d, group);
         } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
                    is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
@@ -692,12 +692,12 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
         const struct rb_match_group *group = &match->groups[i];
-        if (rb_slice_equal(group->queue, RB_SERVER_QUEUE)) {
+        if (rb_queue_kind(group->queue) == RB_QUEUE_SERVER) {
             note_local(&d, group);
-        } else if (rb_slice_equal(group->queue, RB_IMPORT_QUEUE)) {
+        } else if (rb_queue_kind(group->queue) == RB_QUEUE_IMPORT) {
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
-        } else if (rb_slice_equal(group->queue, RB_LATE_QUEUE) && handover.len == 0) {
+        } else if (rb_queue_kind(group->queue) == RB_QUEUE_LATE && handover.len == 0) {
             (void)choose_here(&d, group, &routed, traced);
         }
     }

@@ -72,7 +72,7 @@ void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match 
                                    struct routed *routed, struct rb_dests dests)
 {
     const struct rb_match_group *leading = find_group(match, RB_LEADING_QUEUE);
-    const struct rb_match_group *late = find_group(match, RB_LATE_QUEUE);
+    const struct rb_match_group *late = find_group(match, rb_queue_name(RB_QUEUE_LATE));
     if (leading != NULL) {
         for (uint32_t i = 0; i < leading->remote_count; i++) {
             dests.shards &= ~rb_dests_one(leading->remotes[i].dest).shards;
@@ -86,6 +86,7 @@ void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match 
     } else if (late != NULL && late->sub_count > 0) {
         note_local(d, late);
     } else if (late != NULL) {
-        route_group(d->account, d->msg, routed, late->remotes[0].dest, RB_LATE_QUEUE, false);
+        route_group(d->account, d->msg, routed, late->remotes[0].dest, rb_queue_name(RB_QUEUE_LATE),
+                    false);
     }
 }

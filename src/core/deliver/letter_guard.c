@@ -56,8 +56,7 @@ static bool is_restore(struct rb_slice path, const struct rb_msg *msg)
 static struct rb_slice letters_for(struct rb_slice subject, const struct rb_msg *msg,
                                    char out[RB_LETTER_SUBJECT_MAX])
 {
-    const struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    const struct rb_slice body = rb_msg_body(msg);
     struct rb_slice path = subject, stream = RB_S(""), token;
     do {
         if (is_restore(path, msg)) {

@@ -277,9 +277,7 @@ bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_
 {
     struct rb_core *core = ctx;
     struct far_part part = { 0 };
-    struct rb_arena *const texts = rb_doc_parse(
-        &part_type,
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len), &part);
+    struct rb_arena *const texts = rb_doc_parse(&part_type, rb_msg_body(msg), &part);
     struct rb_response *response = NULL;
     if (texts != NULL && rb_slice_starts(part.responder, RB_S("{")) && part.service_ns >= 0) {
         response = response_of(core, rb_reply_plain(part.id));

@@ -527,8 +527,7 @@ static const char *read_request(struct rb_arena *arena, struct rb_slice subject,
                                 const struct rb_msg *msg, struct rb_js_message_get *doc)
 {
     char why[RB_DOC_ERROR_MAX];
-    struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice body = rb_msg_body(msg);
     if (rb_js_level_refused(rb_slice_of(msg->payload.ptr, msg->header_len))) {
         return "412 Required Api Level";
     }

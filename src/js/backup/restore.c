@@ -541,8 +541,7 @@ static bool take_chunk(struct rb_account *account, void *ctx, const struct rb_ms
 {
     struct rb_js_transfer *transfer = ctx;
     struct rb_js_restore *restore = RB_CONTAINER(transfer, struct rb_js_restore, transfer);
-    struct rb_slice chunk =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice chunk = rb_msg_body(msg);
     if (restore->ending || msg->reply.len >= RB_JS_RESTORE_REPLY_MAX) {
         return true;
     }

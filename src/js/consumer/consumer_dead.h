@@ -16,6 +16,7 @@
 #include "base/map.h"
 #include "base/nuid.h"
 #include "core/account/account.h"
+#include "core/deliver/request.h"
 #include "js/consumer/consumer_pending.h"
 
 struct rb_command;
@@ -39,8 +40,7 @@ struct rb_js_letters {
     struct rb_list proposed, waiting; /* the second by number */
     uint64_t last_number;
     /* The rest is the leader's (consumer_dead_send.c). */
-    struct rb_internal_sub answers; /* `take` NULL: not subscribed */
-    char inbox[RB_NUID_LEN];
+    struct rb_inbox inbox;
     uint64_t due_ns;   /* monotonic: an answer is overdue, or the pause ends; 0: neither */
     bool pauses;       /* after a refusal */
     char trouble[160]; /* why the last attempt failed; empty: it did not */

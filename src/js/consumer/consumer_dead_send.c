@@ -14,8 +14,7 @@
 #define WINDOW_BYTES (1u << 20)
 #define ANSWER_NS (3 * (uint64_t)RB_SECOND_NS)
 #define UNFIT_NS (RB_SECOND_NS / 50)
-#define INBOX_PREFIX "_INBOX.JS."
-#define INBOX_BYTES (sizeof(INBOX_PREFIX) + RB_NUID_LEN + 24)
+
 #define HEADER_PREFIX "Ringbus-Dead-"
 
 static void wait_for(struct rb_js_consumer *consumer, uint64_t wait_ns)
@@ -120,19 +119,17 @@ static bool is_final(uint64_t code)
     return code == RB_JS_E_MSG_SIZE || code == RB_JS_E_HEADER_SIZE || code == RB_JS_E_BAD_REQUEST;
 }
 
-/* The subject ends with the sequence of the letter's message. */
-static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+/* The tag is the sequence of the letter's message. */
+static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
-    const size_t seq_at = sizeof(INBOX_PREFIX) + RB_NUID_LEN;
-    const struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+
+    const struct rb_slice body = rb_msg_body(msg);
     char why[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
     struct answer answer;
     uint64_t seq = 0;
-    (void)rb_slice_decimal(rb_slice_of(msg->subject.ptr + seq_at, msg->subject.len - seq_at), 19,
-                           &seq);
+    (void)rb_slice_decimal(tag, 19, &seq);
     const struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);
     if (entry == NULL || !rb_js_stream_leads(consumer->stream) ||
         (entry->flags & (RB_JS_PENDING_DEAD | RB_JS_PENDING_ACKING)) != RB_JS_PENDING_DEAD ||
@@ -153,28 +150,20 @@ static bool take_answer(struct rb_account *account, void *ctx, const struct rb_m
 
 static bool listen_for_answers(struct rb_js_consumer *consumer)
 {
-    struct rb_js_letters *letters = consumer->inside->letters;
-    char subject[INBOX_BYTES];
-    if (letters->answers.take != NULL) {
+    struct rb_inbox *const inbox = &consumer->inside->letters->inbox;
+    char id[RB_NUID_LEN];
+    if (rb_inbox_is_open(inbox)) {
         return true;
     }
-    rb_nuid(rb_js_consumer_js(consumer)->env, letters->inbox);
-    (void)snprintf(subject, sizeof(subject), INBOX_PREFIX "%.*s.*", RB_NUID_LEN, letters->inbox);
-    letters->answers = (struct rb_internal_sub){ .take = take_answer, .ctx = consumer };
-    if (rb_account_listen(consumer->stream->account->account, rb_slice_text(subject),
-                          &letters->answers) != RB_OK) {
-        letters->answers.take = NULL;
-    }
-    return letters->answers.take != NULL;
+    rb_nuid(rb_js_consumer_js(consumer)->env, id);
+    return rb_inbox_open(inbox, consumer->stream->account->account, take_answer, consumer,
+                         "_INBOX.JS.%.*s.*", RB_NUID_LEN, id);
 }
 
 void rb_js_dead_stop(struct rb_js_consumer *consumer)
 {
     struct rb_js_letters *letters = consumer->inside->letters;
-    if (letters->answers.take != NULL) {
-        rb_account_unlisten(consumer->stream->account->account, &letters->answers);
-        letters->answers.take = NULL;
-    }
+    rb_inbox_close(&letters->inbox);
     unsend(letters);
     letters->due_ns = 0;
     letters->pauses = false;
@@ -255,7 +244,8 @@ static void put_request(struct rb_out *out, const struct rb_js_consumer *consume
 static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *letter, uint64_t before)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    char subject[RB_JS_NAME_MAX + 64], reply[INBOX_BYTES];
+    char subject[RB_JS_NAME_MAX + 64];
+    uint8_t tag[20];
     struct rb_message message;
     struct rb_out out;
     enum rb_err err = rb_msgstore_get(consumer->stream->store, letter->seq, &in->wait, &message);
@@ -275,10 +265,9 @@ static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *lette
     } else {
         (void)snprintf(subject, sizeof(subject), "$JS.API." RB_JS_LETTER_PATH "%.*s",
                        RB_S_ARG(in->dead_letter_stream));
-        (void)snprintf(reply, sizeof(reply), INBOX_PREFIX "%.*s.%llu", RB_NUID_LEN,
-                       in->letters->inbox, (unsigned long long)letter->seq);
-        if (rb_account_publish(consumer->stream->account->account, rb_slice_text(subject),
-                               rb_slice_text(reply), 0, rb_out_slice(&out))) {
+        if (rb_inbox_ask(&in->letters->inbox, rb_slice_of(tag, rb_format_decimal(tag, letter->seq)),
+                         (struct rb_msg){ .subject = rb_slice_text(subject),
+                                          .payload = rb_out_slice(&out) })) {
             letter->sent_bytes = (uint32_t)out.len;
         } else { /* the server starts, and has yet to open the API */
             rb_js_consumer_retry(consumer, RB_SECOND_NS / 10);

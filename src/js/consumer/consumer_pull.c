@@ -364,8 +364,7 @@ bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struc
     if (msg->reply.len == 0 || consumer->inside->doomed) {
         return true;
     }
-    struct rb_slice text =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice text = rb_msg_body(msg);
     if (!consumer->inside->opened) {
         overhear(consumer, msg->reply, text);
     } else if (!rb_js_stream_leads(consumer->stream)) { /* it will be shut */

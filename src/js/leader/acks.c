@@ -66,8 +66,7 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
         !rb_slice_decimal(tokens[at + 4], 18, &consumer_seq)) {
         return true; /* the ack was for this consumer, which ignores it */
     }
-    struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice body = rb_msg_body(msg);
     rb_js_consumer_ack(consumer, stream_seq, consumer_seq, delivered, msg->reply, body);
     return true;
 }

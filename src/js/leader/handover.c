@@ -9,7 +9,7 @@
  * must not be refused.
  *
  * 1. Other shards and servers send messages here until they hear that this replica listens no more.
- *    RB_LATE_QUEUE takes them. One that this server got only for the stream was sent before the
+ *    RB_QUEUE_LATE takes them. One that this server got only for the stream was sent before the
  *    next leader was known. Of one that other subscribers drew here that is certain only while this
  *    replica knows of no next leader. Both need that all hear of the end of this leader's interest
  *    first. So before a planned change it ceases to listen a moment ahead.
@@ -117,7 +117,7 @@ static bool begin(struct rb_js_stream *stream, enum stage stage)
     if (stage == LEADS) {
         join(stream, handover, RB_LEADING_QUEUE, take_nothing);
     } else if (!stream->spans_clusters) {
-        join(stream, handover, RB_LATE_QUEUE, take_late);
+        join(stream, handover, rb_queue_name(RB_QUEUE_LATE), take_late);
     }
     if (planned && !stream->spans_clusters &&
         !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */

@@ -4,6 +4,7 @@
  * source_compare.c (held messages against stored ones). */
 #pragma once
 
+#include "core/deliver/request.h"
 #include "js/source/source.h"
 #include "js/state/places.h"
 #include "js/stream/rules.h"
@@ -100,7 +101,7 @@ struct rb_js_source {
     struct rb_transform **transforms;
     struct rb_js_source_header key; /* how Nats-Stream-Source names this source */
     enum rb_js_source_state state;
-    struct rb_internal_sub answers[RB_JS_FORM_COUNT]; /* `take` NULL: not subscribed */
+    struct rb_inbox answers[RB_JS_FORM_COUNT];
     struct rb_importer messages;
     bool hears_messages;
     uint32_t form;       /* of the last request that was answered */
@@ -223,5 +224,4 @@ void rb_js_source_unlisten(struct rb_js_source *source);
 bool rb_js_source_ask(struct rb_js_source *source, uint32_t form);
 /** Deletes the source's consumer at the origin, unless it is pre-configured. */
 void rb_js_source_give_up(struct rb_js_source *source);
-/** Function of the special `answers`. */
-bool rb_js_source_take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+rb_inbox_take rb_js_source_take_answer;

@@ -28,10 +28,7 @@ void rb_js_source_unlisten(struct rb_js_source *source)
         source->hears_messages = false;
     }
     for (uint32_t form = 0; form < RB_JS_FORM_COUNT; form++) {
-        if (source->answers[form].take != NULL) {
-            rb_account_unlisten(account, &source->answers[form]);
-            source->answers[form].take = NULL;
-        }
+        rb_inbox_close(&source->answers[form]);
     }
     source->token[0] = '\0';
 }
@@ -60,7 +57,7 @@ bool rb_js_source_listen(struct rb_js_source *source, uint32_t form)
 {
     struct rb_js *js = rb_js_source_js(source);
     const struct rb_js_external *external = source->config->external;
-    struct rb_internal_sub *answers = &source->answers[form];
+
     struct rb_slice prefix =
         external != NULL && external->deliver.len > 0 ? external->deliver : RB_S("$JS");
     char token[RB_JS_SOURCE_TOKEN_BYTES], reply[RB_JS_SOURCE_REPLY_BYTES];
@@ -70,12 +67,7 @@ bool rb_js_source_listen(struct rb_js_source *source, uint32_t form)
     if (source->token[0] == '\0') {
         random_token(js, source->token);
     }
-    if (answers->take == NULL) {
-        *answers = (struct rb_internal_sub){ .take = rb_js_source_take_answer, .ctx = source };
-        if (rb_account_listen(source->stream->account->account,
-                              rb_js_source_reply(source, form, reply), answers) != RB_OK) {
-            answers->take = NULL;
-        }
-    }
-    return answers->take != NULL;
+    (void)rb_js_source_reply(source, form, reply);
+    return rb_inbox_open(&source->answers[form], source->stream->account->account,
+                         rb_js_source_take_answer, source, "%s", reply);
 }

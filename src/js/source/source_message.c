@@ -374,7 +374,7 @@ static void take_message(struct rb_js_source *source, const struct rb_msg *msg)
     struct rb_js_arrival arrival = {
         .subject = msg->shown.len > 0 ? msg->shown : msg->subject,
         .header = rb_slice_of(msg->payload.ptr, msg->header_len),
-        .body = rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len),
+        .body = rb_msg_body(msg),
     };
     if (!read_reply(msg->reply, &arrival)) {
         return; /* not from a consumer */

@@ -178,7 +178,6 @@ bool rb_js_source_ask(struct rb_js_source *source, uint32_t form)
     const struct rb_js_source_consumer *configured = source->config->consumer;
     const struct rb_slice identity =
         source->history.replaced ? RB_S("") : rb_js_history_place(source).identity;
-    char reply[RB_JS_SOURCE_REPLY_BYTES];
     struct rb_out subject, message;
     if (!rb_js_source_listen(source, form)) {
         return false;
@@ -204,9 +203,10 @@ bool rb_js_source_ask(struct rb_js_source *source, uint32_t form)
         put_request(&message, source);
     }
     bool sent = !subject.failed && !message.failed &&
-                rb_account_publish(source->stream->account->account, rb_out_slice(&subject),
-                                   rb_js_source_reply(source, form, reply), header_len,
-                                   rb_out_slice(&message));
+                rb_inbox_ask(&source->answers[form], RB_S(""),
+                             (struct rb_msg){ .subject = rb_out_slice(&subject),
+                                              .payload = rb_out_slice(&message),
+                                              .header_len = header_len });
     rb_out_deinit(&subject);
     rb_out_deinit(&message);
     return sent;
@@ -418,11 +418,10 @@ static void take_answer(struct rb_js_source *source, const struct answer *answer
     }
 }
 
-bool rb_js_source_take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+bool rb_js_source_take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     struct rb_js_source *source = ctx;
-    struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice body = rb_msg_body(msg);
     char why[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
     struct answer answer;

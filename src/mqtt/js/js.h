@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "core/account/account.h"
+#include "core/deliver/request.h"
 #include "mqtt/options.h"
 #include "mqtt/wire/message.h"
 #include "proto/mqtt_order.h"
@@ -131,8 +132,7 @@ struct rb_mqtt_js {
     struct rb_core *core;
     struct rb_account *account; /* held */
     /** The answers' subjects begin with it. It differs for each shard and start. */
-    char inbox[RB_MQTT_INBOX_LEN + 1];
-    struct rb_internal_sub answers;
+    struct rb_inbox inbox;
     struct rb_map requests;
     uint64_t request_count;
     struct rb_mqtt_sent *sent; /* of request.c */

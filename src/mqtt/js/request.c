@@ -3,7 +3,7 @@
  * 1. An answer may come inside the call that sends its request.
  * 2. The subjects of the streams cross leaf node connections, so another domain's stream may answer
  *    as well. Such an answer is ignored: it says nothing about this domain's disk.
- * 3. The reply subject is the inbox, then "ID-ATTEMPT", then the numbers of a lane's write. An answer
+ * 3. The tag of a reply subject is "ID-ATTEMPT", and then the numbers of a lane's write. An answer
  *    to any attempt counts, and a get takes each message once.
  */
 #include "mqtt/js/request.h"
@@ -329,14 +329,13 @@ static void take_found(struct rb_mqtt_request *request, const struct rb_msg *msg
 }
 
 /* Invariant 3. */
-static struct rb_mqtt_request *request_of(const struct rb_mqtt_js *js, struct rb_slice reply,
+static struct rb_mqtt_request *request_of(const struct rb_mqtt_js *js, struct rb_slice tag,
                                           uint32_t *ret_attempt)
 {
-    const size_t skip = RB_MQTT_INBOX_LEN + 1;
-    struct rb_slice rest = rb_slice_of(reply.ptr + skip, reply.len - skip), first, second;
+    struct rb_slice first, second;
     uint64_t id, attempt;
-    if (!rb_slice_next_part(&rest, '-', &first) ||
-        !rb_slice_next_part(&rest, RB_MQTT_MARK, &second) || !rb_slice_decimal(first, 18, &id) ||
+    if (!rb_slice_next_part(&tag, '-', &first) ||
+        !rb_slice_next_part(&tag, RB_MQTT_MARK, &second) || !rb_slice_decimal(first, 18, &id) ||
         !rb_slice_decimal(second, 9, &attempt)) {
         return NULL;
     }
@@ -344,15 +343,14 @@ static struct rb_mqtt_request *request_of(const struct rb_mqtt_js *js, struct rb
     return rb_mqtt_request_find(js, id);
 }
 
-static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     const struct rb_slice header = rb_slice_of(msg->payload.ptr, msg->header_len);
-    const struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + header.len, msg->payload.len - header.len);
+    const struct rb_slice body = rb_msg_body(msg);
     const uint32_t status = header.len == 0 ? 0 : rb_header_status(header);
     const bool by_leaf = msg->origin.kind == RB_ORIGIN_LEAF;
     uint32_t attempt;
-    struct rb_mqtt_request *request = request_of(ctx, msg->subject, &attempt);
+    struct rb_mqtt_request *request = request_of(ctx, tag, &attempt);
     if (request == NULL) {
         return true;
     }
@@ -385,10 +383,8 @@ void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
     const struct rb_mqtt_lane *lane = request->call.lane;
     const uint64_t id = request->id;
     const uint32_t attempt = ++request->attempt;
-    uint8_t reply[RB_MQTT_INBOX_LEN + 2 * 21 + RB_MQTT_ORDER_LEN];
-    uint8_t *at = mempcpy(reply, js->inbox, RB_MQTT_INBOX_LEN);
-    *at++ = '.';
-    at += rb_format_decimal(at, id);
+    uint8_t tag[2 * 21 + RB_MQTT_ORDER_LEN];
+    uint8_t *at = tag + rb_format_decimal(tag, id);
     *at++ = '-';
     at += rb_format_decimal(at, attempt);
     if (request->call.number != 0 || request->call.stamp != 0) {
@@ -399,16 +395,16 @@ void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
     }
     const struct rb_msg msg = {
         .subject = rb_slice_of(request->bytes, request->subject_len),
-        .reply = rb_slice_of(reply, (size_t)(at - reply)),
+
         .payload = rb_slice_of(request->bytes + request->subject_len, request->payload_len),
         .header_len = request->header_len,
         .origin = request->origin,
-        .published_ns = js->core->now_ns,
+
     };
     /* Invariant 1: other subscribers may get the bytes after the answer. */
     struct rb_mqtt_sent sent = { .outer = js->sent, .request = request };
     js->sent = &sent;
-    const bool heard = rb_deliver_publish(js->account, &msg);
+    const bool heard = rb_inbox_ask(&js->inbox, rb_slice_of(tag, (size_t)(at - tag)), msg);
     js->sent = sent.outer;
     if (sent.ended) {
         free_request(request);
@@ -600,15 +596,13 @@ static struct rb_slice domain_of(const struct rb_account *account, bool *ret_rem
 enum rb_err rb_mqtt_js_init(struct rb_mqtt_js *js, struct rb_account *account)
 {
     struct rb_core *core = account->core;
-    char id[RB_NUID_LEN], subject[sizeof(js->inbox) + 2];
+    char id[RB_NUID_LEN];
     js->core = core;
     rb_map_init(&js->requests, core->budget, 0, request_equal, request_hash);
     rb_nuid(core->env, id);
-    (void)snprintf(js->inbox, sizeof(js->inbox), RB_MQTT_INBOX "%.16s", id);
-    (void)snprintf(subject, sizeof(subject), "%s.*", js->inbox);
-    js->answers = (struct rb_internal_sub){ .take = take_answer, .ctx = js };
+
     if (!rb_slice_set(core->budget, &js->domain, domain_of(account, &js->remote)) ||
-        rb_account_listen(account, rb_slice_text(subject), &js->answers) != RB_OK) {
+        !rb_inbox_open(&js->inbox, account, take_answer, js, RB_MQTT_INBOX "%.16s.*", id)) {
         rb_slice_free(core->budget, &js->domain);
         return RB_ERR_MEMORY;
     }
@@ -625,6 +619,6 @@ void rb_mqtt_js_deinit(struct rb_mqtt_js *js)
     }
     rb_map_deinit(&js->requests);
     rb_slice_free(js->core->budget, &js->domain);
-    rb_account_unlisten(js->account, &js->answers);
+    rb_inbox_close(&js->inbox);
     rb_account_release(js->account);
 }

@@ -95,7 +95,8 @@ struct rb_mqtt_account *rb_mqtt_account_of(struct rb_mqtt *mqtt, struct rb_accou
         goto fail_js;
     }
     account->evictions = (struct rb_internal_sub){ .take = take_eviction, .ctx = account };
-    if (rb_account_listen(of, rb_slice_text(account->js.inbox), &account->evictions) != RB_OK) {
+    if (rb_account_listen(of, rb_slice_text(account->js.inbox.name), &account->evictions) !=
+        RB_OK) {
         goto fail_listen;
     }
     account->deletions = (struct rb_internal_sub){ .take = take_deletion, .ctx = account };

@@ -85,7 +85,7 @@ bool rb_mqtt_owns(const struct rb_mqtt_session *session, const json_t *record)
     const json_t *owner = json_object_get(record, "owner");
     return number_at(owner, 1) == session->number &&
            rb_slice_equal(rb_mqtt_json_text(json_array_get(owner, 0)),
-                          rb_slice_text(session->account->js.inbox));
+                          rb_slice_text(session->account->js.inbox.name));
 }
 
 /* 0: it has no owner, or one of release 0.3.0, which keeps the members that it does not know. */
@@ -241,7 +241,7 @@ static json_t *head_of(const struct rb_mqtt_session *session, uint32_t expiry_s,
                              "expiry", (json_int_t)expiry_s, "left", (json_int_t)session->left_ms,
                              "epoch", (json_int_t)session->epoch);
     if (owned && json_object_set_new(head, "owner",
-                                     json_pack("[s,I,I]", session->account->js.inbox,
+                                     json_pack("[s,I,I]", session->account->js.inbox.name,
                                                (json_int_t)session->number,
                                                (json_int_t)session->epoch)) != 0) {
         json_decref(head);

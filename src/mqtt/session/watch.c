@@ -112,7 +112,7 @@ void rb_mqtt_greet(struct rb_mqtt_account *account)
     if (now_ns >= account->greeting_ns && !rb_mqtt_is_alone(account->mqtt)) {
         account->greeting_ns = now_ns + tick_ns(account);
         (void)rb_account_publish(account->js.account, GREETINGS, RB_S(""), 0,
-                                 rb_slice_text(account->js.inbox));
+                                 rb_slice_text(account->js.inbox.name));
     }
 }
 

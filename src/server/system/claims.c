@@ -63,7 +63,7 @@ struct rb_claims {
     struct rb_resolver *resolver;
     enum rb_resolver_type type;
     struct listener listeners[DEFINITIONS];
-    struct rb_internal_sub inbox;
+    struct rb_inbox inbox;
 };
 
 static struct rb_slice subject_of(const struct definition *definition, struct rb_slice account,
@@ -75,11 +75,6 @@ static struct rb_slice subject_of(const struct definition *definition, struct rb
     return rb_slice_text(text);
 }
 
-static struct rb_slice body_of(const struct rb_msg *msg)
-{
-    return rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
-}
-
 /* To the resolver */
 
 static bool take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
@@ -88,7 +83,7 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
     const struct definition *definition = listener->definition;
     struct rb_claims_msg request = { .kind = definition->kind,
                                      .reply = msg->reply,
-                                     .body = body_of(msg) };
+                                     .body = rb_msg_body(msg) };
     if (definition->behind != NULL) {
         size_t before = strlen(definition->before);
         request.account = rb_slice_of(msg->subject.ptr + before,
@@ -98,22 +93,21 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
     return true;
 }
 
-static bool take_answer(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     const struct rb_claims *claims = ctx;
-    struct rb_tokens tokens = rb_tokens_over(msg->subject);
-    struct rb_slice parts[6] = { 0 };
+    struct rb_slice word, expected_count;
     uint64_t count = 0;
-    for (size_t i = 0; i < 6 && rb_tokens_next(&tokens, &parts[i]); i++) {
-    }
-    for (size_t i = 0; i < ANSWERS && rb_slice_decimal(parts[4], 6, &count); i++) {
+    (void)rb_slice_next_part(&tag, '.', &word);
+    (void)rb_slice_next_part(&tag, '.', &expected_count);
+    for (size_t i = 0; i < ANSWERS && rb_slice_decimal(expected_count, 6, &count); i++) {
         bool expected = answers[i].request == RB_CLAIMS_LOAD || (FILES & 1u << claims->type) != 0;
-        if (expected && rb_slice_equal(parts[3], rb_slice_text(answers[i].word))) {
+        if (expected && rb_slice_equal(word, rb_slice_text(answers[i].word))) {
             rb_resolver_take(
                 claims->resolver,
                 &(struct rb_claims_msg){ .kind = answers[i].kind,
-                                         .account = parts[5],
-                                         .body = body_of(msg),
+                                         .account = tag,
+                                         .body = rb_msg_body(msg),
                                          .answer_count = count > 0 ? (uint32_t)count : 1 });
         }
     }
@@ -141,7 +135,7 @@ enum rb_err rb_claims_listen(struct rb_events *events)
 {
     struct rb_resolver *resolver = rb_services_resolver(events->shared->services);
     bool shares_jetstream = events->shared->jetstream != NULL && events->shared->members != NULL;
-    char inbox[SUBJECT_MAX];
+
     if (resolver == NULL) {
         return RB_OK;
     }
@@ -151,9 +145,10 @@ enum rb_err rb_claims_listen(struct rb_events *events)
     }
     claims->resolver = resolver;
     claims->type = events->core->settings->lists->resolver->type;
-    claims->inbox = (struct rb_internal_sub){ .take = take_answer, .ctx = claims };
-    (void)snprintf(inbox, sizeof(inbox), "$SYS._INBOX.%s.*.*.*", events->shared->server_id);
-    enum rb_err err = rb_account_listen(events->system, rb_slice_text(inbox), &claims->inbox);
+    enum rb_err err = rb_inbox_open(&claims->inbox, events->system, take_answer, claims,
+                                    "$SYS._INBOX.%s.*.*.*", events->shared->server_id)
+                          ? RB_OK
+                          : RB_ERR_MEMORY;
     for (size_t i = 0; i < DEFINITIONS && err == RB_OK; i++) {
         claims->listeners[i] =
             (struct listener){ .definition = &definitions[i], .resolver = resolver };
@@ -183,12 +178,12 @@ static uint32_t answer_count(const struct rb_events *events)
 
 /* A queue group prefers its own cluster, and nats-server answers no COMPARE. A message that counts as
  * a hub's takes no route, so this second PACK reaches a member behind a leaf link or a gateway. */
-static void ask_beyond(struct rb_events *events, const char *subject, const char *reply,
+static void ask_beyond(struct rb_events *events, const char *subject, struct rb_slice reply,
                        struct rb_slice hash)
 {
     const struct rb_core *core = events->core;
     const struct rb_msg msg = { .subject = rb_slice_text(subject),
-                                .reply = rb_slice_text(reply),
+                                .reply = reply,
                                 .payload = hash,
                                 .published_ns = core->now_ns };
     struct rb_way way = { .from = RB_FROM_HUB, .all_groups = true };
@@ -200,7 +195,9 @@ static void ask_beyond(struct rb_events *events, const char *subject, const char
 static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
 {
     struct rb_events *events = rb_shard_events(shard);
-    char subject[SUBJECT_MAX], reply[SUBJECT_MAX] = "";
+    char subject[SUBJECT_MAX], tag[RB_INBOX_TAG_MAX];
+    uint8_t bytes[RB_INBOX_REPLY_MAX];
+    struct rb_slice reply = RB_S("");
     const struct answer *answer = NULL;
     if (msg->kind == RB_CLAIMS_COMPARE && !rb_events_reach_beyond(events)) {
         return;
@@ -213,9 +210,9 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
         own++;
     }
     if (own != NULL && answer != NULL) {
-        (void)snprintf(reply, sizeof(reply), "$SYS._INBOX.%s.%s.%u.%.*s", events->shared->server_id,
-                       answer->word, answer_count(events),
+        (void)snprintf(tag, sizeof(tag), "%s.%u.%.*s", answer->word, answer_count(events),
                        RB_S_ARG(msg->account.len > 0 ? msg->account : RB_S("_")));
+        reply = rb_inbox_reply(&events->claims->inbox, rb_slice_text(tag), bytes);
     }
     /* A queue group prefers the member on this server, so that one leaves for the moment. */
     bool leaves = own != NULL && msg->kind == RB_CLAIMS_PACK;
@@ -225,7 +222,7 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
     bool heard =
         own != NULL &&
         rb_account_publish(events->system, subject_of(own->definition, msg->account, subject),
-                           rb_slice_text(reply), 0, msg->body);
+                           reply, 0, msg->body);
     if (leaves && heard) {
         ask_beyond(events, subject, reply, msg->body);
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/deliver/deliver.h"
+#include "core/deliver/request.h"
 #include "server/monitor/monitor.h"
 #include "server/resolver/resolver.h"
 #include "server/shard/shard.h"
@@ -43,7 +44,7 @@ struct rb_events {
     uint32_t service_count;
     struct rb_internal_sub
         latency; /* of responders on other servers (core/deliver/latency_remote.h) */
-    struct rb_internal_sub tally_answers;
+    struct rb_inbox tally_inbox;
     struct rb_list tallies; /* subscribers.c */
     uint32_t tally_count;
     uint64_t tally_id;

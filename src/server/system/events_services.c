@@ -219,8 +219,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
 {
     struct rb_service *service = ctx;
     struct rb_events *events = service->events;
-    struct rb_slice body =
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len);
+    struct rb_slice body = rb_msg_body(msg);
     if (rb_account_system(events->core) == NULL) {
         return false;
     }

@@ -46,7 +46,8 @@ struct far_server {
 };
 
 struct rb_far_conns {
-    struct rb_internal_sub conns, answers, lame_duck, statsz, shutdown;
+    struct rb_internal_sub conns, lame_duck, statsz, shutdown;
+    struct rb_inbox inbox;
     struct far_server *servers;
     uint64_t live; /* peers that were greeted */
     uint32_t greetings, foreign_count;
@@ -242,10 +243,7 @@ static bool take_report(struct rb_account *account, void *ctx, const struct rb_m
     if (!is_of_other_server(msg)) {
         return false;
     }
-    struct rb_arena *const texts = rb_doc_parse(
-        &report_type,
-        rb_slice_of(msg->payload.ptr + msg->header_len, msg->payload.len - msg->header_len),
-        &report);
+    struct rb_arena *const texts = rb_doc_parse(&report_type, rb_msg_body(msg), &report);
     if (texts != NULL && report.id.len > 0) {
         struct rb_cluster_name own = rb_event_cluster(RB_ORIGIN(events));
         bool foreign =
@@ -294,7 +292,7 @@ static bool take_shutdown(struct rb_account *account, void *ctx, const struct rb
 
 void rb_far_conns_ask(struct rb_events *events, struct rb_account *account)
 {
-    char subject[SUBJECT_MAX], reply[128];
+    char subject[SUBJECT_MAX];
     int len =
         snprintf(subject, sizeof(subject), "$SYS.REQ.ACCOUNT.%.*s.CONNS", RB_S_ARG(account->name));
     struct rb_slice at = rb_slice_of(subject, len < 0 ? 0 : (size_t)len);
@@ -303,8 +301,8 @@ void rb_far_conns_ask(struct rb_events *events, struct rb_account *account)
         !rb_subject_valid(at) || rb_subject_has_wildcard(at)) {
         return;
     }
-    (void)snprintf(reply, sizeof(reply), "$SYS._INBOX_.%s", events->shared->server_id);
-    (void)rb_account_publish(events->system, at, rb_slice_text(reply), 0, RB_S(""));
+    (void)rb_inbox_ask(&events->far->inbox, RB_S(""),
+                       (struct rb_msg){ .subject = at, .payload = RB_S("") });
 }
 
 bool rb_far_conns_greeting(struct rb_events *events)
@@ -360,9 +358,13 @@ static enum rb_err listen_to(struct rb_events *events, struct rb_internal_sub *i
     return rb_account_listen(events->system, rb_slice_text(subject), internal);
 }
 
+static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
+{
+    return take_report(NULL, ctx, msg);
+}
+
 enum rb_err rb_far_conns_begin(struct rb_events *events)
 {
-    char inbox[128];
     if (!rb_events_reach_others(events) || events->core->options.shard_index != 0) {
         return RB_OK;
     }
@@ -370,10 +372,11 @@ enum rb_err rb_far_conns_begin(struct rb_events *events)
     if (far == NULL) {
         return RB_ERR_MEMORY;
     }
-    (void)snprintf(inbox, sizeof(inbox), "$SYS._INBOX_.%s", events->shared->server_id);
+
     enum rb_err err = listen_to(events, &far->conns, take_report, "$SYS.SERVER.ACCOUNT.*.CONNS");
-    if (err == RB_OK) {
-        err = listen_to(events, &far->answers, take_report, inbox);
+    if (err == RB_OK && !rb_inbox_open(&far->inbox, events->system, take_answer, events,
+                                       "$SYS._INBOX_.%s", events->shared->server_id)) {
+        err = RB_ERR_MEMORY;
     }
     if (err == RB_OK) {
         err = listen_to(events, &far->lame_duck, take_lame_duck, "$SYS.SERVER.*.LAMEDUCK");

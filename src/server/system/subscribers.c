@@ -10,7 +10,7 @@
 
 #include "json/write.h"
 #include "proto/node_hash.h"
-#include "proto/subject.h"
+
 #include "server/monitor/count_subs.h"
 #include "server/system/events_inside.h"
 
@@ -55,27 +55,20 @@ void rb_tallies_free(struct rb_events *events)
     }
 }
 
-/* "$SYS._INBOX.<hash>.<shard>-<id>" */
-static bool take_count(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+/* The tag is "<shard>-<id>". */
+static bool take_count(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
-    struct rb_events *events = ctx;
-    struct rb_tokens tokens = rb_tokens_over(msg->subject);
-    struct rb_slice last = { NULL, 0 };
-    char text[48], *end;
-    while (rb_tokens_next(&tokens, &last)) {
+    struct rb_events *const events = ctx;
+    struct rb_slice first;
+    uint64_t shard, id, count = 0;
+    if (!rb_slice_next_part(&tag, '-', &first) || !rb_slice_decimal(first, 9, &shard) ||
+        shard != events->core->options.shard_index || !rb_slice_decimal(tag, 18, &id)) {
+        return false;
     }
-    (void)snprintf(text, sizeof(text), "%.*s", (int)(last.len < 47 ? last.len : 47),
-                   (const char *)last.ptr);
-    if (strtoul(text, &end, 10) != events->core->options.shard_index || *end != '-') {
-        return false; /* another shard's */
-    }
-    uint64_t id = strtoull(end + 1, NULL, 10);
     RB_LIST_EACH (struct rb_tally, tally, &events->tallies, link) {
         if (tally->id == id) {
-            size_t len = msg->payload.len - msg->header_len;
-            (void)snprintf(text, sizeof(text), "%.*s", (int)(len < 20 ? len : 20),
-                           (const char *)msg->payload.ptr + msg->header_len);
-            tally->sum += strtoull(text, NULL, 10);
+            (void)rb_slice_decimal(rb_msg_body(msg), 18, &count);
+            tally->sum += count;
             if (--tally->awaited <= 0) {
                 finish(events, tally);
             }
@@ -126,20 +119,21 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
     rb_wheel_arm(&core->wheel, &tally->timer, core->now_ns + WAIT_NS);
     rb_list_append(&events->tallies, &tally->link);
     events->tally_count++;
-    char reply[96], hash[RB_NODE_HASH_LEN + 1];
-    rb_node_hash(rb_slice_text(events->shared->server_name), hash);
-    (void)snprintf(reply, sizeof(reply), "$SYS._INBOX.%s.%u-%llu", hash, core->options.shard_index,
+    char tag[48];
+    (void)snprintf(tag, sizeof(tag), "%u-%llu", core->options.shard_index,
                    (unsigned long long)tally->id);
-    (void)rb_account_publish(events->system, RB_S("$SYS.REQ.ACCOUNT.NSUBS"), rb_slice_text(reply),
-                             0, rb_slice_of(text, len));
+    (void)rb_inbox_ask(&events->tally_inbox, rb_slice_text(tag),
+                       (struct rb_msg){ .subject = RB_S("$SYS.REQ.ACCOUNT.NSUBS"),
+                                        .payload = rb_slice_of(text, len) });
     return true;
 }
 
 enum rb_err rb_tallies_listen(struct rb_events *events)
 {
-    char subject[64], hash[RB_NODE_HASH_LEN + 1];
+    char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(rb_slice_text(events->shared->server_name), hash);
-    (void)snprintf(subject, sizeof(subject), "$SYS._INBOX.%s.*", hash);
-    events->tally_answers = (struct rb_internal_sub){ .take = take_count, .ctx = events };
-    return rb_account_listen(events->system, rb_slice_text(subject), &events->tally_answers);
+    return rb_inbox_open(&events->tally_inbox, events->system, take_count, events,
+                         "$SYS._INBOX.%s.*", hash)
+               ? RB_OK
+               : RB_ERR_MEMORY;
 }

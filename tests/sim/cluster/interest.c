@@ -24,7 +24,7 @@ struct wishes {
 static void add_wish(struct wishes *wishes, struct rb_slice account, struct rb_slice subject,
                      struct rb_slice queue, uint32_t node, uint32_t weight)
 {
-    if (weight == 0 || rb_slice_equal(queue, RB_LOCAL_QUEUE)) {
+    if (weight == 0 || rb_queue_kind(queue) == RB_QUEUE_LOCAL) {
         return;
     }
     if (wishes->count == wishes->cap) {
