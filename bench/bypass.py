@@ -15,9 +15,9 @@ import sys
 import tempfile
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, "tests", "interop", "py"))
-import server as servers  # pylint: disable=wrong-import-position
-import timing  # pylint: disable=wrong-import-position
+sys.path.insert(0, os.path.join(ROOT, "tests"))
+from harness import server as servers
+from harness import timing
 
 SERVER, GENERATOR = "10.99.0.2", "10.99.0.1"
 MTUS = {"DPDK": 1500, "DPDK, MTU 9000": 9000}

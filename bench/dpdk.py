@@ -23,9 +23,10 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(HERE)
-sys.path.insert(0, os.path.join(ROOT, "tests", "interop", "dpdk"))
-import network  # pylint: disable=wrong-import-position
-from network import SERVER, servers  # pylint: disable=wrong-import-position
+sys.path.insert(0, os.path.join(ROOT, "tests"))
+from harness import network
+from harness import server as servers
+from harness.network import SERVER
 
 # label: kind, options of the port
 LABELS = {"af_packet busy": ("af_packet", "idle: busy"), "af_packet adaptive": ("af_packet", "idle: adaptive"),

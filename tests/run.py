@@ -21,7 +21,6 @@ from support.jobs import Job
 
 ROOT = pathlib.Path.cwd()
 CORES = len(os.sched_getaffinity(0))
-PY = "tests/interop/py/"
 TOOLS = str(ROOT / "build-tools" / "bin")
 ASAN, RELEASE, CHECKS = (str(ROOT / name / "ringbus") for name in ("build-asan", "build", "build-checks"))
 TIMED, ALL = {"RINGBUS_CHECKS": "timed"}, {"RINGBUS_CHECKS": "all"}
@@ -30,6 +29,9 @@ SEED = os.environ.get("RINGBUS_SEED") or str(int(time.time()))
 SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 
 GATE_SCRATCH_BYTES = 4 << 30
+
+# The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
+PYTEST_PARTS = "interop smoke clients migration crash deploy dpdk long faults takeover observers".split()
 
 # The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
 GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
@@ -53,22 +55,23 @@ SIMULATORS = {
 # Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
 WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}
 PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
-CORE_SCRIPTS = """exchange process hard_clients reload lameduck routes route_rules route_dials route_reloads leafs leaf_rules gateways configs system
-    cluster_system cluster_accounts monitor boards monitor_requests advisories advisories_js logins accounts shares tls websocket trace wire_log
-    monitor_totals link_monitor link_load leaf_transports jwt_users jwt_links jwt_claims jwt_renewals resolvers callout ocsp
-    login_matrix withdrawals""".split()
-REPLICATED_SCRIPTS = """js_publish js_consumer js_acks js_pull js_priority js_direct js_batch js_fast_batch js_sources js_schedules
-    js_api_streams js_api_consumers js_snapshot""".split()
-SCRIPTS = CORE_SCRIPTS + REPLICATED_SCRIPTS + """js_api js_accounts js_monitor js_advisories js_pipelines js_shards js_large
-    js_encryption js_stores js_leafs gateway_js jwt_accounts takeover js_settings js_letter_rights mqtt311 mqtt5 mqtt_cluster mqtt_state mqtt_faults""".split()
 
 
 def lacks(tool, what="Go 1.21 or later"):
     return "" if shutil.which(tool) else "needs " + what
 
 
-def script(path, server, *words, env=None, directory=".", skip=""):
-    return Job(pathlib.Path(path).stem, ["python3", str(ROOT / path), "--server", server, *words], env or {}, directory, True, skip)
+def pytest(name, part, server, *words, env=None, workers=0, wrapper=()):
+    """The tests of tests/features that belong to `part`; `words` narrow them down."""
+    assert part in PYTEST_PARTS
+    command = ["python3", "-m", "pytest", "-q", "--server=" + server, "--part=" + part, "-n", str(workers), "--maxschedchunk=16", *words]
+    return Job(name, [*wrapper, *command], env or {}, "tests", junit=True)
+
+
+def by_marks(name, part, server, *words, env=None):
+    """Outside the gate, tests depend on time. So only those whose marks allow it share the machine."""
+    return [pytest(name + suffix, part, server, "-m", marks, *words, env=env, workers=workers)
+            for suffix, marks, workers in (("_waiting", "waits", 6), ("_paired", "paired", 2), ("_alone", "not (waits or paired)", 0))]
 
 
 def meson_tests(build, suite, env=None, wrapper=()):
@@ -101,39 +104,15 @@ def corpus_of(target):
     return "tests/fuzz/corpus/" + target.removeprefix("fuzz_")
 
 
-def interop(server, env=None):
-    return [script(PY + name + ".py", server, env=env) for name in SCRIPTS]
-
-
-def libraries(build):
-    """(name, command of its program for logins, that for JetStream, why it cannot run)"""
-    programs = str(ROOT / build / "tests" / "interop")
-    return [("nats_c", [programs + "/login"], [programs + "/jetstream"], ""),
-            ("nats_js", ["node", "tests/interop/js/login.mjs"], ["node", "tests/interop/js/jetstream.mjs"], lacks("node", "Node.js")),
-            ("nats_py", ["python3", PY + "client_nats_py.py"], ["python3", PY + "client_js_nats_py.py"], ""),
-            ("nats_go", None, ["interop"], lacks("interop")),
-            ("nats_tool", ["python3", PY + "client_cli.py", "nats"], ["python3", PY + "client_js_cli.py", "nats"], lacks("nats"))]
-
-
-def library_jobs(server, build, env, *words, only=""):
-    """Each library's logins and JetStream script; with `words` only the script."""
-    for name, logins, streams, skip in libraries(build):
-        if only in name and logins and not words:
-            yield Job(name + "_logins", ["python3", PY + "clients.py", name, "--server", server, "--", *logins], env, ".", True, skip)
-        if only in name:
-            yield Job("js_" + name, ["python3", PY + "js_clients.py", "js_" + name, "--server", server, *words, "--", *streams], env,
-                      ".", True, skip)
-
-
 def clients(server, build, env):
     return [Job("nats_c", [build + "/tests/interop/interop", server], env, summary=True),
-            Job("nats_js", ["node", "tests/interop/js/interop.mjs", server], env, ".", True, lacks("node", "Node.js")),
-            *library_jobs(server, build, env), script(PY + "js_cluster_cli.py", server, env=env, skip=lacks("nats"))]
+            Job("nats_js", ["node", "tests/interop/js/interop.mjs", server], env, summary=True, skip=lacks("node", "Node.js")),
+            pytest("clients", "clients", server, env=env)]
 
 
-def crash(name, *words, env=ALL):
-    """In the build folder, which is on a real disk rather than on a tmpfs."""
-    return script("tests/crash/%s.py" % name, RELEASE, *words, env=env, directory="build")
+def with_nats_server():
+    """The environment for tests that skip themselves without one."""
+    return LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL
 
 
 def wal_kill(*words):
@@ -163,9 +142,9 @@ def tsan():
     """TSan's shadow memory needs an address layout that newer kernels leave only without randomisation. It does not see the atomics
     of libraries that are built without it, so what OpenSSL does to its own objects is left out."""
     options = "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"
-    takeover = ["setarch", "-R", "python3", PY + "takeover.py", "--server", str(ROOT / "build-tsan/ringbus")]
     return [*meson_tests("build-tsan", "threads", {"TSAN_OPTIONS": options}, ["setarch", "-R"]),
-            Job("takeover", takeover, {"TSAN_OPTIONS": options}, summary=True)]
+            pytest("takeover", "interop", str(ROOT / "build-tsan/ringbus"), "features/takeover", env={"TSAN_OPTIONS": options}, workers=4,
+                   wrapper=["setarch", "-R"])]
 
 
 def epoll():
@@ -173,14 +152,12 @@ def epoll():
     refuser = str(ROOT / "build/tests/support/without_uring")
     server = wrapped("without-uring", '"%s"' % refuser)
     return [*meson_tests("build", "threads", ALL, [refuser]), Job("nats_c", ["build/tests/interop/interop", server], ALL, summary=True),
-            *library_jobs(server, "build", ALL, only="nats_c"), script(PY + "exchange.py", server), script(PY + "link_load.py", server)]
+            pytest("library", "clients", server, "-k", "nats_c", env=ALL),
+            pytest("exchanges", "interop", server, "features/protocol/test_exchange.py", "features/leafnodes/test_link_load.py", workers=6)]
 
 
 def dpdk():
-    return [*meson_tests("build-dpdk", "dpdk", ALL),
-            script("tests/interop/dpdk/run.py", "build-dpdk/ringbus", "--lossy", "build-dpdk/tests/support/lossy_ringbus", env=ALL),
-            script("tests/interop/dpdk/queues.py", "build-dpdk/ringbus", env=ALL),
-            script("tests/interop/dpdk/cluster.py", "build-dpdk/ringbus", env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)]
+    return [*meson_tests("build-dpdk", "dpdk", ALL), pytest("dpdk", "dpdk", str(ROOT / "build-dpdk/ringbus"), env=with_nats_server())]
 
 
 def new_seeds():
@@ -203,19 +180,25 @@ def fuzz():
 
 
 def live():
-    found = [*interop(CHECKS, LIVE), *clients(CHECKS, "build-checks", LIVE), crash("cluster_faults", "--peer", LIVE["NATS_SERVER"], env=LIVE)]
+    found = [*by_marks("live", "interop", CHECKS, env=LIVE), *clients(CHECKS, "build-checks", LIVE), *by_marks("long", "long", CHECKS, env=LIVE),
+             pytest("cluster_faults", "crash", RELEASE, "-m", "live", env=LIVE)]
     return [Job("live", [], skip=lacks("nats-server"))] if lacks("nats-server") else found
 
 
 def rolling():
     return [Job("from_" + old.name, ["python3", "tests/compat/check_rolling.py", str(old / "build/ringbus"), RELEASE], ALL)
             for old in sorted(pathlib.Path("build-releases").iterdir())] + [
-        script(PY + "mqtt_old_leader.py", RELEASE, env=ALL | {"OLD_SERVER": os.path.abspath("build-releases/967e7b5/build/ringbus")})]
+        pytest("mqtt", "migration", RELEASE, "features/mqtt/test_mqtt_old_leader.py", workers=2,
+               env=ALL | {"OLD_SERVER": os.path.abspath("build-releases/967e7b5/build/ringbus")})]
+
+
+def stalls():
+    server = wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so"))
+    return [pytest("stalls", "interop", server, workers=4)]
 
 
 def replicas():
-    return [*(script(PY + name + ".py", RELEASE, "--replicas", env=ALL) for name in REPLICATED_SCRIPTS),
-            *library_jobs(RELEASE, "build", ALL, "--replicas")]
+    return [pytest("scenarios", "interop", RELEASE, "--replicas", workers=3), pytest("clients", "clients", RELEASE, "--replicas")]
 
 
 # suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
@@ -223,28 +206,24 @@ SUITES = {
     "gate": {
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
         "compat": (["shipped"], compat),
-        "smoke": (["asan"], lambda: [script("tests/crash/smoke.py", ASAN, directory="build-asan")]),
-        "interop": (["asan"], lambda: interop(ASAN)),
+        "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
+        "interop": (["asan"], lambda: [pytest("interop", "interop", ASAN, workers=8)]),
         "sim": (["asan"], simulations),
         "unit": (["asan"], lambda: meson_tests("build-asan", "unit")),
         "corpus": (["asan"], lambda: [Job(name, ["build-asan/tests/fuzz/" + name, corpus_of(name)], summary=True) for name in fuzz_targets()]),
     },
     "system": {
         "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
-        "timed": (["checks"], lambda: interop(CHECKS, TIMED)),
-        "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL), script(PY + "dashboard.py", CHECKS, env=ALL),
-                                         script(PY + "tenants.py", CHECKS, env=ALL), script(PY + "jwt_guides.py", CHECKS, env=ALL),
-                                         *(script(PY + name + ".py", CHECKS, env=LIVE if shutil.which(LIVE["NATS_SERVER"]) else ALL)
-                                           for name in ("js_migration", "takeover_live", "mqtt_takeover", "mqtt_clients", "mqtt_old_leader"))]),
-        "crash": (["release"], lambda: [wal_kill("--rounds", "20"), crash("js_kill", "--rounds", "6"), crash("cluster_faults"),
-                                        crash("js_matrix", "--short"), crash("js_disk"), crash("js_memory"), crash("mqtt_kill"),
-                                        script(PY + "js_cluster_rescue.py", RELEASE, env=ALL)]),
+        "timed": (["checks"], lambda: by_marks("timed", "interop", CHECKS, env=TIMED)),
+        "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL),
+                                         pytest("migration", "migration", CHECKS, env=with_nats_server(), workers=2)]),
+        "crash": (["release"], lambda: [wal_kill("--rounds", "20"), *by_marks("crash", "crash", RELEASE, "--rounds=6", env=ALL)[1:]]),
         "keys": (["asan"], lambda: with_keys(1)),
-        "deploy": (["release"], lambda: meson_tests("build", "deploy", ALL)),
+        "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
         "epoll": (["release"], epoll),
         "tsan": (["tsan"], tsan),
         "dpdk": (["dpdk-tests"], dpdk),
-        "clang": (["clang"], lambda: [script("tests/crash/smoke.py", str(ROOT / "build-clang/ringbus"), directory="build-clang")]),
+        "clang": (["clang"], lambda: [pytest("smoke", "smoke", str(ROOT / "build-clang/ringbus"), "features/crash/test_smoke.py")]),
         "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"])]),
     },
     "sweep": {
@@ -252,15 +231,16 @@ SUITES = {
         "rolling": (["shipped", "releases"], rolling),
         "seeds": (["asan"], new_seeds),
         "fuzz": (["fuzz"], fuzz),
-        "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED), crash("js_kill", "--rounds", "20", "--seed", SEED),
-                                         crash("js_matrix"), crash("js_cluster", "--rounds", "10", "--seed", SEED)]),
-        "takeover": (["release"], lambda: [script(PY + "takeover_random.py", RELEASE, "--seed", SEED, "--seconds", str(10 * float(SECONDS)), env=LIVE,
-                                                  skip=lacks("nats-server"))]),
+        "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED),
+                                         pytest("kills", "crash", RELEASE, "-k", "test_kills", "--rounds=20", "--seed=" + SEED, env=ALL),
+                                         *by_marks("faults", "faults", RELEASE, "--rounds=10", "--seed=" + SEED, env=ALL)[1:]]),
+        "takeover": (["release"], lambda: [pytest("takeover", "takeover", RELEASE, "--seed=" + SEED, "--seconds=%f" % (10 * float(SECONDS)),
+                                                  env=with_nats_server())]),
         "replicas": (["release"], replicas),
-        "stalls": (["release"], lambda: interop(wrapped("stalls", 'env "LD_PRELOAD=%s $LD_PRELOAD"' % (ROOT / "build/tests/support/libstalls.so")))),
+        "stalls": (["release"], stalls),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
         "platforms": ([], lambda: [Job(name, ["tests/platforms/run.sh", name]) for name in PLATFORMS]),
-        "observers": (["release"], lambda: [script(PY + "observers.py", RELEASE, env=LIVE, skip=lacks("nats-server"))]),
+        "observers": (["release"], lambda: [pytest("observers", "observers", RELEASE, env=with_nats_server())]),
     },
 }
 ONE_THREAD_EACH = ("seeds", "fuzz")  # parts outside the gate whose jobs may share the machine

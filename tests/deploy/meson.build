@@ -1,12 +1,5 @@
 # The scripts of docs/deploy, run against fakes.
 test('activate-monitor', find_program('activate_monitor.sh'), suite: 'deploy', timeout: 120)
-# The cluster of docs/cluster.md.
-test('deploy-cluster', find_program('cluster.py'), suite: 'deploy', timeout: 120,
-  args: ['--server', meson.project_build_root() / 'ringbus'])
-test('restart-cluster', find_program('restart.py'), suite: 'deploy', timeout: 300,
-  args: ['--server', meson.project_build_root() / 'ringbus'])
-test('manifests', find_program('manifests.py'), suite: 'deploy', timeout: 600,
-  args: ['--server', meson.project_build_root() / 'ringbus'])
 # The installed files, and projects that use them.
 if get_option('sanitizers') == 'none' and not get_option('fuzz')
   test('install', find_program('install.sh'), suite: 'deploy', timeout: 600, is_parallel: false,

@@ -12,9 +12,9 @@ import tempfile
 import threading
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path.insert(0, str(TESTS / "interop/py"))
-import server as servers  # noqa: E402
-from checks import expect  # noqa: E402
+sys.path.insert(0, str(TESTS))
+from harness import server as servers
+from harness.checks import expect
 
 HUB = 'leafnodes { listen: "127.0.0.1:7422", tls { cert_file: "%s/server-wild.pem", key_file: "%s/server-wild-key.pem" } }'
 

@@ -8,8 +8,8 @@ import shutil
 import subprocess
 import tempfile
 
-import timing
-from checks import Failed, Skipped
+from harness import timing
+from harness.checks import Failed, Skipped
 
 FLAGS = ("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-pipe", "--no-first-run",
          "--disable-background-networking", "--disable-component-update", "--no-proxy-server",

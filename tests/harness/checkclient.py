@@ -3,8 +3,8 @@
 import json
 import time
 
-from checks import expect
-from server import connect
+from harness.checks import expect
+from harness.server import connect
 
 
 class Client:

@@ -1,37 +1,27 @@
-"""What programs of checks share: how a check tells its outcome, and the run over all of them."""
+"""How a test tells its outcome, and the recordings of nats-server with which it compares."""
 
-import argparse
-import functools
 import json
 import os
-import subprocess
-import sys
-import threading
+import unittest
 
-import server as servers
-import timing
+from harness import TESTS
+from harness import server as servers
 
-EXPECTED = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "expected")
-RECORD = "--record" in sys.argv
-_recording = threading.Lock()
+EXPECTED = TESTS / "interop/expected"
+RECORD = False  # --record
 
 
 class Failed(Exception):
-    """What a check found wrong."""
+    """What a test found wrong."""
 
 
-class Skipped(Exception):
-    """Why a check does not apply."""
+class Skipped(unittest.SkipTest):
+    """Why a test does not apply. pytest counts it as a skip."""
 
 
 def expect(condition, text):
     if not condition:
         raise Failed(text)
-
-
-def given(check, *args, **options):
-    """The check with its arguments, and with its marks of timing.py."""
-    return functools.update_wrapper(functools.partial(check, *args, **options), check)
 
 
 def comparable(value):
@@ -67,57 +57,10 @@ def difference(want, got, path=""):
 def expect_recorded(title, name, observed):
     """Each value of the dictionary is the one that is recorded under `name` and its label. With --record it becomes that."""
     got = comparable({"%s: %s" % (name, label): value for label, value in observed.items()})
-    with _recording:
-        records = recording(title)
-        want = {key: value for key, value in records.items() if key.startswith(name + ": ")}
-        if RECORD:
-            write_recording(title, dict(sorted(({key: records[key] for key in records.keys() - want.keys()} | got).items())))
-            return
+    records = recording(title)
+    want = {key: value for key, value in records.items() if key.startswith(name + ": ")}
+    if RECORD:
+        write_recording(title, dict(sorted(({key: records[key] for key in records.keys() - want.keys()} | got).items())))
+        return
     expect(want, "nothing is recorded for " + name)
     expect(want == got, "it differs from nats-server %s" % difference(want, got))
-
-
-def arguments(doc, *flags):
-    parser = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--only", metavar="TEXT", default="", help="checks whose name contains TEXT")
-    parser.add_argument("--record", action="store_true", help="--server is nats-server: what it does is written to expected/")
-    for flag in flags:
-        parser.add_argument(flag, action="store_true")
-    options = parser.parse_args()
-    if options.record and servers.is_ringbus(options.server):
-        parser.error("recordings are made from nats-server")
-    return options
-
-
-def outcome_of(title, name, check):
-    """Runs one check, prints its line and returns "passed", "failed" or "skipped"."""
-    try:
-        check()
-    except Skipped as reason:
-        print("SKIP %s %s: %s" % (title, name, reason))
-        return "skipped"
-    except (Failed, AssertionError, servers.ServerError, OSError, ValueError, KeyError, IndexError, TypeError,
-            subprocess.SubprocessError) as error:
-        print("FAIL %s %s: %s" % (title, name, error or type(error).__name__))
-        return "failed"
-    print("ok   %s %s" % (title, name))
-    return "passed"
-
-
-def run_checks(title, doc, cases):
-    """The whole program: reads --server PATH and --only TEXT, runs cases(server), a sequence of (name, check without
-    arguments), prints the counts as "TITLE: N passed, N failed, N skipped" and returns the exit code."""
-    options = arguments(doc)
-    servers.stop_servers_at_exit()
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
-    for name, check in cases(options.server):
-        if options.only in name and timing.selected(check):
-            counts[outcome_of(title, name, check)] += 1
-            sys.stdout.flush()
-    print("%s: %d passed, %d failed, %d skipped" % (title, counts["passed"], counts["failed"], counts["skipped"]))
-    return 1 if counts["failed"] else 0
-
-
-def no_oracle():
-    raise Skipped("nats-server is not installed")

@@ -15,9 +15,8 @@ import random
 import threading
 import time
 
-import natsclient
-import timing
-from jetstream import Js, Message
+from harness import natsclient, timing
+from harness.jetstream import Js, Message
 
 S = 1_000_000_000
 FLIGHT = 24

@@ -6,21 +6,25 @@ nobody takes them.
 """
 
 import contextlib
+import ctypes
 import fcntl
 import glob
+import math
+import multiprocessing
 import os
+import pathlib
 import shutil
 import signal
 import struct
 import subprocess
-import sys
 import time
+import traceback
 
-import server as servers
-import timing
-from checks import Skipped
+from harness import server as servers
+from harness import timing
+from harness.checks import Failed, Skipped
 
-INSIDE = "RINGBUS_TEST_NAMESPACE"
+NEW_MOUNTS, NEW_USERS, NEW_NETWORK = 0x20000, 0x10000000, 0x40000000  # flags of unshare(2)
 CLIENTS = 9
 DISK_BYTES = 1500 << 20
 READY_SECONDS = timing.LIMIT
@@ -35,18 +39,41 @@ def run(*command):
 
 
 def enter():
-    """Runs this program again in namespaces of its own; returns there. Raises Skipped where none may be made."""
-    if os.environ.pop(INSIDE, None):
-        run("ip", "link", "set", "lo", "up")
-        return
-    for options in (("-n", "-m"), ("-U", "-r", "-n", "-m")): # as root; else as root of a namespace of users
-        command = ["unshare", *options, "--"]
-        with contextlib.suppress(Skipped, FileNotFoundError):
-            run(*command, "ip", "link", "add", "probe", "type", "veth", "peer", "name", "other")
-            os.environ[INSIDE] = "1"
-            sys.stdout.flush()
-            os.execvp(command[0], [*command, sys.executable, *sys.argv])
-    raise Skipped("no right to make a network namespace, or no ip and unshare")
+    """Gives this process, which has no threads, a network and mounts of its own: as root, or else as root of a namespace of users."""
+    unshare, uid, gid = ctypes.CDLL(None).unshare, os.getuid(), os.getgid()
+    if unshare(NEW_NETWORK | NEW_MOUNTS) != 0:
+        if unshare(NEW_USERS | NEW_NETWORK | NEW_MOUNTS) != 0:
+            raise Skipped("no right to make a network namespace")
+        for name, text in (("setgroups", "deny"), ("uid_map", "0 %d 1" % uid), ("gid_map", "0 %d 1" % gid)):
+            pathlib.Path("/proc/self", name).write_text(text, encoding="ascii")
+    run("mount", "--make-rprivate", "/")
+    run("ip", "link", "set", "lo", "up")
+    run("ip", "link", "add", "probe", "type", "veth", "peer", "name", "other")
+    run("ip", "link", "delete", "probe")
+
+
+def in_own_network(work):
+    """Calls `work` in a child process after enter(), and fails or skips as it does."""
+    def child():
+        try:
+            enter()
+            work()
+            outcome = None
+        except Skipped as why:
+            outcome = why
+        except BaseException:
+            outcome = Failed(traceback.format_exc())
+        servers.kill_running()
+        outcomes.put(outcome)
+
+    context = multiprocessing.get_context("fork")
+    outcomes, process = context.Queue(), context.Process(target=child)
+    process.start()
+    timing.until(lambda: not outcomes.empty() or not process.is_alive(), math.inf)
+    outcome = Failed("its process has ended without a result") if outcomes.empty() else outcomes.get()
+    process.join()
+    if outcome is not None:
+        raise outcome
 
 
 def keep_namespace():

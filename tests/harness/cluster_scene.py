@@ -7,10 +7,9 @@ import shutil
 import subprocess
 import time
 
-import cluster_load as load
-import js_cluster
-import timing
-from cluster_load import expect
+from harness import cluster_load as load
+from harness import js_cluster, timing
+from harness.cluster_load import expect
 
 STREAM = "LOG"
 

@@ -1,14 +1,12 @@
 """Servers of one cluster on loopback, of any mixture of binaries; used by the tests of clusters."""
 
-import functools
 import json
 import re
 import urllib.request
 
-import natsclient
-import server as servers
-import timing
-from checks import expect, expect_recorded
+from harness import natsclient, timing
+from harness import server as servers
+from harness.checks import expect, expect_recorded
 
 ROUTES = re.compile(r"Listening for route connections on 127\.0\.0\.1:(\d+)")
 MONITOR = re.compile(r"Starting http monitor on 127\.0\.0\.1:(\d+)")
@@ -102,18 +100,10 @@ class Cluster:
         expect(timing.until(joined), "no cluster:\n" + "\n---\n".join(node.log() for node in self.nodes))
 
 
-def compared(title, binary, scenarios, config, cluster=""):
-    """Checks that compare what each scenario yields, (label, comparable), with expected/TITLE.json: in a cluster of two of `binary`, and
-    with $NATS_SERVER in a mixed one and in one of nats-servers. Each check has a cluster of its own."""
-    oracle = servers.find_oracle()
-    mixtures = {"alone": (binary, binary)} | ({"mixed": (binary, oracle), "nats-server": (oracle, oracle)} if oracle else {})
-
-    def check(name, scenario, binaries):
-        with Cluster(binaries, config, cluster, "shards: 2\n") as running:
-            expect_recorded(title, name, dict(scenario(running)))
-
-    return [("%s, %s" % (name, label), functools.update_wrapper(functools.partial(check, name, scenario, binaries), scenario))
-            for name, scenario in scenarios for label, binaries in mixtures.items()]
+def compared(title, name, scenario, binaries, config, cluster=""):
+    """Compares what the scenario yields in a cluster of its own, (label, comparable), with expected/TITLE.json."""
+    with Cluster(binaries, config, cluster, "shards: 2\n") as running:
+        expect_recorded(title, name, dict(scenario(running)))
 
 
 def eventually(condition, seconds=timing.LIMIT):

@@ -1,60 +1,37 @@
 """Scenarios: what clients observe on a server, as a document that is compared with nats-server's.
 
     @compare.scenario("tls { ... }")
-    def required(s):                     # s: Running
+    def test_required(s):                # s: Running
         return {"info": ..., "answer": ...}
 
-    if __name__ == "__main__":
-        sys.exit(compare.main("tls", __doc__))
-
-Each scenario runs on the server under test and, with $NATS_SERVER, on the real nats-server. Both documents must be the one
-in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. A scenario that is marked `differs` runs on
+Each scenario of test_NAME.py runs on the server under test and, with $NATS_SERVER, on the real nats-server. Both documents must be the
+one in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. A scenario that is marked `differs` runs on
 ringbus only; its docstring says what nats-server does.
+
+In a configuration CERTS stands for the folder of certificates, and STORE for an empty folder. The dictionary CONFIG_WORDS of a module
+may have more words, each with a function that makes its text from the folder of certificates.
 """
 
-import argparse
-import concurrent.futures
+import dataclasses
+import functools
 import json
 import os
 import re
-import shutil
 import subprocess
-import sys
 import tempfile
 import traceback
+import typing
 
-import natsclient
-import server as servers
-import timing
-import wire
+import pytest
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+from harness import checks, natsclient, timing, wire
+from harness import server as servers
+from harness.checks import Skipped, expect
+
 # nats-server has races of its own: on a busy machine it drops the advisory of a deleted stream, say. That is no fault of the
 # server under test, so it counts as a failure only when --oracle names the program, to check the recordings.
 UNCONFIRMED = "the server does what is recorded, nats-server did not"
-AT_ONCE = 6
-SCENARIOS = []
 SERVERS = {"start": servers.Server}  # what starts a scenario's server: another one may start several
-CONFIG_WORDS = {}  # word in a configuration -> function that makes its text from `shared`
-
-
-class SkipError(Exception):
-    """A scenario that cannot run here; the text says why."""
-
-
-class Scenario:
-    def __init__(self, run, config, args, differs, own):
-        self.run, self.config, self.args, self.differs = run, config, args, differs
-        self.own = own
-        self.name = run.__name__
-
-
-def scenario(config="", args=(), differs=False, own=""):
-    """`own`: more configuration, for ringbus only."""
-    def register(run):
-        SCENARIOS.append(Scenario(run, config, list(args), differs, own))
-        return run
-    return register
 
 
 class Running:
@@ -96,40 +73,15 @@ class Running:
 class Tools:
     """Programs beside the server under test."""
 
-    def __init__(self, binary, nkey_tool):
-        self.nkey_tool = nkey_tool or os.path.join(os.path.dirname(binary), "tests", "support", "nkey_tool")
+    def __init__(self, binary):
+        self.nkey_tool = os.path.join(os.path.dirname(binary), "tests", "support", "nkey_tool")
 
     def nkey(self, *args, data=b""):
         if not os.access(self.nkey_tool, os.X_OK):
-            raise SkipError("there is no nkey_tool beside the server")
+            raise Skipped("there is no nkey_tool beside the server")
         done = subprocess.run([self.nkey_tool, *args], input=data, capture_output=True, check=True,
                               timeout=timing.LIMIT)
         return done.stdout.decode().split()
-
-
-def run_one(item, binary, ringbus, shared):
-    config = item.config.replace("CERTS", shared["certs"])
-    if ringbus and item.own:
-        config += "\n" + item.own + "\n"
-    for word, make in CONFIG_WORDS.items():
-        if word in config:
-            config = config.replace(word, make(shared))
-    with (SERVERS["start"] if ringbus else servers.Server)(binary, config=servers.patient(config), args=item.args) as server:
-        running = Running(server, ringbus, shared["certs"], shared["tools"])
-        document = item.run(running)
-        if server.process.poll() is not None:
-            raise AssertionError("the server ended:\n" + server.log()[-2000:])
-    return json.loads(json.dumps(document))
-
-
-def attempt(item, binary, ringbus, shared):
-    """(document, None) or (None, what went wrong)."""
-    try:
-        return run_one(item, binary, ringbus, shared), None
-    except SkipError as skip:
-        return None, skip
-    except Exception as error:  # pylint: disable=broad-except # whatever it is, it is a failure
-        return None, "".join(traceback.format_exception(error)[-4:])[-1800:]
 
 
 def difference(want, got, path=""):
@@ -144,110 +96,86 @@ def difference(want, got, path=""):
         path or "/", json.dumps(want)[:900], json.dumps(got)[:900])]
 
 
-def check(item, target, oracle, shared, expected):
-    """(problems, reason of a skip or None)"""
-    problems = {"server": [], "nats-server": []}
-    want = expected.get(item.name)
-    if want is None:
-        return ["nothing is recorded for it"], None
-    for label, binary in (("server", target), ("nats-server", oracle)):
-        if binary is None or item.differs and not servers.is_ringbus(binary):
-            continue
-        got, wrong = attempt(item, binary, servers.is_ringbus(binary), shared)
-        if isinstance(wrong, SkipError):
-            return [], str(wrong)
-        problems[label] = ["%s: %s" % (label, line) for line in ([wrong] if wrong else difference(want, got))]
-    if problems["nats-server"] and not problems["server"] and not shared["oracle_counts"]:
-        return [], "\n    ".join([UNCONFIRMED, *problems["nats-server"]])
-    return problems["server"] + problems["nats-server"], None
+@dataclasses.dataclass
+class Scenario:
+    """One scenario in one test."""
+
+    run: typing.Callable
+    config: str
+    request: pytest.FixtureRequest
+    args: typing.Sequence[str] = ()
+    own: str = ""  # more configuration, for ringbus only
+    title: str = ""  # of the recording; otherwise the module's name says it
+    with_certs: bool = True
+
+    def __post_init__(self):
+        self.name = self.run.__name__.removeprefix("test_")
+        self.title = self.title or self.request.path.stem.removeprefix("test_")
+        self.options, self.oracle = self.request.config.option, self.request.getfixturevalue("oracle")
+
+    def play(self, binary):
+        """Its document, from a server of its own."""
+        ringbus = servers.is_ringbus(binary)
+        with tempfile.TemporaryDirectory(prefix="store-") as store:
+            certs = self.request.getfixturevalue("certs") if self.with_certs else store
+            config = (self.config + ("\n%s\n" % self.own if ringbus and self.own else "")).replace("STORE", store).replace("CERTS", certs)
+            for word, make in getattr(self.request.module, "CONFIG_WORDS", {}).items():
+                config = config.replace(word, make(certs)) if word in config else config
+            with (SERVERS["start"] if ringbus else servers.Server)(binary, config=servers.patient(config), args=self.args) as server:
+                document = self.run(Running(server, ringbus, certs, Tools(self.options.server)))
+                expect(server.process.poll() is None, "the server ended:\n" + server.log()[-2000:])
+        return json.loads(json.dumps(document))
+
+    def recorded(self):
+        found = checks.recording(self.title).get(self.name)
+        expect(found is not None, "nothing is recorded for it")
+        return found
+
+    def record(self):
+        records = checks.recording(self.title) | {self.name: self.play(self.options.server)}
+        (checks.EXPECTED / (self.title + ".json")).write_text(json.dumps(records, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+
+    def ask_oracle(self, differences, tries=1):
+        """Call it when the server under test has passed. `differences` gives the lines in which a document is not as recorded."""
+        lines = []
+        for _ in range(tries if self.oracle else 0):
+            try:
+                lines = differences(self.play(self.oracle))
+            except Exception:  # whatever it is, it is a difference
+                lines = [traceback.format_exc()]
+            if not lines:
+                return
+        if lines:
+            raise (checks.Failed if self.options.oracle else Skipped)("\n    ".join([UNCONFIRMED, *lines[:60]]))
 
 
-def make_certs(directory):
-    """The certificates of tests/support/certs.sh; None when there is no openssl."""
-    script = os.path.join(HERE, "..", "..", "support", "certs.sh")
-    if shutil.which("openssl") is None:
-        return "openssl is not installed"
-    done = subprocess.run(["sh", script, directory], capture_output=True, timeout=timing.LIMIT, check=False)
-    return None if done.returncode == 0 else done.stderr.decode("utf-8", "replace")
+def as_test(run, play):
+    """A test with the name, text and marks of `run`, which calls play(request)."""
+    def test(request):
+        play(request)
+
+    functools.update_wrapper(test, run)
+    del test.__wrapped__  # pytest would take the arguments of `run` for fixtures
+    return pytest.mark.waits(test)
 
 
-def arguments(doc):
-    parser = argparse.ArgumentParser(description=doc,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--oracle", metavar="PATH|none")
-    parser.add_argument("--record", action="store_true")
-    parser.add_argument("--only", metavar="TEXT", help="scenarios whose name contains TEXT")
-    parser.add_argument("--nkey-tool", metavar="PATH", help="instead of the one of the server's build")
-    parser.add_argument("--certs", metavar="DIR", help="certificates that are there already")
-    return parser.parse_args()
+def scenario(config="", args=(), differs=False, own=""):
+    """`own`: more configuration, for ringbus only."""
+    def play(run, request):
+        item = Scenario(run, config, request, args, own)
+        ringbus = servers.is_ringbus(item.options.server)
+        if checks.RECORD:
+            if differs == ringbus:
+                item.record()
+            return
+        if differs and not ringbus:
+            raise Skipped("only for ringbus")
+        lines = difference(item.recorded(), item.play(item.options.server))
+        expect(not lines, "\n    ".join(["it differs from the recording at", *lines]))
+        if not differs:
+            item.ask_oracle(functools.partial(difference, item.recorded()))
 
-
-def main(name, doc):
-    options = arguments(doc)
-    servers.stop_servers_at_exit()
-    path = os.path.join(HERE, "..", "expected", name + ".json")
-    expected = {}
-    if os.path.exists(path):
-        with open(path, encoding="utf-8") as file:
-            expected = json.load(file)
-    chosen = [item for item in SCENARIOS if (options.only or "") in item.name and timing.selected(item.run)]
-    oracle = None if options.oracle == "none" else options.oracle or servers.find_oracle()
-    if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
-        oracle = None
-    own = None if options.certs else tempfile.mkdtemp(prefix="interop-certs-")
-    shared = {"certs": options.certs or own, "tools": Tools(options.server, options.nkey_tool), "oracle_counts": bool(options.oracle)}
-    try:
-        why = make_certs(own) if own and any("CERTS" in item.config for item in chosen) else None
-        if why:
-            print("SKIP %s: %s" % (name, why))
-            print("%s: 0 passed, 0 failed, %d skipped" % (name, len(chosen)))
-            return 0
-        if options.record:
-            return record(chosen, options.server, shared, expected, path)
-        return report(name, chosen, options.server, oracle, shared, expected)
-    finally:
-        if own:
-            shutil.rmtree(own, ignore_errors=True)
-
-
-def record(chosen, binary, shared, expected, path):
-    ringbus = servers.is_ringbus(binary)
-    with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-        items = [item for item in chosen if item.differs == ringbus]
-        for item, (got, wrong) in zip(items, pool.map(
-                lambda item: attempt(item, binary, ringbus, shared), items)):
-            if wrong:
-                print("%s: %s" % (item.name, wrong))
-            else:
-                expected[item.name] = got
-    names = [item.name for item in SCENARIOS]
-    kept = {name: expected[name] for name in names if name in expected}
-    os.makedirs(os.path.dirname(path), exist_ok=True)
-    with open(path, "w", encoding="utf-8") as file:
-        json.dump(kept, file, indent=1, sort_keys=True, ensure_ascii=True)
-        file.write("\n")
-    return 0
-
-
-def report(name, chosen, target, oracle, shared, expected):
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
-    with concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool:
-        results = pool.map(lambda item: check(item, target, oracle, shared, expected), chosen)
-        for item, (problems, skipped) in zip(chosen, results):
-            if skipped:
-                print("SKIP %s %s: %s" % (name, item.name, skipped))
-                counts["skipped"] += 1
-                continue
-            counts["failed" if problems else "passed"] += 1
-            if problems:
-                print("FAIL %s %s" % (name, item.name))
-            for problem in problems:
-                print("    " + problem)
-            sys.stdout.flush()
-    print("%s: %d passed, %d failed, %d skipped" % (
-        name, counts["passed"], counts["failed"], counts["skipped"]))
-    return 1 if counts["failed"] else 0
+    return lambda run: as_test(run, functools.partial(play, run))
 
 
 def masked(stream):

@@ -3,12 +3,10 @@
 import json
 import os
 import socket
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "py"))
-import server as servers  # pylint: disable=wrong-import-position
-import wsclient  # pylint: disable=wrong-import-position
+from harness import server as servers
+from harness import wsclient
 
 
 class Peer:

@@ -1,39 +1,21 @@
-#!/usr/bin/env python3
-"""Raw-TCP exchanges against a NATS server, compared byte by byte.
+"""Raw TCP exchanges with a NATS server, compared byte by byte. tests/interop/exchanges/README.md describes their files.
 
-  exchange.py --server PATH [--oracle PATH|none] [FILE...]   start servers, run every group
-  exchange.py --addr HOST:PORT [--oracle-addr HOST:PORT]     a running server; only groups that
-                                                             need no configuration
-  exchange.py --server PATH --record FILE...                 rewrite the expected bytes in FILE
+Every exchange is sent whole, byte by byte, and twice in random pieces; all four must give the bytes in its file."""
 
-Every exchange is sent whole, byte by byte, and twice in random pieces; all four must give the bytes
-written in the exchange file. With $NATS_SERVER each exchange also runs against the real
-nats-server, and the bytes of both servers are compared.
-exchanges/README.md describes the format of the files. The last line printed is
-"exchange: N passed, N failed, N skipped".
-"""
-
-import argparse
-import concurrent.futures
-import glob
 import json
 import os
 import random
 import re
 import select
 import socket
-import sys
 import time
 import zlib
 
-import probes
-import server as servers
-import timing
-import wire
+from harness import TESTS, probes, timing, wire
+from harness import server as servers
 
 QUIET_SECONDS = 0.25   # recording: nothing more will come
 BYTEWISE_MAX = 12000   # longer exchanges are sent in larger pieces instead
-GROUPS_AT_ONCE = 6
 REPLY = b"@REPLY@"
 FLAGS = ("sort", "hide-sid", "whole-only", "oracle-whole", "keep-pings", "differs", "timed")
 MODES = ("whole", "bytes", "pieces-1", "pieces-2")
@@ -99,8 +81,8 @@ class Step:
 
 
 class Exchange:
-    def __init__(self, name, group, where):
-        self.name, self.group, self.where = name, group, where
+    def __init__(self, name, group, path, where):
+        self.name, self.group, self.path, self.where = name, group, path, where
         self.sort = self.hide_sid = self.whole_only = self.oracle_whole = False
         self.keep_pings = self.differs = self.timed = self.bounded = False
         self.lines = []  # (line number, step)
@@ -110,6 +92,10 @@ class Exchange:
 class Group:
     def __init__(self, name):
         self.name, self.config, self.ringbus_config, self.info = name, [], [], None
+
+
+def read_all():
+    return [exchange for path in sorted(TESTS.glob("interop/exchanges/*.txt")) for exchange in read_file(path)[0]]
 
 
 def expand(text, defines):
@@ -140,7 +126,7 @@ def read_file(path):
         elif word == "info":
             group.info = decode(expand(rest, defines))
         elif word == "test":
-            exchange = Exchange(rest.strip(), group, where)
+            exchange = Exchange(rest.strip(), group, path, where)
             exchanges.append(exchange)
         elif exchange is None:
             raise FormatError("%s: no test yet" % where)
@@ -414,12 +400,10 @@ class Target:
     def __init__(self, label, binary=None, address=None):
         self.label, self.binary, self.fixed = label, binary, address
         self.ringbus = binary is not None and servers.is_ringbus(binary)
+        if address and not address[0].startswith("127."):
+            wire.INFO_ADDRESSES += ("host", "client_ip")
         self.group, self.server = None, None
         self.ended = set()  # client ids
-
-    def another(self):
-        """The same program or address, with servers of its own."""
-        return Target(self.label, self.binary, self.fixed)
 
     def address(self, group):
         """Where `group` can run, None when this target cannot serve it."""
@@ -474,69 +458,14 @@ def check(exchange, target, oracle):
     return problems
 
 
-def run_group(exchanges, target, oracle, verbose):
-    """All exchanges of one group: the lines to print, and how many passed, failed, were skipped."""
-    counts, lines = {"passed": 0, "failed": 0, "skipped": 0}, []
-    for exchange in exchanges:
-        if (target.address(exchange.group) is None
-                or exchange.differs and target.binary is not None and not target.ringbus):
-            counts["skipped"] += 1
-            lines.append("SKIP exchange %s/%s: not for this server" % (exchange.group.name, exchange.name))
-            continue
-        problems = check(exchange, target, oracle)
-        counts["failed" if problems else "passed"] += 1
-        if problems or verbose:
-            lines.append("%s exchange %s/%s (%s)" % ("FAIL" if problems else "ok  ",
-                                                     exchange.group.name, exchange.name,
-                                                     exchange.where))
-        lines += ["    " + problem for problem in problems]
-    return lines, counts
-
-
-def groups_of(files, only):
-    """Lists of exchanges that share a group, in the order of the files."""
-    groups = {}
-    for path in files:
-        for exchange in read_file(path)[0]:
-            if (only or "") in "%s/%s" % (exchange.group.name, exchange.name) and timing.selected(exchange):
-                groups.setdefault(exchange.group, []).append(exchange)
-    return list(groups.values())
-
-
-def run_files(files, target, oracle, only, verbose):
-    """Groups have servers of their own, and mostly wait: several run at once. On one server they would hear each other."""
-    total = {"passed": 0, "failed": 0, "skipped": 0}
-
-    def one(exchanges):
-        mine, other = target.another(), oracle and oracle.another()
-        try:
-            return run_group(exchanges, mine, other, verbose)
-        finally:
-            mine.stop()
-            if other is not None:
-                other.stop()
-
-    shared = target.fixed or oracle is not None and oracle.fixed
-    with concurrent.futures.ThreadPoolExecutor(1 if shared else GROUPS_AT_ONCE) as pool:
-        for lines, counts in pool.map(one, groups_of(files, only)):
-            for line in lines:
-                print(line)
-            sys.stdout.flush()
-            for name, count in counts.items():
-                total[name] += count
-    return total
-
-
 # --- recording -----------------------------------------------------------------------------------
 
-def record(path, target):
-    """Replaces the expected bytes and states of every exchange in `path` by what `target` does."""
-    exchanges, lines = read_file(path)
-    inserts, drops = {}, set()
-    for exchange in exchanges:
-        if exchange.differs and not target.ringbus:
-            continue
-        record_one(exchange, target.address(exchange.group), inserts, drops)
+def record(chosen, target):
+    """Replaces the expected bytes and states of an exchange in its file by what `target` does."""
+    path, inserts, drops = chosen.path, {}, set()
+    exchanges, lines = read_file(path)  # earlier recordings have moved its lines
+    exchange = next(one for one in exchanges if (one.group.name, one.name) == (chosen.group.name, chosen.name))
+    record_one(exchange, target.address(chosen.group), inserts, drops)
     output = []
     for number, line in enumerate(lines):
         if number not in drops:
@@ -624,60 +553,3 @@ def record_one(exchange, address, inserts, drops):
     inserts.setdefault(active[-1][0], []).extend(recording.states(kept))
     for conn in recording.conns.values():
         conn.sock.close()
-
-
-# --- the program ---------------------------------------------------------------------------------
-
-def parse_address(text):
-    host, _, port = text.rpartition(":")
-    return (host, int(port))
-
-
-def arguments():
-    parser = argparse.ArgumentParser(description=__doc__,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH")
-    parser.add_argument("--oracle", metavar="PATH")
-    parser.add_argument("--addr", metavar="HOST:PORT")
-    parser.add_argument("--oracle-addr", metavar="HOST:PORT")
-    parser.add_argument("--record", action="store_true")
-    parser.add_argument("--only", metavar="TEXT", help="exchanges whose group/name contains TEXT")
-    parser.add_argument("--verbose", action="store_true")
-    parser.add_argument("files", nargs="*")
-    options = parser.parse_args()
-    if bool(options.server) == bool(options.addr):
-        parser.error("one of --server and --addr is needed")
-    return options
-
-
-def main():
-    options = arguments()
-    servers.stop_servers_at_exit()
-    here = os.path.dirname(os.path.abspath(__file__))
-    files = options.files or sorted(glob.glob(os.path.join(here, "..", "exchanges", "*.txt")))
-    target = Target("server", options.server, options.addr and parse_address(options.addr))
-    if target.fixed and not target.fixed[0].startswith("127."):
-        wire.INFO_ADDRESSES += ("host", "client_ip")
-    oracle = None
-    if options.oracle_addr:
-        oracle = Target("nats-server", address=parse_address(options.oracle_addr))
-    elif options.server and options.oracle != "none":
-        path = options.oracle or servers.find_oracle()
-        if path and os.path.realpath(path) != os.path.realpath(options.server):
-            oracle = Target("nats-server", path)
-    try:
-        if options.record:
-            for path in files:
-                record(path, target)
-            return 0
-        counts = run_files(files, target, oracle, options.only, options.verbose)
-    finally:
-        target.stop()
-        if oracle is not None:
-            oracle.stop()
-    print("exchange: %(passed)d passed, %(failed)d failed, %(skipped)d skipped" % counts)
-    return 1 if counts["failed"] else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,52 +1,36 @@
-"""What the js_*.py programs share: a raw client of JetStream, records without what differs by nature, and the comparison.
+"""What the tests of JetStream share: a raw client of JetStream, records without what differs by nature, and the comparison.
 
     @jetstream.scenario()
-    def names(js, rec):                    # js: Js, connected; rec(label, record)
+    def test_names(js, rec):                    # js: Js, connected; rec(label, record)
         rec("none", js.api("STREAM.NAMES"))
 
-    if __name__ == "__main__":
-        sys.exit(jetstream.main("js_api", __doc__, DIFFERS))
-
-Each scenario runs once on the server under test and, where $NATS_SERVER names one, on the real nats-server. The records of both must
-be those in expected/NAME.json, which was recorded from nats-server (--record) and reviewed. What is counted is records.
+Each scenario of test_NAME.py runs once on the server under test and, where $NATS_SERVER names one, on the real nats-server. The records of both must
+be those in expected/NAME.json, which was recorded from nats-server (--record) and reviewed.
 
 A scenario waits for the number of messages that must come, and proves with a marker (Js.sync) that no more do. Timers that must not fire
-are set to LONG; others are waited for. A scenario that needs a timer not to have fired yet is marked with @timing.timed, below
-@scenario(), and leaves a second or more on each side of every timer.
+are set to LONG; others are waited for. A scenario that needs a timer not to have fired yet has the mark `timed`, and leaves a second or more on each side of every timer.
 
-DIFFERS holds records ("scenario/label") in which ringbus is another on purpose: what it must say then, and a comment why.
+The dictionary DIFFERS of a module holds records ("scenario/label") in which ringbus is another on purpose: what it must say then, and a comment why.
 """
 
-import argparse
 import base64
-import concurrent.futures
 import functools
 import itertools
 import json
-import os
 import re
-import shutil
 import signal
-import sys
-import tempfile
 import time
 
-import compare
-import replicas
-import server as servers
-import timing
-import wire
+from harness import checks, compare, replicas, timing, wire
+from harness import server as servers
 
 CONFIG = 'server_name: one\njetstream { store_dir: "STORE", %s }\n%s\n'
-AT_ONCE = 6
-RECORD_COUNTS = {}  # that are expected of each scenario
 ANSWER = timing.LIMIT
 S = 1_000_000_000 # what documents count in
 MS = 1_000_000
 LONG = 3600 * S # for timers that must not fire
 MARKER = b"marker.of.sync"
 
-compare.CONFIG_WORDS["STORE"] = lambda shared: tempfile.mkdtemp(prefix="store-", dir=shared["certs"])
 
 # Text that differs by nature: present time, ids, nanoseconds of now.
 MASKS = ((re.compile(r"20(?:2[4-9]|3[0-4])-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z"), "<now>"),
@@ -370,31 +354,6 @@ def restart(running, sig=signal.SIGKILL):
             replicas.wait_for_leaders(js)
 
 
-def scenario(settings="", config="", **options):
-    """settings: inside jetstream { }; config: further lines. run(js, rec) or run(js, rec, running).
-
-    Options: login, the fields of CONNECT; live, for a scenario that starts a nats-server itself."""
-    def register(run):
-        def whole(running):
-            records, login = {}, options.get("login", {})
-            mover = replicas.Mover(run.__name__, RECORD_COUNTS.get(run.__name__, 0), functools.partial(Js, running), login)
-
-            def rec(label, record):
-                if label in records:
-                    raise AssertionError("two records are called %r" % label)
-                records[label] = record
-                mover.after_record()
-
-            with Js(running, **login) as js:
-                run(js, rec, *([running] if run.__code__.co_argcount == 3 else []))
-            return records
-        whole.__name__, whole.__doc__ = run.__name__, run.__doc__
-        whole.timed, whole.live = timing.is_timed(run), options.get("live", False)
-        compare.scenario(CONFIG % (settings, config))(whole)
-        return run
-    return register
-
-
 def difference(want, got, path):
     """As compare.difference, and into lists of the same length."""
     if isinstance(want, dict) and isinstance(got, dict):
@@ -406,97 +365,36 @@ def difference(want, got, path):
     return [line for key, one, two in pairs for line in difference(one, two, path + "/" + key)]
 
 
-def compare_records(want, got, label):
-    """(passed, failed, lines of what differs) of one scenario on one server."""
-    found = [difference(want.get(key, "(nothing)"), got.get(key, "(nothing)"), "/" + key) for key in sorted(set(want) | set(got))]
-    passed = found.count([])
-    return passed, len(found) - passed, ["%s: %s" % (label, line) for lines in found for line in lines]
+def play(run, request, config=CONFIG % ("", ""), login=None, title=""):
+    """Compares the records of run(js, rec) or run(js, rec, running) with the recording."""
+    def whole(running):
+        records = {}
+        mover = replicas.Mover(item.name, len(recorded), functools.partial(Js, running), login or {})
+
+        def rec(label, record):
+            checks.expect(label not in records, "two records are called %r" % label)
+            records[label] = record
+            mover.after_record()
+
+        with Js(running, **login or {}) as js:
+            run(js, rec, *([running] if run.__code__.co_argcount == 3 else []))
+        return records
+
+    whole.__name__ = run.__name__
+    item = compare.Scenario(whole, config, request, title=title, with_certs=False)
+    recorded = {} if checks.RECORD else replicas.masked(item.recorded())
+    if checks.RECORD:
+        item.record()
+        return
+    differs = getattr(request.module, "DIFFERS", {}) if servers.is_ringbus(item.options.server) else {}
+    want = replicas.comparable(item.name, {label: differs.get("%s/%s" % (item.name, label), one) for label, one in recorded.items()})
+    if replicas.is_on() and not want:
+        raise checks.Skipped("its records are for one server only")
+    lines = difference(want, replicas.comparable(item.name, item.play(item.options.server)), "")
+    checks.expect(not lines, "\n    ".join(["%d differences from the recording:" % len(lines), *lines[:60]]))
+    item.ask_oracle(lambda got: difference(recorded, got, ""), tries=2)
 
 
-def ask_oracle(item, oracle, shared, want):
-    """What nats-server says differently than when it was recorded, in the second of two tries: it has races of its own."""
-    for _ in range(2):
-        got, wrong = compare.attempt(item, oracle, False, shared)
-        lines = ["nats-server: %s" % wrong] if wrong else compare_records(want, got, "nats-server")[2]
-        if not lines:
-            break
-    return lines
-
-
-def ask_target(item, target, shared, want):
-    """(passed, failed, lines of what differs)."""
-    ringbus = servers.is_ringbus(target)
-    if ringbus:
-        want = {label: shared["differs"].get("%s/%s" % (item.name, label), one) for label, one in want.items()}
-    want = replicas.comparable(item.name, want)
-    if not want:
-        return 0, 0, []
-    got, wrong = compare.attempt(item, target, ringbus, shared)
-    if wrong:
-        return 0, len(want), ["server: %s" % wrong]
-    return compare_records(want, replicas.comparable(item.name, got), "server")
-
-
-def check(item, target, oracle, shared, expected):
-    """(passed, failed, lines of what differs, lines of what only nats-server did differently)."""
-    want = expected.get(item.name)
-    if not want:
-        return 0, 1, ["nothing is recorded for it"], []
-    theirs = ask_oracle(item, oracle, shared, want) if oracle else []
-    passed, failed, lines = ask_target(item, target, shared, want)
-    if theirs and (failed or shared["oracle_counts"]):
-        return passed, failed + 1, theirs + lines, []
-    return passed, failed, lines, theirs
-
-
-def main(name, doc, differs=None):
-    parser = argparse.ArgumentParser(description=doc, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--oracle", metavar="PATH|none")
-    parser.add_argument("--record", action="store_true", help="write expected/%s.json from --server" % name)
-    parser.add_argument("--only", metavar="TEXT", help="scenarios whose name contains TEXT")
-    parser.add_argument("--replicas", action="store_true", help="on a cluster of three servers, each stream with a replica on all")
-    options = parser.parse_args()
-    servers.stop_servers_at_exit()
-    if options.record or options.replicas:
-        timing.CHECKS, timing.GATE = "all", False
-    if options.replicas:
-        replicas.begin()
-    path = os.path.join(compare.HERE, "..", "expected", name + ".json")
-    expected = {}
-    if os.path.exists(path):
-        with open(path, encoding="utf-8") as file:
-            expected = replicas.masked(json.load(file))
-    RECORD_COUNTS.update({scenario_name: len(one) for scenario_name, one in expected.items()})
-    chosen = [item for item in compare.SCENARIOS if (options.only or "") in item.name and timing.selected(item.run)
-              and (servers.find_oracle() or not getattr(item.run, "live", False))]
-    oracle = None if options.oracle == "none" else options.oracle or servers.find_oracle()
-    if oracle and os.path.realpath(oracle) == os.path.realpath(options.server):
-        oracle = None
-    directory = tempfile.mkdtemp(prefix="interop-js-")
-    shared = {"certs": directory, "tools": None, "differs": differs or {}, "oracle_counts": bool(options.oracle)}
-    try:
-        if options.record:
-            return compare.record(chosen, options.server, shared, expected, path)
-        return report(name, chosen, options.server, oracle, shared, expected)
-    finally:
-        shutil.rmtree(directory, ignore_errors=True)
-
-
-def report(name, chosen, target, oracle, shared, expected):
-    totals = [0, 0, 0]
-    with concurrent.futures.ThreadPoolExecutor(replicas.at_once(AT_ONCE)) as pool:
-        results = pool.map(lambda item: check(item, target, oracle, shared, expected), chosen)
-        for item, (passed, failed, problems, theirs) in zip(chosen, results):
-            totals[0], totals[1], totals[2] = totals[0] + passed, totals[1] + failed, totals[2] + bool(theirs)
-            print("%s %s %s: %d of %d records" % ("FAIL" if failed else "ok  ", name, item.name, passed,
-                                                  len(expected.get(item.name, {}))))
-            for line in problems[:60]:
-                print("    " + line)
-            if len(problems) > 60:
-                print("    ... and %d more" % (len(problems) - 60))
-            if theirs:
-                print("\n    ".join(["SKIP %s %s: %s" % (name, item.name, compare.UNCONFIRMED), *theirs[:60]]))
-            sys.stdout.flush()
-    print("%s: %d passed, %d failed, %d skipped" % (name, *totals))
-    return 1 if totals[1] else 0
+def scenario(settings="", config="", login=None):
+    """settings: inside jetstream { }; config: further lines; login: the fields of CONNECT."""
+    return lambda run: compare.as_test(run, functools.partial(play, run, config=CONFIG % (settings, config), login=login))

@@ -1,7 +1,6 @@
-#!/usr/bin/env python3
 """Random stories for JetStream, told to the server under test and to nats-server at once: both must say the same.
 
-  js_random.py --server PATH [--oracle PATH] [--first N] [--stories N] [--seconds S] [--kind TEXT] [--all]
+  python3 -m harness.js_random --server PATH [--oracle PATH] [--first N] [--stories N] [--seconds S] [--kind TEXT] [--all]
 
 A story is a list of requests that its number alone decides: streams with random configurations and updates, publishes with
 random headers, and questions about what is there then. It ends at the first answer that differs, is made as short as it can be
@@ -17,10 +16,9 @@ import sys
 import tempfile
 import time
 
-import jetstream
-import server as servers
-import timing
-from stories import KINDS, NAMES, REPUBLISHED_TO, story
+from harness import jetstream, timing
+from harness import server as servers
+from harness.stories import KINDS, NAMES, REPUBLISHED_TO, story
 
 CONFIG = 'server_name: one\njetstream { store_dir: "%s"\n%s\n}\n'
 SILENCE = 1.5

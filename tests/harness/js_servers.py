@@ -12,12 +12,10 @@ import tempfile
 import threading
 import urllib.error
 
-import clusters
-import jetstream
-import server as servers
-import timing
-from checks import Failed, Skipped, expect
-from ports import free_ports
+from harness import clusters, jetstream, timing
+from harness import server as servers
+from harness.checks import Failed, Skipped, expect
+from harness.ports import free_ports
 
 PATIENCE = timing.LIMIT
 LOST = 20.0  # seconds after which a request counts as lost, so that until() can repeat it

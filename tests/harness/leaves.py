@@ -5,13 +5,11 @@ import json
 import re
 import urllib.request
 
-import natsclient
-import peers
-import server as servers
-import timing
-from checks import Failed, expect
-from clusters import MONITOR
-from ports import free_ports
+from harness import natsclient, peers, timing
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.clusters import MONITOR
+from harness.ports import free_ports
 
 ACCOUNTS = """
 accounts {

@@ -10,14 +10,10 @@ import socket
 import ssl
 import threading
 
-import callout
-import mqtt_wire
-import operators
-import peers
-import server as servers
-import wsclient
-from checks import expect
-from tokens import Key
+from harness import callout, mqtt_wire, operators, peers, wsclient
+from harness import server as servers
+from harness.checks import expect
+from harness.tokens import Key
 
 BLOCKS = {"client": "top", "WebSocket": "websocket", "MQTT": "mqtt", "MQTT over WebSocket": "websocket", "leaf": "leafnodes",
           "leaf over WebSocket": "websocket", "route": "cluster", "gateway": "gateway", "replication": "cluster", "distant replication": "gateway"}

@@ -5,20 +5,13 @@ import functools
 import itertools
 import os
 import signal
-import sys
 import tempfile
-import threading
 
-import jetstream
-import leaves
-import mqtt_wire
-import natsclient
-import peers
-import server as servers
-import timing
-from checks import Failed, Skipped, expect
-from mqtt_wire import PUBLISH, same
-from ports import free_ports
+from harness import jetstream, leaves, mqtt_wire, natsclient, timing
+from harness import server as servers
+from harness.checks import Skipped, expect
+from harness.mqtt_wire import PUBLISH, same
+from harness.ports import free_ports
 
 SHARDS = 4
 _numbers = itertools.count(1)
@@ -168,36 +161,3 @@ def contents(node):
 
 def expect_empty(node):
     expect(timing.until(lambda: set(contents(node).values()) == {(0, 0)}), "the streams keep %s" % contents(node))
-
-
-def name_of(check):
-    return check.__name__.replace("_", " ")
-
-
-def run(title, checks, version, with_certs=True, **shared_options):
-    """The whole program. A check takes a Stage, and is a function or (name, function, further arguments...)."""
-    lock, owners = threading.Lock(), []
-
-    def shared(binary):
-        with lock:
-            if not owners:
-                owners.append(stack.enter_context(Stage(binary, None, version)))
-                owners[0].serve(**shared_options)
-        return owners[0].node
-
-    def play(binary, certs, check, *args):
-        with Stage(binary, certs, version, functools.partial(shared, binary)) as stage:
-            try:
-                check(stage, *args)
-            except (Failed, AssertionError, OSError) as error:
-                trace = sys.exc_info()[2].tb_next
-                logs = "\n---\n".join(node.log()[-1500:] for node in stage.nodes)
-                raise Failed("line %d: %s\n%s" % (trace.tb_lineno, error, logs)) from None
-
-    def cases(binary, unused, certs):
-        for item in checks:
-            name, check, *args = item if isinstance(item, tuple) else (name_of(item), item)
-            yield name, functools.update_wrapper(functools.partial(play, binary, certs, check, *args), check)
-
-    with contextlib.ExitStack() as stack:
-        return peers.run(title, cases, with_certs)

@@ -5,9 +5,9 @@ import contextlib
 import dataclasses
 import itertools
 
-import server as servers
-import wsclient
-from checks import expect
+from harness import server as servers
+from harness import wsclient
+from harness.checks import expect
 
 CONNECT, CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP, SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK, PINGREQ, PINGRESP, DISCONNECT, AUTH = range(1, 16)
 NO_LOCAL, AS_PUBLISHED, RETAINED_IF_NEW, NO_RETAINED = 0x04, 0x08, 0x10, 0x20  # options of a filter, beside its QoS

@@ -18,14 +18,12 @@ import sys
 import tarfile
 import tempfile
 
-import clusters
-import jetstream
-import js_servers
-import server as servers
-from checks import expect
-from js_servers import until
+from harness import TESTS, clusters, jetstream, js_servers
+from harness import server as servers
+from harness.checks import expect
+from harness.js_servers import until
 
-STORES = pathlib.Path(__file__).resolve().parents[1] / "stores"
+STORES = TESTS / "interop/stores"
 S = jetstream.S
 FOREVER = 50 * 365 * 86400 * S
 KEYS = {"plain": "", "chacha": 'key: "the first key"', "aes": 'key: "the first key", cipher: aes'}

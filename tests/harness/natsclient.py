@@ -6,9 +6,8 @@ import select
 import ssl
 import time
 
-import server as servers
-import timing
-import wire
+from harness import server as servers
+from harness import timing, wire
 
 
 class Client:

@@ -12,12 +12,9 @@ import re
 import socket
 import struct
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "py"))
-import checks  # pylint: disable=wrong-import-position
-import server as servers  # pylint: disable=wrong-import-position
+from harness import server as servers
 
 CLIENT, SERVER, BITS = "10.99.0.1", "10.99.0.2", 24
 OTHER = "10.98.0.1"  # an interface of the server's kernel that the port is not
@@ -87,21 +84,6 @@ def cable(one, other, queues=1):
     ip("link", "add", one, *counts, "type", "veth", "peer", "name", other, *counts)
     drop_offloads(one)
     drop_offloads(other)
-
-
-def enter_or_skip(title):
-    """False: this machine gives no network namespace, and the skip was printed."""
-    try:
-        enter()
-    except NoNetworkError as reason:
-        print("SKIP %s: %s\n0 passed, 0 failed, 1 skipped" % (title, reason))
-        return False
-    return True
-
-
-def run_checks(title, doc, cases):
-    """checks.run_checks in an empty network."""
-    return checks.run_checks(title, doc, cases) if enter_or_skip(title) else 0
 
 
 class Monitored(servers.Server):

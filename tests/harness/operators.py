@@ -5,11 +5,8 @@ import json
 import os
 import tempfile
 
-import leaves
-import peers
-import timing
-import tokens
-from checks import expect
+from harness import leaves, peers, timing, tokens
+from harness.checks import expect
 
 VIOLATION = ["-ERR 'Authorization Violation'"]
 _inboxes = itertools.count()

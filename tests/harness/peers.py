@@ -1,24 +1,17 @@
 """Servers of one cluster that name each other in their configurations, as an operator writes them: every one has a fixed port for
-routes and may start at any time. Used by routes.py, route_rules.py and route_reloads.py."""
+routes and may start at any time."""
 
-import concurrent.futures
 import itertools
 import json
 import os
 import signal
-import sys
-import tempfile
 import time
 
-import compare
-import natsclient
-import server as servers
-import timing
-import wire
-from checks import arguments, expect, given, outcome_of
-from ports import free_ports
+from harness import natsclient, timing, wire
+from harness import server as servers
+from harness.checks import expect
+from harness.ports import free_ports
 
-AT_ONCE, TIMED_AT_ONCE = 4, 2
 QUIET_SECONDS = 2.0
 RELOADED = "Reloaded server configuration"
 ACCOUNTS = """
@@ -210,30 +203,3 @@ def sync(clients, seconds=timing.LIMIT):
             wanted = {"mark.%d.%d" % (number, at) for at, other in missing if other == to}
             clients[to].wait(lambda client, wanted=wanted: wanted <= client.marks, 0.2)
         missing = {(at, to) for at, to in missing if "mark.%d.%d" % (number, at) not in clients[to].marks}
-
-
-def mixtures(name, check, ringbus, oracle, all_kinds, *args, **options):
-    """The check for each mixture of "r" (ringbus) and "n" (nats-server) that can be had; `name` has a place for the mixture."""
-    for kinds in all_kinds.split():
-        if oracle or "n" not in kinds:
-            yield name % kinds, given(check, [ringbus if kind == "r" else oracle for kind in kinds], *args, **options)
-
-
-def run(title, cases, with_certs=True):
-    """The whole program, as checks.run_checks; cases(ringbus, oracle or None, folder of certificates). Most of it is waiting: some at a time."""
-    options = arguments(sys.modules["__main__"].__doc__, "--all")
-    servers.stop_servers_at_exit()
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
-    with tempfile.TemporaryDirectory(prefix="interop-routes-") as certs:
-        why = with_certs and compare.make_certs(certs)
-        if why:
-            print("SKIP %s: %s\n%s: 0 passed, 0 failed, 1 skipped" % (title, why, title))
-            return 0
-        chosen = [(name, check) for name, check in cases(options.server, servers.find_oracle(), certs)
-                  if options.only in name and timing.selected(check)]
-        with concurrent.futures.ThreadPoolExecutor(AT_ONCE if timing.GATE else TIMED_AT_ONCE) as pool:
-            for outcome in pool.map(lambda item: outcome_of(title, *item), chosen):
-                counts[outcome] += 1
-                sys.stdout.flush()
-    print("%s: %d passed, %d failed, %d skipped" % (title, counts["passed"], counts["failed"], counts["skipped"]))
-    return 1 if counts["failed"] else 0

@@ -9,12 +9,11 @@ import struct
 import threading
 import zlib
 
-import server as servers
-import timing
-import wire
-from checkclient import Client
-from checks import Skipped, expect
-from server import Server, ServerError
+from harness import server as servers
+from harness import timing, wire
+from harness.checkclient import Client
+from harness.checks import Skipped, expect
+from harness.server import Server, ServerError
 
 MIB = 1024 * 1024
 NOT_YET = re.compile(r"[^\n]*not supported by ringbus[^\n]*")

@@ -7,9 +7,9 @@ import subprocess
 import tempfile
 import urllib.request
 
-import timing
-from checks import expect
-from clusters import eventually
+from harness import timing
+from harness.checks import expect
+from harness.clusters import eventually
 
 SAMPLE = re.compile(r"^(\w+)(?:\{(.*)\})? (\S+)$", re.M)
 LABEL = re.compile(r'(\w+)\s*(=~|!~|!=|=)\s*"((?:[^"\\]|\\.)*)"')

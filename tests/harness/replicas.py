@@ -14,10 +14,9 @@ import signal
 import threading
 import time
 
-import compare
-import server as servers
-import timing
-from ports import free_ports
+from harness import compare, timing
+from harness import server as servers
+from harness.ports import free_ports
 
 NAMES = ("one", "two", "three")
 MEET_SECONDS = timing.LIMIT
@@ -68,11 +67,6 @@ def begin():
 
 def is_on():
     return bool(_on)
-
-
-def at_once(servers_at_once):
-    """So many scenarios run side by side."""
-    return servers_at_once // 2 if _on else servers_at_once
 
 
 def asked(subject, body):

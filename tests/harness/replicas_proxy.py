@@ -9,7 +9,7 @@ import re
 import socket
 import threading
 
-import replicas
+from harness import replicas
 
 PUBLISH = re.compile(rb"(H?)PUB +(\S+) .*?(?:(\d+) +)?(\d+)\r\n", re.I)
 CHANGE = re.compile(rb"\$JS\.API\.(STREAM\.(?:CREATE|UPDATE)\..*)")

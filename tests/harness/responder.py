@@ -11,7 +11,7 @@ import threading
 import time
 import urllib.parse
 
-import timing
+from harness import timing
 
 SIGNATURES = {  # the options of `openssl dgst` and the AlgorithmIdentifier; all but the first need an RSA key
     "ecdsa": ("-sha256", "300a06082a8648ce3d040302"),

@@ -1,7 +1,7 @@
-"""Starts and stops a NATS server for the interop tests; used by exchange.py and process.py.
+"""Starts and stops a NATS server.
 
-A server that crashes, reports a sanitizer finding or does not stop with exit code 0 fails the whole program, whatever its
-checks catch. Everything runs on 127.0.0.1 with a port the server picks itself (-p -1).
+A server that crashes, reports a sanitizer finding or does not stop with exit code 0 fails its test, whatever the
+test catches. Everything runs on 127.0.0.1 with a port the server picks itself (-p -1).
 The address is read from the log line every NATS server prints: "Listening for client connections on HOST:PORT".
 """
 
@@ -20,14 +20,14 @@ import tempfile
 import threading
 import time
 
-import timing
+from harness import TESTS, timing
 
 LISTENING = re.compile(r"Listening for client connections on (.+):(\d+)\s*$")
 READY = "Server is ready"
 START_SECONDS = STOP_SECONDS = timing.LIMIT
 CRASH = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: |broken rule: ")
 CRASH_SIGNALS = (signal.SIGABRT, signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGTRAP)
-STACKS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "support", "stacks.sh")
+STACKS = TESTS / "support/stacks.sh"
 PIPE_BYTES_MAX = 1 << 16  # what a pipe holds: one read empties it
 
 
@@ -35,7 +35,7 @@ _running = set()  # the Server objects whose process may still run
 crashes = []  # the text of every ServerCrashed
 
 
-def _kill_running():
+def kill_running():
     for server in list(_running):
         with contextlib.suppress(ServerCrashed):
             server.stop(signal.SIGKILL)
@@ -46,9 +46,8 @@ def _kill_running():
 
 def stop_servers_at_exit():
     """No server survives this program, also when it is ended by SIGTERM or SIGINT."""
-    atexit.register(_kill_running)
-    signal.signal(signal.SIGTERM, lambda sig, frame: sys.exit(128 + sig))
-    signal.signal(signal.SIGINT, lambda sig, frame: sys.exit(128 + sig))
+    atexit.register(kill_running)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
 def kill_hung(process):

@@ -1,27 +1,21 @@
-#!/usr/bin/env python3
 """The gate's run of real processes: the client nats-py, one server and three, and SIGKILL while messages are in flight.
-
-  smoke.py --server PATH [--only TEXT]
 
 After each kill every acknowledged message is there once, every key has its value, and every confirmed ack is remembered. Nothing depends on
 speed: an election may come at any time, so a request without an answer is sent again, a message with its id. Needs a python with nats-py.
 """
 
 import asyncio
-import os
 import signal
-import sys
 import tempfile
 import time
 
 import nats
 import nats.js.errors
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import server as servers  # noqa: E402
-import timing  # noqa: E402
-from checks import Failed, expect, run_checks  # noqa: E402
-from ports import free_ports  # noqa: E402
+from harness import server as servers
+from harness import timing
+from harness.checks import Failed, expect
+from harness.ports import free_ports
 
 COUNT = 20  # messages of each step
 NO_PEERS = 10005  # a server has not joined yet, or was silent for a while
@@ -163,11 +157,3 @@ def run(binary, count):
         finally:
             for server in nodes.values():
                 server.stop()
-
-
-def cases(binary):
-    return [("one server", lambda: run(binary, 1)), ("three servers", lambda: run(binary, 3))]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("smoke", __doc__, cases))

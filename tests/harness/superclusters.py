@@ -7,12 +7,10 @@ import tempfile
 import urllib.error
 import urllib.request
 
-import clusters
-import peers
-import server as servers
-import timing
-from checks import Failed, expect
-from peers import Client
+from harness import clusters, peers, timing
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.peers import Client
 
 ACCOUNTS = """
 system_account: SYS

@@ -4,9 +4,9 @@ import pathlib
 import subprocess
 import tempfile
 
-from checks import expect
-from clusters import eventually
-from watched import Watched, monitor_of
+from harness.checks import expect
+from harness.clusters import eventually
+from harness.watched import Watched, monitor_of
 
 CONFIG = """
 [agent]

@@ -1,7 +1,7 @@
 """How tests with real processes wait, and which of them may depend on time (docs/testing.md).
 
-A check in the gate waits for conditions and has one upper bound, LIMIT. A check that needs a pause or a shorter bound is *timed*.
-A *bounded* check is both: the gate runs it without its bounds, the other runs with them.
+A test in the gate waits for conditions and has one upper bound, LIMIT. A test that needs a pause or a shorter bound has the mark *timed*.
+A *bounded* test is both: the gate runs it without its bounds, the other runs with them.
 RINGBUS_CHECKS selects: "untimed" (the default, and the gate), "timed" (./dev test system) or "all" (./dev sweep).
 """
 
@@ -17,30 +17,14 @@ if CHECKS not in ("untimed", "timed", "all"):
 GATE = CHECKS == "untimed"
 
 
-def timed(check):
-    """Marks a check or a scenario as timed."""
-    check.timed = True
-    return check
-
-
-def bounded(check):
-    """Marks a check or a scenario that uses bound(): every run includes it."""
-    check.bounded = True
-    return check
-
-
 def bound(seconds):
     """An upper bound on real time. The gate has none."""
     return math.inf if GATE else seconds
 
 
-def is_timed(check):
-    return getattr(check, "timed", False)
-
-
-def selected(check):
-    """Whether this run includes the check. One that is left out belongs to another run, and is no skip."""
-    return CHECKS == "all" or getattr(check, "bounded", False) or is_timed(check) == (CHECKS == "timed")
+def selects(timed, bounded):
+    """Whether this run includes a test with these marks."""
+    return CHECKS == "all" or bounded or timed == (CHECKS == "timed")
 
 
 def until(condition, seconds=LIMIT):
@@ -56,7 +40,7 @@ def until(condition, seconds=LIMIT):
 def pause(seconds):
     """A fixed pause, which only timed checks may make."""
     if GATE:
-        raise AssertionError("a check of the gate pauses: wait for a condition, or mark the check as timed")
+        raise AssertionError("a test of the gate pauses: wait for a condition, or mark the test as timed")
     time.sleep(seconds)
 
 

@@ -8,11 +8,11 @@ import dataclasses
 import shutil
 import tempfile
 
-import server as servers
-from checks import expect
-from clusters import MONITOR, Node, eventually
-from jetstream import Js
-from ports import free_ports
+from harness import server as servers
+from harness.checks import expect
+from harness.clusters import MONITOR, Node, eventually
+from harness.jetstream import Js
+from harness.ports import free_ports
 
 CONFIG = """
 jetstream { store_dir: "%s", max_mem: 64M, max_file: 1G }

@@ -15,7 +15,7 @@ import ssl
 import struct
 import zlib
 
-import timing
+from harness import timing
 
 GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 CONTINUE, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10

@@ -11,6 +11,6 @@ busybox ip link set lo up
 busybox uname -a
 busybox mount -t ext4 /dev/vda /tmp &&
     python3 /tests/platforms/serves.py /ringbus -js -sd /tmp/store &&
-    python3 /tests/crash/smoke.py --server /ringbus &&
+    python3 /tests/platforms/smoke.py /ringbus &&
     echo "the guest has passed"
 busybox poweroff -f

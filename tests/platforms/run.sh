@@ -49,14 +49,14 @@ compile() {
 
 # Puts nats-py, which is plain Python, where smoke.py finds it in the tree $1.
 add_client() {
-    cp -r build-tools/lib/python3*/site-packages/nats "$1/tests/crash/"
+    cp -r build-tools/lib/python3*/site-packages/nats "$1/tests/platforms/"
 }
 
 # smoke PROGRAM: in $system.
 smoke() {
     add_client "$system/ringbus"
     inside python3 tests/platforms/serves.py "$1" -js -sd /tmp/store
-    inside python3 tests/crash/smoke.py --server "$1"
+    inside python3 tests/platforms/smoke.py "$1"
 }
 
 # What the README says.
@@ -80,7 +80,7 @@ conda() {
     compile env "$prefix/build"
     LD_TRACE_LOADED_OBJECTS=1 "$prefix/build/ringbus" | grep "$sysroot/lib64/libc.so"
     build-tools/bin/python3 tests/platforms/serves.py "$prefix/build/ringbus" -js -sd "$prefix/store"
-    build-tools/bin/python3 tests/crash/smoke.py --server "$prefix/build/ringbus"
+    build-tools/bin/python3 tests/platforms/smoke.py "$prefix/build/ringbus"
 }
 
 # guest ARCH: makes $guest the files of a Debian 12 with its Linux 6.1, Python and our libraries, of which no program has to run here.
@@ -98,7 +98,7 @@ boot() {
     program=$1 console=$2
     shift 2
     rm -rf "$guest/tests" "$guest.disk"
-    cp -r --parents tests/crash tests/interop/py tests/platforms tests/support/stacks.sh "$guest"
+    cp -r --parents tests/harness tests/platforms tests/support/stacks.sh "$guest"
     add_client "$guest"
     cp "$program" "$guest/ringbus"
     cp tests/platforms/guest.sh "$guest/init"

@@ -4,9 +4,9 @@
 import os
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import server as servers  # noqa: E402
-from checks import expect  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from harness import server as servers
+from harness.checks import expect
 
 servers.stop_servers_at_exit()
 with servers.Server(sys.argv[1], base_args=[*sys.argv[2:], "-a", "127.0.0.1", "-p", "-1"]) as server:

@@ -1,6 +1,6 @@
 """Runs test programs, counts their results and prints the summary; tests/run.py says which programs.
 
-A program reports with a last line "[NAME: ]N passed, N failed[, N skipped]", with cmocka's lines, or with its exit code alone
+A program reports with a last line "[NAME: ]N passed, N failed[, N skipped]", with cmocka's lines, with a JUnit file, or with its exit code alone
 (77: skipped). It names each skip in a line that begins with "SKIP". Nothing is repeated.
 """
 
@@ -15,10 +15,11 @@ import signal
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
+from xml.etree import ElementTree
 
 JOB_SECONDS_MAX = 3600  # only ends a program that hangs
-EXIT_SKIPPED = 77
-SHOWN_LINES = 40
+EXIT_SKIPPED, EXIT_NO_TESTS = 77, 5
+SHOWN_LINES = 60
 SUMMARY = re.compile(r"^(?:\S+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$", re.M)
 CMOCKA = re.compile(r"^\[ +(OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
 SKIP = re.compile(r"^SKIP:? (.*)", re.M)
@@ -36,6 +37,7 @@ class Job:
     env: Mapping[str, str] = dataclasses.field(default_factory=dict)
     directory: str = "."
     summary: bool = False  # the program must end with its counts
+    junit: bool = False  # it is pytest
     skip: str = ""  # why it cannot run on this machine
 
 
@@ -84,6 +86,17 @@ def count(result: Result, job: Job, text: str, code: int) -> None:
         result.failed = 1
 
 
+def count_junit(result: Result, path: pathlib.Path, code: int) -> None:
+    for case in ElementTree.parse(path).iter("testcase") if path.exists() else ():
+        if (skip := case.find("skipped")) is not None:
+            result.skips.append("%s %s: %s" % (case.get("classname"), case.get("name"), skip.get("message")))
+        elif case.find("failure") is None and case.find("error") is None:
+            result.passed += 1
+        else:
+            result.failed += 1
+    result.failed = max(result.failed, int(code not in (0, EXIT_NO_TESTS)))
+
+
 def execute(job: Job, log: pathlib.Path, result: Result) -> int:
     """Runs the program in a process group of its own, which ends with it. Returns its exit code."""
     began = time.monotonic()
@@ -106,9 +119,14 @@ def run_one(part: str, job: Job, logs: pathlib.Path) -> Result:
         result.skips = ["%s: %s" % (job.name, job.skip)]
         return result
     log = logs / ("%s-%s.log" % (part, job.name))
-    code = execute(job, log, result)
+    junit = log.with_suffix(".xml").absolute()
+    junit.unlink(missing_ok=True)
+    code = execute(dataclasses.replace(job, command=[*job.command, "--junitxml=%s" % junit]) if job.junit else job, log, result)
     text = log.read_text(errors="replace")
-    count(result, job, text, code)
+    if job.junit:
+        count_junit(result, junit, code)
+    else:
+        count(result, job, text, code)
     if result.failed:
         lines = [line[:400] for line in text.splitlines() if not line.startswith(("ok ", "[ RUN", "[       OK"))]
         first = next((at for at, line in enumerate(lines) if TROUBLE.search(line)), max(len(lines) - SHOWN_LINES, 0))

@@ -11,11 +11,11 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
-from relay import Relay  # noqa: E402 pylint: disable=wrong-import-position
-from server import kill_hung  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from harness import timing  # noqa: E402 pylint: disable=wrong-import-position
+from harness.ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
+from harness.relay import Relay  # noqa: E402 pylint: disable=wrong-import-position
+from harness.server import kill_hung  # noqa: E402
 
 
 class Node:

@@ -14,9 +14,9 @@ import subprocess
 import sys
 import tempfile
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from server import kill_hung  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
+from harness import timing  # noqa: E402 pylint: disable=wrong-import-position
+from harness.server import kill_hung  # noqa: E402
 
 
 def tool(nkey_tool, *args, data=b""):

@@ -1,68 +1,14 @@
-#!/usr/bin/env python3
-"""What crosses accounts, where bytes alone do not tell: request info, latency, shares; compared with nats-server.
-
-  accounts.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""What crosses accounts, where bytes alone do not tell: request info, latency, shares; compared with nats-server."""
 
 import json
 import os
 import re
-import sys
 import tempfile
 
-import compare
-import natsclient
-import server as servers
-import wire
-from compare import scenario
-
-
-def user(s, who, **fields):
-    c = s.client()
-    c.connect(user=who, headers=True, no_responders=True, **{"pass": who}, **fields)
-    return c
-
-
-def stable(value, key=""):
-    """A document without what differs by nature."""
-    if isinstance(value, dict):
-        return {name: stable(one, name) for name, one in value.items()}
-    if isinstance(value, list):
-        return [stable(one, key) for one in value]
-    if key in ("server", "id", "timestamp", "start", "jwt", "ver") or key in ("cid", "id", "rtt", "system", "service", "total", "server_id") and isinstance(value, (int, float)):
-        return "*"
-    if key == "header" or key == "server_id":
-        return value
-    return value
-
-
-def deliveries(c, count):
-    """[subject, reply there?, headers, body] of the next messages."""
-    c.receive_until(lambda stream: sum(map(wire.is_delivery, wire.split(stream)[:-1])) >= count)
-    messages = [one for one in wire.split(c.stream) if wire.is_delivery(one)]
-    result = []
-    for message in messages:
-        head, _, rest = message.partition(b"\r\n")
-        parts = head.decode().split()
-        rest = rest[:-2]
-        size = int(parts[-2]) if parts[0] == "HMSG" else 0
-        fields = {}
-        for line in rest[:size].decode().split("\r\n")[1:]:
-            if line:
-                name, _, value = line.partition(":")
-                fields[name] = value.strip()
-        status = rest[:size].decode().split("\r\n")[0] if size else ""
-        result.append([parts[1], status, fields, rest[size:].decode("latin-1"), parts])
-    c.last = result
-    c.stream = b""
-    return [[re.sub(r"_R_\..*", "_R_.*", one[0]), one[1], one[2], one[3]] for one in result]
-
-
-def reply_of(c):
-    parts = c.last[-1][4]
-    fixed = 5 if parts[0] == "HMSG" else 4
-    return parts[3].encode() if len(parts) > fixed else b"nobody"
-
+from harness import natsclient, wire
+from harness import server as servers
+from harness.accounts import deliveries, metric, reply_of, request, stable, user
+from harness.compare import scenario
 
 SERVICES = """accounts {
   A { users: [{ user: a, password: a }], exports: [{ service: "svc.*" }, { service: "open" }] }
@@ -74,7 +20,7 @@ SERVICES = """accounts {
 
 
 @scenario(SERVICES)
-def request_info(s):
+def test_request_info(s):
     result = {}
     with user(s, "a") as a, user(s, "b", name="me", lang="c", version="9") as b:
         a.send(b"SUB > 1\r\n")
@@ -96,7 +42,7 @@ def request_info(s):
 
 
 @scenario(SERVICES)
-def request_info_and_old_clients(s):
+def test_request_info_and_old_clients(s):
     """A responder without headers does not see it."""
     with s.client() as a, user(s, "b") as b:
         a.connect(user="a", **{"pass": "a"})
@@ -119,26 +65,8 @@ LATENCY = """accounts {
 }"""
 
 
-def metric(c, count=1):
-    """The latency messages that came."""
-    documents = []
-    for one in deliveries(c, count):
-        document = stable(json.loads(one[3]))
-        documents.append([one[0], one[2], document])
-    return documents
-
-
-def request(a, b, data, answer=b"PUB %s 1\r\nr\r\n", count=1):
-    b.send(data)
-    got = deliveries(a, count)
-    if answer:
-        a.send(answer % reply_of(a))
-        a.ping()
-    return len(got)
-
-
 @scenario(LATENCY)
-def latency(s):
+def test_latency(s):
     result = {}
     with user(s, "a", name="responder") as a, user(s, "a") as watch, user(s, "b", name="requestor") as b:
         a.send(b"SUB all 1\r\nSUB head 2\r\nSUB late 3\r\n")
@@ -183,7 +111,7 @@ WEIGHTS = """accounts { A { users: [{ user: a, password: a }], mappings: {
 
 
 @scenario(WEIGHTS)
-def weights(s):
+def test_weights(s):
     """Shares of 4000 messages, within what chance allows (six sigma)."""
     counts = {}
     with user(s, "a", pedantic=False) as c:
@@ -201,7 +129,7 @@ def weights(s):
 
 
 @scenario(SERVICES.replace('{ service: "open" }', '{ service: "open", response: stream }'))
-def queue_responders(s):
+def test_queue_responders(s):
     """Requests over an import are shared by a queue group on several connections."""
     workers = [user(s, "a") for _ in range(4)]
     with user(s, "b") as b:
@@ -221,7 +149,7 @@ def queue_responders(s):
 
 @scenario("""accounts { A { users: [{ user: a, password: a }], exports: [{ stream: "s" }] }
 B { users: [{ user: b, password: b }], imports: [{ stream: { account: A, subject: "s" } }] } }""")
-def queue_subscribers(s):
+def test_queue_subscribers(s):
     """A queue group of the importer on several connections gets each message once."""
     workers = [user(s, "b") for _ in range(4)]
     with user(s, "a") as a:
@@ -239,7 +167,7 @@ def queue_subscribers(s):
 
 
 @scenario(SERVICES)
-def many_requests(s):
+def test_many_requests(s):
     """Each of 2000 answers finds the request it belongs to."""
     with user(s, "a") as a, user(s, "b") as b:
         a.send(b"SUB svc.x 1\r\n")
@@ -279,7 +207,7 @@ BAD = {
       { stream: { account: A, subject: "s.{{account-hash-import()}}.>" }, to: "{{account-hash()}}.{{account-hash-import()}}.>" }
       { service: { account: A, subject: "q.{{account-hash-import()}}" }, to: "ask" }] }
 }""")
-def hashes_of_names(s):
+def test_hashes_of_names(s):
     a, b = user(s, "a"), user(s, "b")
     for c, subject in ((a, b"q.*"), (b, b">")):
         c.send(b"SUB %s 1\r\n" % subject)
@@ -292,7 +220,7 @@ def hashes_of_names(s):
 
 
 @scenario()
-def refused_files(s):
+def test_refused_files(s):
     """Whether such a file is refused, with -t."""
     result = {}
     for name, text in BAD.items():
@@ -306,7 +234,7 @@ def refused_files(s):
 
 
 @scenario("accounts { A { users: [{ user: a, password: a }] }, SYS { users: [{ user: b, password: b }] } }\nsystem_account: SYS")
-def system_account(s):
+def test_system_account(s):
     with user(s, "a") as a, user(s, "b", protocol=1) as sys_user:
         sys_user.send(b'CONNECT {"verbose":false,"protocol":1,"user":"b","pass":"b"}\r\n')
         natsclient.settle([sys_user])
@@ -318,7 +246,3 @@ def system_account(s):
         a.send(b"PUB $SYS.REQ.SERVER.PING inbox 0\r\n\r\n")
         natsclient.settle([a, sys_user])
         return {"info": info, "outside": [one[:2] for one in deliveries(a, 1)]}
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("accounts", __doc__))

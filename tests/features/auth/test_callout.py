@@ -1,28 +1,21 @@
-#!/usr/bin/env python3
-"""Auth callout, with and without an operator. nats-server 2.15.3 passes these checks, too, but for the log, no_way_around and signers.
-
-  callout.py --server PATH [--only TEXT]
-
-The last line printed is "callout: N passed, N failed, N skipped".
-"""
+"""Auth callout, with and without an operator. nats-server 2.15.3 passes these checks, too, but for the log, no_way_around and signers."""
 
 import json
-import re
 import pathlib
-import sys
 import time
 
-import natsclient
-import peers
-import timing
-import tokens
-from checks import expect, given
-from leaves import block, cluster, remote, url
-from operators import VIOLATION, Client, Site, comes_to_reach, reaches, same
-from server import is_ringbus
-from tokens import UNLIMITED, Key, now, scope
+import pytest
 
-REQUESTS = "$SYS.REQ.USER.AUTH"
+from harness import natsclient, peers, timing, tokens
+from harness.callout import REQUESTS, Password, Service, config
+from harness.checks import expect
+from harness.leaves import block, cluster, remote, url
+from harness.marks import each
+from harness.operators import VIOLATION, Client, Site, comes_to_reach, reaches, same
+from harness.tokens import Key, now, scope
+
+pytestmark = pytest.mark.paired
+SEALED = {"plain": False, "sealed": True}
 
 
 class Waiting(Client):
@@ -32,60 +25,8 @@ class Waiting(Client):
         self.begin(fields)
 
 
-class Service:
-    """Answers one request at a time, when the test says so."""
-
-    def __init__(self, client, signer, xkey=None):
-        self.client, self.signer, self.xkey = client, signer, xkey
-        client.sub("auth", REQUESTS)
-        client.flush()
-
-    def take(self):
-        """The "nats" of the next request, with its reply subject as "reply"."""
-        expect(self.client.wait(lambda client: client.got.get("auth")), "the service gets no request")
-        _, reply, body = self.client.got["auth"].pop(0)
-        if self.xkey:
-            headers, _, box = body.partition("\r\n\r\n")
-            body = self.xkey.open(box.encode("latin-1"), re.search(r"Nats-Server-Xkey: (\w+)", headers).group(1)).decode()
-        claims = tokens.claims_of(body)
-        same((claims["aud"], claims["iss"]), ("nats-authorization-request", claims["nats"]["server_id"]["id"]))
-        return claims["nats"] | {"reply": reply}
-
-    def token(self, request, signer=None, top=(), **nats):
-        top = {"aud": request["server_id"]["id"]} | dict(top)
-        return (signer or self.signer).issue("authorization_response", request["user_nkey"], nats, **top).encode()
-
-    def answer(self, request, body=None, **options):
-        body = self.token(request, **options) if body is None else body
-        self.client.pub(request["reply"], self.xkey.seal(body, request["server_id"]["xkey"]) if self.xkey else body)
-
-    def user(self, request, account="APP", signer=None, top=(), **nats):
-        """A user's JWT for a server without an operator."""
-        return (signer or self.signer).issue("user", request["user_nkey"], UNLIMITED | nats, **{"aud": account, "name": "joe"} | dict(top))
-
-
-def config(issuers, more="", timeout="100s"):
-    return """
-accounts {
-  AUTH { users: [{ user: auth, password: auth }] }, APP { users: [{ user: app, password: app }] }
-  OWN { users: [{ user: own, password: own }] }, SYS { }
-}
-system_account: SYS
-authorization { timeout: "%s", auth_callout { issuer: %s, account: AUTH, auth_users: [auth]
-%s } }
-""" % (timeout, issuers, more)
-
-
 def log_in(site, node, name, kind=Client):
     return site.enter_context(kind(node, Password(name)))
-
-
-class Password:
-    def __init__(self, name):
-        self.name = name
-
-    def login(self, nonce):
-        return {"user": self.name, "pass": self.name}
 
 
 def start(site, binary, more="", xkey=None, text="", **options):
@@ -107,7 +48,8 @@ def expect_refusal(node, client, reason):
     expect(not node.ringbus or reason in node.log(), "the log lacks %r" % reason)
 
 
-def check_granted(binary, sealed):
+@each("sealed", SEALED)
+def test_granted(binary, sealed):
     with Site(shards=4) as site:
         node, service = start(site, binary, "allowed_accounts: [APP]", sealed and Key("X"), "server_tags: [north]\n")
         client = site.try_login(node, Password("joe"), Waiting, name="till", lang="c", version="1", auth_token="t", jwt="foreign")
@@ -127,7 +69,7 @@ def check_granted(binary, sealed):
         expect('"joe"' not in json.dumps(node.page("/connz?auth=1")).replace('"authorized_user": "joe"', ""), "the monitor shows the password")
 
 
-def check_wrong_answers(binary):
+def test_wrong_answers(binary):
     with Site() as site:
         node, service = start(site, binary)
         service.client.sub("refusals", "$SYS.ACCOUNT.CLIENT.AUTH.ERR")
@@ -161,7 +103,7 @@ def check_wrong_answers(binary):
         expect("no such" in json.loads(service.client.bodies("refusals")[0])["reason"], "the advisory lacks the reason")
 
 
-def check_requests_stay_secret(binary):
+def test_requests_stay_secret(binary):
     """A user that the service has placed in its own account reads no passwords, and answers nothing."""
     with Site() as site:
         node, service = start(site, binary)
@@ -180,7 +122,7 @@ def check_requests_stay_secret(binary):
         expect(not [subject for subject in spy.subjects("all") if subject == REQUESTS or "_INBOX" in subject], "the spy got %s" % spy.subjects("all"))
 
 
-def check_no_way_around(binary):
+def test_no_way_around(binary):
     """Advisories 2026-16 and 2026-24 with a callout: neither no_auth_user nor an operation before CONNECT skips it."""
     with Site() as site:
         node, service = start(site, binary, text="no_auth_user: app\n")
@@ -196,7 +138,7 @@ def check_no_way_around(binary):
         same((silent.end(), witness.answers(), witness.subjects("all")), (VIOLATION, True, []))
 
 
-def check_slow_service(binary):
+def test_slow_service(binary):
     """While logins wait, others come and work; the service may answer in any order, and for clients that have left."""
     with Site(shards=1) as site:
         node, service = start(site, binary, "allowed_accounts: [APP]")
@@ -211,8 +153,8 @@ def check_slow_service(binary):
         same([client.ask("$SYS.REQ.USER.INFO")["data"]["user"] for client in waiting.values()], list(waiting))
 
 
-@timing.timed
-def check_timeouts(binary):
+@pytest.mark.timed
+def test_timeouts(binary):
     with Site() as site:
         node, service = start(site, binary, timeout="1s")
         ending = granted(site, node, service, top={"exp": now() + 2})
@@ -225,7 +167,7 @@ def check_timeouts(binary):
         same(ending.end(), ["-ERR 'User Authentication Expired'"])
 
 
-def check_issuers_and_late_service(binary):
+def test_issuers_and_late_service(binary):
     """Several issuers; a login waits for a service that is not there yet; a reload of permissions keeps the service's users."""
     with Site() as site:
         issuers = [Key("A"), Key("A")]
@@ -240,7 +182,7 @@ def check_issuers_and_late_service(binary):
         expect(reaches(early, granted(site, node, service), "a"), "a reload has closed a user")
 
 
-def check_links(binary, certs):
+def test_links(binary, certs):
     """The service is on another server of the cluster, and decides on a leaf node and on a client with a certificate."""
     with Site(3) as site:
         issuer = Key("A")
@@ -264,7 +206,8 @@ def check_links(binary, certs):
         comes_to_reach(site.enter_context(peers.Client(edge)), granted(site, first, service), "a")
 
 
-def check_operator(binary, sealed):
+@each("sealed", SEALED)
+def test_operator(binary, sealed):
     with Site(shards=4) as site:
         xkey, own, signer, team = sealed and Key("X"), tokens.User(), Key("A"), Key("A")
         app, closed = site.account(signing_keys=[scope(team, pub={"allow": ["{{name()}}.>"]})]), site.account()
@@ -295,7 +238,8 @@ def check_operator(binary, sealed):
         same(plain.end(), ["-ERR 'User Authentication Revoked'"])
 
 
-def check_signers(binary, sealed):
+@each("sealed", SEALED)
+def test_signers(binary, sealed):
     """An answer needs an issuer, or an unscoped key of the service's account."""
     with Site() as site:
         xkey, own, signer, team = sealed and Key("X"), tokens.User(), Key("A"), Key("A")
@@ -318,18 +262,3 @@ def check_signers(binary, sealed):
         same([counts(key) for key in (auth, signer, team, Key("A"))], [True, True, False, False])
         site.push(node, auth.change(strict_signing_key_usage=True))
         same([counts(key) for key in (auth, signer)], [False, True])
-
-
-def cases(binary, oracle, certs):
-    for sealed in (False, True):
-        yield "granted" + ", sealed" * sealed, given(check_granted, binary, sealed)
-        yield "operator" + ", sealed" * sealed, given(check_operator, binary, sealed)
-        yield "signers" + ", sealed" * sealed, given(check_signers, binary, sealed)
-    for check in (check_wrong_answers, check_requests_stay_secret, check_no_way_around, check_slow_service, check_timeouts,
-                  *[check_issuers_and_late_service] * is_ringbus(binary)):
-        yield check.__name__[6:], given(check, binary)
-    yield "links", given(check_links, binary, certs)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("callout", cases))

@@ -1,21 +1,19 @@
-#!/usr/bin/env python3
 """Accounts in a cluster, compared with a cluster of real nats-servers: what crosses accounts and servers at once.
 
-  cluster_accounts.py --server PATH [--only TEXT] [--record]
-
 Their results are in expected/cluster_accounts.json. With $NATS_SERVER the steps also run in a mixed cluster and in one of nats-servers.
-The last line printed is "cluster_accounts: N passed, N failed, N skipped".
 """
 
 import contextlib
 import re
-import sys
 
-import shares
-from accounts import deliveries, metric, request, user
-from checks import expect, recording, run_checks
-from clusters import compared, eventually
-from trace import ACCOUNTS, ONLY, PEERS, Peer, Peers, dest
+import pytest
+
+from harness import shares
+from harness.accounts import deliveries, metric, request, user
+from harness.checks import expect, recording
+from harness.clusters import compared, eventually
+from harness.marks import mixtures
+from harness.trace import ACCOUNTS, ONLY, PEERS, Peer, Peers, dest
 
 EVERY = 12  # of the forms that shares.py tries on one server
 GROUP_MESSAGES = 2000
@@ -198,13 +196,10 @@ def latency(cluster):
             yield label + " metric", [metric(near), metric(far)]
 
 
-SCENARIOS = (("exchanged", exchanged), ("mapped", mapped), ("own messages", own_messages), ("groups", groups), ("traced", traced),
-             ("traced across", traced_across), ("latency", latency))
+SCENARIOS = {"exchanged": exchanged, "mapped": mapped, "own messages": own_messages, "groups": groups, "traced": traced, "traced across": traced_across, "latency": latency}
 
 
-def cases(binary):
-    return compared("cluster_accounts", binary, SCENARIOS, CONFIG, "pool_size: -1")
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("cluster_accounts", __doc__, cases))
+@mixtures("rr rn nn")
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_in_a_cluster(name, binaries):
+    compared("cluster_accounts", name, SCENARIOS[name], binaries, CONFIG, "pool_size: -1")

@@ -1,21 +1,18 @@
-#!/usr/bin/env python3
 """Every listener, every way to define a user, and every proof: who gets in, and into which account; compared with nats-server.
 
-  login_matrix.py --server PATH [--record] [--only TEXT]
-
 A record has one word for each listener, in the order of listeners.py: the account, "in" for a server, or "-" for a refusal.
-nats-server takes a replication link for a route or gateway. The last line printed is "login_matrix: N passed, N failed, N skipped".
+nats-server takes a replication link for a route or gateway.
 """
 
-import sys
+import pytest
 
-import callout
-import checks
-import peers
-import timing
-from checks import expect, given
-from listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
-from tokens import JETSTREAM, Account, Key, Operator, scope
+from harness import callout, checks, timing
+from harness.checks import expect
+from harness.listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
+from harness.marks import each
+from harness.tokens import JETSTREAM, Account, Key, Operator, scope
+
+pytestmark = pytest.mark.paired
 
 KEY, OTHER_KEY, ISSUER = Key("U"), Key("U"), Key("A")
 MAIL = "derek@example.org"  # in the certificate "client"
@@ -144,14 +141,14 @@ def knows(request):
     return (request["connect_opts"].get("user"), request["connect_opts"].get("pass")) == ("joe", "secret")
 
 
-def check_callout(binary, certs):
+def test_callout(binary, certs):
     with Site(binary, certs) as site:
         site.configure(top=accounts("user: ann, password: secret") + login("auth_callout { issuer: %s, account: B, auth_users: [other] }" % ISSUER.public))
         site.serve_callout(callout.Password("other"), ISSUER, lambda service, request: knows(request) and service.user(request, "A"))
         compare(site, "callout", {"the service's": password("joe"), "configured": password("ann"), "auth_users": password("other")})
 
 
-def check_operator(binary, certs):
+def test_operator(binary, certs):
     with Site(binary, certs) as site:
         plain, scoped = Key("A"), Key("A")
         app, auth = site.account(limits=JETSTREAM, signing_keys=[plain.public, scope(scoped)]), site.account()
@@ -167,13 +164,11 @@ def check_operator(binary, certs):
             "callout": {proof: Proof(one.user, one.password, jwt=sentinel.jwt) for proof, one in password("joe").items()}}, {app.public: "A"})
 
 
-def cases(binary, oracle, certs):
-    for listeners, rows in ((OF_USERS, of_users()), (OF_SERVERS, of_servers())):
-        for row in rows:
-            yield row[0], given(check_configured, binary, certs, listeners, *row)
-    yield "callout", given(check_callout, binary, certs)
-    yield "operator", given(check_operator, binary, certs)
+@each("row", {row[0]: row for row in of_users()})
+def test_users(binary, certs, row):
+    check_configured(binary, certs, OF_USERS, *row)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("login_matrix", cases))
+@each("row", {row[0]: row for row in of_servers()})
+def test_servers(binary, certs, row):
+    check_configured(binary, certs, OF_SERVERS, *row)

@@ -1,19 +1,16 @@
-#!/usr/bin/env python3
-"""Logins that need more than fixed bytes: signatures, slow hashes, what the log says; compared with nats-server.
-
-  logins.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Logins that need more than fixed bytes: signatures, slow hashes, what the log says; compared with nats-server."""
 
 import base64
 import json
 import re
-import sys
 import time
 import urllib.request
 
-import compare
-import timing
-from compare import scenario
+import pytest
+
+from harness import timing
+from harness.checks import Skipped
+from harness.compare import scenario
 
 # Made for these tests with nkey_tool; they open nothing else.
 SEED = "SUAHAF7QOL47CBUYDSY3UETHMZ4VSP5JGEX5HIDHZRXYCAZBYMIQGCAOQY"
@@ -38,7 +35,7 @@ NKEYS = "authorization { users: [{ nkey: %s }, { nkey: %s, permissions: { publis
 
 
 @scenario(NKEYS % (KEY, OTHER_KEY))
-def nkeys(s):
+def test_nkeys(s):
     def standard(text):
         raw = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
         return base64.b64encode(raw).decode()
@@ -73,20 +70,20 @@ def nkeys(s):
 
 
 @scenario("authorization { users: [{ user: a, password: b }] }")
-def no_nonce(s):
+def test_no_nonce(s):
     with s.client() as c:
         return "nonce" in c.info
 
 
 @scenario("accounts { A { users: [{ nkey: %s }] } }\nno_auth_user: %s" % (KEY, KEY))
-def nkey_for_everybody(s):
+def test_nkey_for_everybody(s):
     with s.client() as c:
         return [c.connect(protocol=1)]
 
 
 @scenario("authorization { users: [{ user: slow, password: \"%s\" }, { user: fast, password: fast }] }" % HASH)
-@timing.timed
-def hashes_hold_nobody_up(s):
+@pytest.mark.timed
+def test_hashes_hold_nobody_up(s):
     """Eight logins with a costly hash at once; another connection's PING is answered meanwhile."""
     with s.client() as other:
         said = [other.connect(user="fast", **{"pass": "fast"})]
@@ -125,7 +122,7 @@ ABOUT = {"name": "me \"x\"", "lang": "c", "version": "1.2"}
 
 
 @scenario(LABELS, args=["-DV"])
-def labels(s):
+def test_labels(s):
     """How the log calls connections."""
     result = {}
     with s.client() as c:
@@ -157,7 +154,7 @@ SECRETS = ("token-7Gh", "pass-9Kq", "jwt-5Zx", "sig-3Wn", "wrong-2Bv")
 
 @scenario("accounts { A { users: [{ user: ann, password: pass-9Kq }, { nkey: %s }] } }\nhttp: \"127.0.0.1:-1\"" % KEY, args=["-DVV"],
           differs=True)
-def secrets_stay_secret(s):
+def test_secrets_stay_secret(s):
     """Neither logs at the loudest nor answers hold what a client must keep for itself; nats-server logs a jwt."""
     seen = ""
     for fields in ({"user": "ann", "pass": "pass-9Kq"}, {"user": "ann", "pass": "wrong-2Bv"},
@@ -184,11 +181,11 @@ def secrets_stay_secret(s):
 
 
 @scenario("accounts { A { users: [{ user: ann, password: pass-9Kq }] } }\nhttp: \"127.0.0.1:-1\"")
-def secrets_in_connz(s):
+def test_secrets_in_connz(s):
     try:
         port = s.monitor_port
     except AssertionError as error:
-        raise compare.SkipError("no monitor is listening") from error
+        raise Skipped("no monitor is listening") from error
     with s.client() as c:
         c.connect(user="ann", **{"pass": "pass-9Kq"})
         with urllib.request.urlopen("http://127.0.0.1:%d/connz?auth=1&subs=1&state=all" % port, timeout=timing.LIMIT) as page:
@@ -197,11 +194,7 @@ def secrets_in_connz(s):
 
 
 @scenario("authorization { timeout: 0.3, user: a, password: \"%s\" }" % HASH)
-@timing.timed
-def a_hash_takes_part_of_the_time(s):
+@pytest.mark.timed
+def test_a_hash_takes_part_of_the_time(s):
     """The time to log in ends with CONNECT, not with the hash."""
     return [login(s, lambda c: {"user": "a", "pass": "secret"})]
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("logins", __doc__))

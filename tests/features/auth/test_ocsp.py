@@ -1,14 +1,10 @@
-#!/usr/bin/env python3
 """OCSP: staples, their file and renewal, routes and gateways, ocsp_peer and its cache, with a responder that is down, slow or wrong.
-
-  ocsp.py --server PATH [--only TEXT]
 
 The checks hold for nats-server, too, and with $NATS_SERVER they run against it. Those in OWN are about ringbus's differences.
 """
 
 import base64
 import contextlib
-import functools
 import hashlib
 import json
 import os
@@ -16,18 +12,20 @@ import re
 import resource
 import ssl
 import subprocess
-import sys
 import threading
 import time
 
-import clusters
-import peers
-import server as servers
-import timing
-from checks import Failed, expect
-from js_servers import until
-from ports import free_ports
-from responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension
+import pytest
+
+from harness import clusters, timing
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.js_servers import until
+from harness.marks import mixtures, on_both
+from harness.ports import free_ports
+from harness.responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension
+
+pytestmark = pytest.mark.paired
 
 ALWAYS, FIRST = "ocsp { mode: always }\n", "handshake_first: true"
 SYSTEM = "accounts { SYS { users: [{user: sys, password: sys}] }, A { users: [{user: a, password: a}] } }, system_account: SYS, no_auth_user: a\n"
@@ -63,7 +61,8 @@ def staple(port, *words):
 
 # Staples
 
-def check_modes(binary, ca):
+@on_both
+def test_modes(binary, ca):
     plain, must = ca.issue("plain"), ca.issue("must", MUST_STAPLE)
     with node(binary, ca.tls(plain, FIRST)) as server:
         for option, cert, wanted in (("", plain, "none"), ("", must, "good"), ("ocsp: true", plain, "none"), ("ocsp: false", must, "none"),
@@ -74,7 +73,8 @@ def check_modes(binary, ca):
         logged(server, "Found OCSP status for Client certificate at '%s': good, next update" % plain.file)
 
 
-def check_listeners(binary, ca):
+@on_both
+def test_listeners(binary, ca):
     ws, https, route, gateway = free_ports(4)
     tls = ca.tls(ca.issue("server", url=""), "timeout: 600")
     config = tls + 'ocsp { mode: always, url: "%s/" }\nhttps: "127.0.0.1:%d"\n' % (ca.url, https) + "".join(
@@ -86,7 +86,8 @@ def check_listeners(binary, ca):
         expect(staple(ws, "-tls1_2") == "good", "no staple with TLS 1.2")
 
 
-def check_start(binary, ca):
+@on_both
+def test_start(binary, ca):
     cert = ca.issue("server", MUST_STAPLE)
     tls = ca.tls(cert, FIRST)
     cert.status = "revoked"
@@ -97,7 +98,8 @@ def check_start(binary, ca):
         expect("bad OCSP status update for certificate at" in refusal(node(binary, tls)), str(cert.reply))
 
 
-def check_staple_file(binary, ca):
+@on_both
+def test_staple_file(binary, ca):
     cert = ca.issue("server")
     config = ca.tls(cert, FIRST) + ALWAYS + 'store_dir: "%s"' % ca.folder
     path = "%s/ocsp/%s" % (ca.folder, hashlib.sha256(cert.der()).hexdigest())
@@ -109,8 +111,9 @@ def check_staple_file(binary, ca):
     expect("bad OCSP status update" in refusal(node(binary, config)), "a damaged file is used")
 
 
-@timing.timed
-def check_renewal(binary, ca):
+@on_both
+@pytest.mark.timed
+def test_renewal(binary, ca):
     cert = ca.issue("server")
     cert.next_update = 3
     with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
@@ -123,8 +126,9 @@ def check_renewal(binary, ca):
         expect(staple(server.port) == "good", "the first handshake after the responder's return")
 
 
-@timing.timed
-def check_revoked_while_running(binary, ca):
+@on_both
+@pytest.mark.timed
+def test_revoked_while_running(binary, ca):
     cert = ca.issue("server")
     cert.next_update = 3
     with node(binary, ca.tls(cert) + ALWAYS) as server:
@@ -133,7 +137,7 @@ def check_revoked_while_running(binary, ca):
         logged(server, "Received OCSP status for Client certificate '%s': revoked" % cert.file)
 
 
-def check_reload_without_responder(binary, ca):
+def test_reload_without_responder(binary, ca):
     cert, other = ca.issue("server"), ca.issue("other")
     with node(binary, ca.tls(cert, FIRST) + ALWAYS) as server:
         cert.reply = other.reply = REFUSED
@@ -142,7 +146,7 @@ def check_reload_without_responder(binary, ca):
         expect(staple(server.port) == "good", "the staple is lost")
 
 
-def check_several_urls_and_certs(binary, ca):
+def test_several_urls_and_certs(binary, ca):
     first, second = ca.issue("first", MUST_STAPLE), ca.issue("second", MUST_STAPLE, url="")
     second.status = "unknown"
     pairs = ", ".join('{cert_file: "%s", key_file: "%s"}' % (cert.file, cert.key) for cert in (second, first))
@@ -151,7 +155,7 @@ def check_several_urls_and_certs(binary, ca):
         expect(staple(server.port) == "unknown" and first.requests == 1, "each certificate has its own staple")
 
 
-def check_clock_skew(binary, ca):
+def test_clock_skew(binary, ca):
     """It holds for the own staple, and for that of a route."""
     early, late = ca.issue("early", MUST_STAPLE), ca.issue("late", MUST_STAPLE)
     early.this_update, late.this_update, late.next_update = 1800, -3600, -1800
@@ -161,7 +165,7 @@ def check_clock_skew(binary, ca):
         until("the route", lambda: one.page("/routez")["num_routes"] > 0)
 
 
-def check_redirected_post(binary, ca):
+def test_redirected_post(binary, ca):
     seen = []
 
     def proxy(handler):
@@ -177,7 +181,8 @@ def check_redirected_post(binary, ca):
 
 # Routes and gateways
 
-def check_routes(binary, ca):
+@on_both
+def test_routes(binary, ca):
     certs = [ca.issue(name, MUST_STAPLE) for name in ("one", "two", "three")]
     certs[2].status = "revoked"
     with node(binary, "", "one", ca.tls(certs[0])) as one:
@@ -191,7 +196,7 @@ def check_routes(binary, ca):
             logged(one, "Router peer missing OCSP Staple")
 
 
-def check_route_without_staple(binary, ca):
+def test_route_without_staple(binary, ca):
     """ringbus asks the responder about a server that dials without a staple, as a nats-server must."""
     stapled, bare = ca.issue("one", MUST_STAPLE), ca.issue("two")
     bare.status = "revoked"
@@ -201,7 +206,8 @@ def check_route_without_staple(binary, ca):
         until("the route", lambda: one.page("/routez")["num_routes"] > 0)
 
 
-def check_gateways(binary, ca):
+@on_both
+def test_gateways(binary, ca):
     ports = free_ports(2)
 
     def gateway(at, cert):
@@ -246,7 +252,8 @@ def gets_in(server, ca, cert, **options):
         return answered(client)
 
 
-def check_responses(binary, ca):
+@on_both
+def test_responses(binary, ca):
     """Each kind of response under each option."""
     delegate, stranger, other = ca.issue("delegate", OCSP_SIGNER), ca.issue("stranger"), ca.issue("other")
     foreign = ca.issue("foreign", OCSP_SIGNER, issuer=ca.issue("foreign-ca", AUTHORITY))
@@ -273,7 +280,7 @@ def check_responses(binary, ca):
             expect(gets_in(server, ca, cert), name + " with longer times")
 
 
-def check_weak_responses(binary, ca):
+def test_weak_responses(binary, ca):
     middle = ca.issue("middle", AUTHORITY, url="", options="-newkey rsa:2048")
     cert = ca.issue("client", issuer=middle)
     with open(cert.file + ".chain", "w", encoding="ascii") as file:
@@ -293,7 +300,8 @@ def check_weak_responses(binary, ca):
         expect("exhausted" not in server.log(), server.log())
 
 
-def check_proxies(binary, ca):
+@on_both
+def test_proxies(binary, ca):
     """The way to the responder has every kind of redirect, demands HTTP/1.1, and ends with https and chunks."""
     def proxy(handler):
         def send_chunks(code, body):
@@ -327,7 +335,7 @@ def check_proxies(binary, ca):
         expect(gets_in(server, ca, cert) and cert.requests == 2 and "secret" not in server.log(), "a loop of redirects:\n" + server.log())
 
 
-def check_crowd(binary, ca):
+def test_crowd(binary, ca):
     """All are asked about at once. The responder answers one, fails under the others, and is asked again."""
     certs = [ca.issue("client%d" % number) for number in range(40)]
     release, arrivals = threading.Event(), []
@@ -348,7 +356,7 @@ def check_crowd(binary, ca):
         expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs[1:]], server.log())
 
 
-def check_no_descriptors(binary, ca):
+def test_no_descriptors(binary, ca):
     """With all of them taken the spare one serves. Without that one too, nobody gets in."""
     def gets_in_with(server, cert, limit_of):
         before = resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE)
@@ -370,8 +378,8 @@ def check_no_descriptors(binary, ca):
         logged(server, "exhausted OCSP responders")
 
 
-@timing.timed
-def check_queue(binary, ca):
+@pytest.mark.timed
+def test_queue(binary, ca):
     """With few descriptors 32 requests run at once. The others wait longer than their timeout, and still get all of it."""
     certs = [ca.issue("client%d" % number) for number in range(100)]
     ca.proxy = lambda handler: timing.pause(2)
@@ -383,7 +391,8 @@ def check_queue(binary, ca):
         expect([answered(client) for client in clients] == [cert.status == "good" for cert in certs], server.log())
 
 
-def check_chains(binary, ca):
+@on_both
+def test_chains(binary, ca):
     middle = ca.issue("middle", AUTHORITY)
     client, bare, moved = ca.issue("client", issuer=middle), ca.issue("bare", url=""), ca.issue("moved", url=ca.url + "/moved")
     with open(client.file, "a", encoding="ascii") as file:
@@ -398,7 +407,8 @@ def check_chains(binary, ca):
     expect("requires TLS verify (mTLS)" in refusal(node(binary, ca.tls(bare, "ocsp_peer: true"))), "without verify")
 
 
-def check_advisories(binary, ca):
+@on_both
+def test_advisories(binary, ca):
     good, bad = ca.issue("good"), ca.issue("bad")
     bad.status = "revoked"
     about = {"subject": "CN=bad,O=Test", "issuer": "CN=root,O=Test", "fingerprint": base64.b64encode(hashlib.sha256(bad.der()).digest()).decode(),
@@ -432,7 +442,8 @@ def check_cache(binary, ca, successor=None):
         expect(gets_in(server, ca, good) and good.requests == 2, "after a damaged file")
 
 
-def check_preserve_revoked(binary, ca):
+@on_both
+def test_preserve_revoked(binary, ca):
     """The revocation is outdated once the clock skew is lower."""
     cert = ca.issue("client")
     cert.status, cert.this_update, cert.next_update = "revoked", -1200, -600
@@ -445,7 +456,8 @@ def check_preserve_revoked(binary, ca):
             expect([gets_in(server, ca, cert) for _ in wanted] == wanted, "preserve_revoked: " + preserve)
 
 
-def check_leaf_nodes(binary, ca):
+@on_both
+def test_leaf_nodes(binary, ca):
     port, = free_ports(1)
     hub_cert, edge_cert = ca.issue("hub"), ca.issue("edge")
     peer = "ocsp_peer { verify: true, %s }" % PATIENT
@@ -462,7 +474,8 @@ def check_leaf_nodes(binary, ca):
         expect(hub.page("/varz")["leaf"]["tls_ocsp_peer_verify"] and edge.page("/varz")["leaf"]["remotes"][0]["tls_ocsp_peer_verify"], "/varz")
 
 
-def check_websocket(binary, ca):
+@on_both
+def test_websocket(binary, ca):
     port, = free_ports(1)
     cert = ca.issue("client")
     tls = ca.tls(ca.certs[2], "verify: true, ocsp_peer { verify: true, %s }" % PATIENT)
@@ -478,8 +491,8 @@ def check_websocket(binary, ca):
         expect(server.page("/varz")["websocket"]["tls_ocsp_peer_verify"], "/varz")
 
 
-@timing.bounded
-def check_slow_responder(binary, ca):
+@pytest.mark.bounded
+def test_slow_responder(binary, ca):
     """Handshakes share a request, others pass them, and neither a reload nor the end waits for it."""
     slow, fast = ca.issue("slow"), ca.issue("fast")
     slow.gate.clear()
@@ -498,8 +511,8 @@ def check_slow_responder(binary, ca):
         expect(server.stop() == 0 and time.monotonic() - start < timing.bound(2), "the server ends late")
 
 
-@timing.timed
-def check_timeout(binary, ca):
+@pytest.mark.timed
+def test_timeout(binary, ca):
     """The handshake's own timeout does not cut the check short."""
     cert = ca.issue("client")
     cert.gate.clear()
@@ -510,32 +523,24 @@ def check_timeout(binary, ca):
         expect(gets_in(server, ca, cert) and 1.4 < time.monotonic() - start < 2.5, server.log())
 
 
-SHARED = (check_modes, check_listeners, check_start, check_staple_file, check_renewal, check_revoked_while_running, check_routes,
-          check_gateways, check_responses, check_chains, check_advisories, check_cache, check_preserve_revoked, check_leaf_nodes,
-          check_websocket, check_proxies)
-OWN = (check_reload_without_responder, check_several_urls_and_certs, check_route_without_staple, check_slow_responder, check_timeout,
-       check_clock_skew, check_redirected_post, check_weak_responses, check_crowd, check_no_descriptors, check_queue)
-
-
-def check_dialled_by(binary, ca, oracle):
+@pytest.mark.live
+def test_dialled_by(binary, ca, nats):
     with node(binary, ALWAYS, "one", ca.tls(ca.issue("one"))) as one, \
-            node(oracle, ALWAYS, "two", ca.tls(ca.issue("two")), [one.port_of(clusters.ROUTES)]) as two:
+            node(nats, ALWAYS, "two", ca.tls(ca.issue("two")), [one.port_of(clusters.ROUTES)]) as two:
         until("the route", lambda: one.page("/routez")["num_routes"] > 0 and two.page("/routez")["num_routes"] > 0)
 
 
-def cases(ringbus, oracle, unused):
-    def case(check, binary, *more, label=""):
-        def run():
-            with authority() as ca:
-                check(binary, ca, *more)
-        return check.__name__.removeprefix("check_").replace("_", " ") + label, functools.update_wrapper(run, check)
-    yield from (case(check, ringbus) for check in SHARED + OWN)
-    if oracle:
-        yield from (case(check, oracle, label=" (nats-server)") for check in SHARED)
-        yield case(check_cache, ringbus, oracle, label=" read by nats-server")
-        yield case(check_cache, oracle, ringbus, label=" written by nats-server")
-        yield case(check_dialled_by, ringbus, oracle, label=" nats-server")
+@pytest.fixture
+def ca():
+    with authority() as made:
+        yield made
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("ocsp", cases, with_certs=False))
+@on_both
+def test_cache(binary, ca):
+    check_cache(binary, ca)
+
+
+@mixtures("rn nr")
+def test_cache_of_the_other_server(binaries, ca):
+    check_cache(binaries[0], ca, binaries[1])

@@ -1,10 +1,6 @@
-#!/usr/bin/env python3
 """What is withdrawn ends: every grant, everything that can hold it, and reload, push and expiry. Holders of other grants go on.
 
-  withdrawals.py --server PATH [--only TEXT]
-
 Expiry is timed. nats-server lets many of these holders go on (docs/differences.md), so nothing is recorded.
-The last line printed is "withdrawals: N passed, N failed, N skipped".
 """
 
 import dataclasses
@@ -14,16 +10,19 @@ import itertools
 import json
 import pathlib
 import subprocess
-import sys
 
-import leaves
-import peers
-import timing
-from callout import Password
-from checks import expect, given
-from listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
-from operators import comes_to_reach
-from tokens import JETSTREAM, Key, now, scope
+import pytest
+
+from harness import leaves, peers, timing
+from harness.callout import Password
+from harness.checks import expect
+from harness.listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
+from harness.marks import each
+from harness.operators import comes_to_reach
+from harness.tokens import JETSTREAM, Key, now, scope
+
+pytestmark = pytest.mark.paired
+EXPIRY = pytest.param("expiry", marks=pytest.mark.timed)
 
 JOE, ANN = Proof("joe", "joe", cert="client"), Proof("ann", "ann", cert="peer")
 LEAFS, OWN_TLS = ["leaf", "leaf over WebSocket"], ["client", "MQTT", "leaf"]
@@ -139,12 +138,14 @@ def run_rows(site, rows):
                        lambda withdrawn: site.configure(**row.before | (row.after if withdrawn else {})))
 
 
-def check_configured(binary, certs, rows):
+@pytest.mark.parametrize("rows", [of_users, of_certificates, of_one_login, of_servers])
+def test_configured(binary, certs, rows):
     with Site(binary, certs, OF_SERVERS if rows is of_servers else OF_USERS) as site:
         run_rows(site, rows(certs))
 
 
-def check_authorities(binary, certs, listeners):
+@each("listeners", {"users": OF_USERS, "servers": OF_SERVERS})
+def test_authorities(binary, certs, listeners):
     """One authority goes, and the other is issued anew with its key."""
     with Site(binary, certs, listeners) as site:
         both, renewed, tls = site.folder + "/both.pem", site.folder + "/renewed.pem", "TLS(verify: true)"
@@ -154,7 +155,7 @@ def check_authorities(binary, certs, listeners):
         run_rows(site, [Row("authority", before, {"ca_file": renewed}, OWN_TLS if listeners is OF_USERS else ["route", "gateway"], Proof("joe", "joe", cert="other-client"))])
 
 
-def check_configured_callout(binary, certs):
+def test_configured_callout(binary, certs):
     with Site(binary, certs) as site:
         issuer, joe, own = Key("A"), "user: joe, password: joe", Proof("auth", "auth")
 
@@ -200,7 +201,8 @@ def bearer(account, *args, **options):
     return Proof(jwt=account.user(*args, bearer_token=True, **options).jwt)
 
 
-def check_jwts(binary, certs, means):
+@pytest.mark.parametrize("means", ["reload", "push", EXPIRY])
+def test_jwts(binary, certs, means):
     """A row says whether a callout decides, and what the account of the client's own JWT then becomes; None: it is removed."""
     with Signed(binary, certs, means) as site:
         home, signer, answerer, user = site.account(limits=JETSTREAM), Key("A"), Key("A"), Key("U")
@@ -300,7 +302,7 @@ def withdraw_messages(grant, owner, losers, keepers, withdraw):
     verify(grant, [name for name, has in losers.items() if has(text)], "goes on")
 
 
-def check_configured_imports(binary, certs):
+def test_configured_imports(binary, certs):
     def top(*names):
         """Each reload changes the imports of the account that keeps them, and two of these overlap."""
         exports = [{kind: subject, "accounts": names} | ({"response_type": "stream"} if to else {}) for kind, subject, to in EXPORTS]
@@ -315,7 +317,8 @@ def check_configured_imports(binary, certs):
         withdraw_messages("export", owner, losers, keepers, lambda: site.configure(top=top("ann")))
 
 
-def check_signed_imports(binary, certs, means):
+@pytest.mark.parametrize("means", ["reload", "push", EXPIRY])
+def test_signed_imports(binary, certs, means):
     with Signed(binary, certs, means) as site:
         exporter = site.account(limits=JETSTREAM)
 
@@ -346,7 +349,8 @@ def check_signed_imports(binary, certs, means):
             withdraw_messages(grant, owner, holders(account, activated), keepers, lambda: withdraw(account))
 
 
-def check_permissions(binary, certs, means):
+@pytest.mark.parametrize("means", ["reload", "push"])
+def test_permissions(binary, certs, means):
     """Of a configured user by a reload, and the default ones of an account by a push."""
     with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
         denied, account = {"deny": ["news", "copies.>"]}, site.account(limits=JETSTREAM)
@@ -383,7 +387,8 @@ def check_permissions(binary, certs, means):
             expect(timing.until(lambda: peer.has("kept" if keeps else "marker")) and peer.has("kept") == keeps, "a session with QoS 1 (stored: %d)" % stored)
 
 
-def check_wills(binary, certs, means):
+@pytest.mark.parametrize("means", ["reload", "push"])
+def test_wills(binary, certs, means):
     """Of a connection, of a stored session, and one that is retained already. A new session makes the will of the stored one due."""
     with Signed(binary, certs, means) if means == "push" else Site(binary, certs) as site:
         account = site.account(limits=JETSTREAM)
@@ -421,7 +426,8 @@ def check_wills(binary, certs, means):
             verify(grant, [name for name in ("connected", "stored") if watcher.has(name)], "the will is published")
 
 
-def check_signed_wills(binary, certs, means):
+@pytest.mark.parametrize("means", ["push", EXPIRY])
+def test_signed_wills(binary, certs, means):
     """A row has the options of the loser's JWT, and what the account becomes while the will waits."""
     with Signed(binary, certs, means) as site:
         signer, other = Key("A"), Key("A")
@@ -451,7 +457,8 @@ def check_signed_wills(binary, certs, means):
 
 # Links that a server has dialled, and replication links
 
-def check_links(binary, certs, kind, grant):
+@pytest.mark.parametrize("kind, grant", [*itertools.product(("route", "gateway", "replication"), ("pin", "login")), ("leaf", "pin")])
+def test_links(binary, certs, kind, grant):
     with Site(binary, certs) as site:
         site.shards = 1 if kind == "replication" else 2  # else the end of a route may close them before their own check
 
@@ -524,27 +531,7 @@ def check_discovered(binary, certs, kind, old, order, staged):
         verify("login", [node.name for node in nodes[:3] if "n3" in reached(node)], "dials the stranger again")
 
 
-def cases(binary, oracle, certs):
-    for rows in (of_users, of_certificates, of_one_login, of_servers):
-        yield "logins %s, reload" % rows.__name__.replace("_", " "), given(check_configured, binary, certs, rows)
-    yield "configured callout, reload", given(check_configured_callout, binary, certs)
-    yield "configured imports, reload", given(check_configured_imports, binary, certs)
-    for name, check, expires in (("JWTs", check_jwts, True), ("imports of JWTs", check_signed_imports, True),
-                                 ("permissions", check_permissions, False), ("wills", check_wills, False)):
-        for means in ("reload", "push"):
-            yield "%s, %s" % (name, means), given(check, binary, certs, means)
-        if expires:
-            yield name + ", expiry", timing.timed(given(check, binary, certs, "expiry"))
-    for name, listeners in (("users", OF_USERS), ("servers", OF_SERVERS)):
-        yield "authority of %s, reload" % name, given(check_authorities, binary, certs, listeners)
-    yield "wills of JWTs, push", given(check_signed_wills, binary, certs, "push")
-    yield "wills of JWTs, expiry", timing.timed(given(check_signed_wills, binary, certs, "expiry"))
-    for kind in ("route", "gateway"):
-        for name, *row in (("first login, seed last", "", (1, 2, 0), False), ("another login", "old", (1, 0, 2), False), ("staged login, seed first", "", (0, 2, 1), True)):
-            yield "discovered %s, %s" % (kind, name), given(check_discovered, binary, certs, kind, *row)
-    for kind, grant in [*itertools.product(("route", "gateway", "replication"), ("pin", "login")), ("leaf", "pin")]:
-        yield "%s of a %s link, reload" % (grant, kind), given(check_links, binary, certs, kind, grant)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("withdrawals", cases))
+@pytest.mark.parametrize("kind", ["route", "gateway"])
+@each("row", {"first login, seed last": ("", (1, 2, 0), False), "another login": ("old", (1, 0, 2), False), "staged login, seed first": ("", (0, 2, 1), True)})
+def test_discovered(binary, certs, kind, row):
+    check_discovered(binary, certs, kind, *row)

@@ -1,24 +1,23 @@
-#!/usr/bin/env python3
 """Real clients and what they log in with: password, token, nkey, certificate, WebSocket; a request over an import.
 
-  clients.py NAME --server PATH -- PROGRAM...
-
-PROGRAM is started once per case, with a JSON document of what to log in with as its last argument. It sends "ping" to
-the subject "ask" and prints the reply, or "refused: WHY", or "skip: WHY". The last line is "NAME: N passed, N failed, N skipped".
+The program of a library is started once per case, with a JSON document of what to log in with as its last argument. It sends "ping" to
+the subject "ask" and prints the reply, or "refused: WHY", or "skip: WHY".
 """
 
+import contextlib
 import json
 import os
 import subprocess
-import sys
-import tempfile
 import threading
 
-import compare
-import natsclient
-import server as servers
-import timing
-import wire
+import pytest
+
+from harness import compare, natsclient, timing, wire
+from harness import server as servers
+from harness.checks import expect
+from harness.marks import each
+
+pytestmark = pytest.mark.part("clients")
 
 SEED = "SUAHDHSTJZLCESZZGTUHC5FTMLRPNRS7X5SUMFAYCP2JRZEBXYYWVB53SM"  # made for these tests; it opens nothing else
 CERTS = "cert_file: \"CERTS/server-rsa.pem\", key_file: \"CERTS/server-rsa-key.pem\""
@@ -92,66 +91,48 @@ def run_case(program, document):
     return lines[-1] if done.returncode == 0 else "ended with %d: %s" % (done.returncode, " | ".join(lines[-3:]))
 
 
-def run_cases(name, binary, program, certs, tools):
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
-    key = tools.nkey("public", SEED)[0]
-    seed_file = os.path.join(certs, "user.nk")
+@pytest.fixture(scope="module")
+def key(options, certs):
     with open(os.path.join(certs, "user.nk"), "w", encoding="ascii") as file:
         file.write(SEED + "\n")
-    running = {which: servers.Server(binary, config=text).start() for which, text in configs(certs, key).items()}
-    responders = []
-    for which, server in running.items():
-        tls = None
-        if which in ("secure", "mapped"):
-            tls = natsclient.tls(ca=os.path.join(certs, "ca.pem"), cert=os.path.join(certs, "client-inter-chain.pem"),
-                                 key=os.path.join(certs, "client-inter-key.pem"))
-        user = {"user": "service", "pass": "s"}
-        login = {"users": user, "secure": user, "token": {"auth_token": "t0ken"}, "mapped": {"pass": "s"}}[which]
-        responders.append(Responder(natsclient.Client(server.address, tls=tls), **login))
-        responders[-1].start()
-        if "PONG" not in responders[-1].said:
-            raise AssertionError("%s: the responder was told %r" % (which, responders[-1].said))
-    for label, which, login, want in CASES:
-        server = running[which]
-        document = dict(login, host=server.host, port=server.port)
-        if document.get("nkey"):
-            document.update(nkey=key, seed=SEED, seed_file=seed_file)
-        for file in ("ca", "cert"):
-            if file in document:
-                document[file] = os.path.join(certs, document[file])
-        if "cert" in document:
-            document["key"] = document["cert"].replace(".pem", "-key.pem")
-        if document.get("ws"):
-            document["port"] = compare.Running(server, True, certs, tools).websocket_port
-        got = run_case(program, document)
-        word = "skipped" if got.startswith("skip:") else "passed" if got.startswith(want) else "failed"
-        counts[word] += 1
-        print("%s %s %s%s" % ({"skipped": "SKIP", "passed": "ok  ", "failed": "FAIL"}[word], name, label,
-                              "" if word == "passed" else ": " + got))
-        sys.stdout.flush()
-    for responder in responders:
-        responder.ended = True
-    for server in running.values():
-        server.stop()
-    return counts
+    return compare.Tools(options.server).nkey("public", SEED)[0]
 
 
-def main():
-    name, _, binary, _, *program = sys.argv[1:]
-    servers.stop_servers_at_exit()
-    tools = compare.Tools(binary, None)
-    with tempfile.TemporaryDirectory(prefix="interop-clients-") as certs:
-        why = compare.make_certs(certs)
-        if why is None and not os.access(tools.nkey_tool, os.X_OK):
-            why = "there is no nkey_tool beside the server"
-        if why:
-            print("SKIP %s: %s" % (name, why))
-            counts = {"passed": 0, "failed": 0, "skipped": len(CASES)}
-        else:
-            counts = run_cases(name, binary, program, certs, tools)
-    print("%s: %d passed, %d failed, %d skipped" % (name, counts["passed"], counts["failed"], counts["skipped"]))
-    return 1 if counts["failed"] else 0
+@pytest.fixture(scope="module")
+def running(options, certs, key):
+    """A server for each configuration, with a client that answers requests."""
+    with contextlib.ExitStack() as stack:
+        started = {which: stack.enter_context(servers.Server(options.server, config=text)) for which, text in configs(certs, key).items()}
+        for which, server in started.items():
+            tls = None
+            if which in ("secure", "mapped"):
+                tls = natsclient.tls(ca=os.path.join(certs, "ca.pem"), cert=os.path.join(certs, "client-inter-chain.pem"),
+                                     key=os.path.join(certs, "client-inter-key.pem"))
+            user = {"user": "service", "pass": "s"}
+            login = {"users": user, "secure": user, "token": {"auth_token": "t0ken"}, "mapped": {"pass": "s"}}[which]
+            responder = Responder(natsclient.Client(server.address, tls=tls), **login)
+            stack.callback(setattr, responder, "ended", True)
+            responder.start()
+            expect("PONG" in responder.said, "%s: the responder was told %r" % (which, responder.said))
+        yield started
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@each("case", {name: case for name, *case in CASES})
+@pytest.mark.parametrize("library", ["nats_c", "nats_js", "nats_py", "nats_tool"])
+def test_login(programs, case, running, certs, key):
+    which, login, want = case
+    server = running[which]
+    document = dict(login, host=server.host, port=server.port)
+    if document.get("nkey"):
+        document.update(nkey=key, seed=SEED, seed_file=os.path.join(certs, "user.nk"))
+    for file in ("ca", "cert"):
+        if file in document:
+            document[file] = os.path.join(certs, document[file])
+    if "cert" in document:
+        document["key"] = document["cert"].replace(".pem", "-key.pem")
+    if document.get("ws"):
+        document["port"] = compare.Running(server, True, certs, None).websocket_port
+    got = run_case(programs[0], document)
+    if got.startswith("skip:"):
+        pytest.skip(got.removeprefix("skip: "))
+    expect(got.startswith(want), got)

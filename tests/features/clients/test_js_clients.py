@@ -1,38 +1,29 @@
-#!/usr/bin/env python3
 """A client's JetStream script against the server and nats-server: what the client saw, record by record.
 
-  js_clients.py NAME --server PATH [--oracle PATH|none] [--record] [--replicas] -- PROGRAM [ARGUMENT...]
-
-PROGRAM gets HOST and PORT, and prints a line of JSON for each thing it saw: ["label", value]. Its exit code must be 0. Values
-are compared without ids, times and names of the moment, with each other and with expected/NAME.json. When it prints "restart" the
+The program gets HOST and PORT, and prints a line of JSON for each thing it saw: ["label", value]. Its exit code must be 0. Values
+are compared without ids, times and names of the moment, with each other and with expected/js_LIBRARY.json. When it prints "restart" the
 server is killed and started again on what it left, and the program is told its new port.
 """
 
 import contextlib
 import json
 import subprocess
-import sys
 import tempfile
 import threading
 
-import jetstream
-import replicas
-import replicas_proxy
-import timing
-from jetstream import scenario
+import pytest
+
+from harness import jetstream, replicas, replicas_proxy, timing
+
+pytestmark = [pytest.mark.part("clients"), pytest.mark.replicated]
 
 
-def main():
-    name, rest = sys.argv[1], sys.argv[2:]
-    at = rest.index("--")
-    program = rest[at + 1:]
-    sys.argv = [sys.argv[0]] + rest[:at]
-
-    @scenario()
+@pytest.mark.parametrize("library", ["nats_c", "nats_js", "nats_py", "nats_go", "nats_tool"])
+def test_script(request, library, programs):
     def client(js, rec, running):
         proxy = replicas_proxy.before(running) if replicas.is_on() and running.ringbus else contextlib.nullcontext()
         with proxy as port, tempfile.TemporaryFile() as errors, subprocess.Popen(
-                program + [running.server.host, str(port or running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                programs[1] + [running.server.host, str(port or running.server.port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 stderr=errors) as process:
             timer = threading.Timer(timing.LIMIT, process.kill)
             timer.start()
@@ -53,8 +44,4 @@ def main():
                 why = (errors.read() or b"".join(said)).decode("utf-8", "replace").strip()
                 raise AssertionError("the client ended with %d: %s" % (code, why[-1500:]))
 
-    return jetstream.main(name, __doc__)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    jetstream.play(client, request, title="js_" + library)

@@ -1,29 +1,21 @@
-#!/usr/bin/env python3
 """Configuration files against the real nats-server's -t: the same verdict, text, place and digest.
-
-  configs.py --server PATH [--only TEXT] [--show] [--record]
 
 The files are the records of configs/*.txt, separated by lines of "---". A record that is meant to differ begins with
 "#! TEXT": ringbus must then say TEXT (or "valid"). Where nats-server's message has no place, ringbus's place is not
 compared. nats-server's answers are in expected/configs.json, under a digest of the file; with $NATS_SERVER it is asked
-instead, and --record writes its answers there. The last line printed is "configs: N passed, N failed, N skipped".
+instead, and --record writes its answers there.
 """
 
-import argparse
 import hashlib
-import os
-import pathlib
 import re
-import shutil
 import subprocess
-import sys
-import tempfile
 
-import checks
-import server as servers
-import timing
+import pytest
 
-HERE = pathlib.Path(__file__).resolve().parent.parent
+from harness import TESTS, checks
+from harness import server as servers
+from harness.marks import each
+
 PLACE = re.compile(r"^t\.conf:\d+:\d+: ")
 PARSE_PLACE = re.compile(r" \(t\.conf:\d+:\d+\)$")
 KINDS = {"true or false": "bool", "a whole number": "int64", "a fraction": "float64", "a date": "time.Time", "a text": "string",
@@ -34,7 +26,7 @@ DIGEST = re.compile(r"is valid \((sha256:[0-9a-f]{64})\)")
 
 
 def records():
-    for path in sorted((HERE / "configs").glob("*.txt")):
+    for path in sorted(TESTS.glob("interop/configs/*.txt")):
         for number, text in enumerate(path.read_text().split("\n---\n"), 1):
             text = text.strip("\n")
             if text:
@@ -82,16 +74,16 @@ def compare(text, ours, theirs):
     return None
 
 
-def make_certificate(folder):
-    if shutil.which("openssl") is None:
-        return False
-    done = subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
+@pytest.fixture(scope="module")
+def with_certificate(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("configs")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt",
                            "ec_paramgen_curve:P-256", "-nodes", "-keyout", "key.pem", "-out",
                            "cert.pem", "-days", "2", "-subj", "/CN=localhost"],
-                          cwd=folder, capture_output=True, check=False)
+                          cwd=folder, capture_output=True, check=True)
     subprocess.run(["openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out",
-                    "other.pem"], cwd=folder, capture_output=True, check=False)
-    return done.returncode == 0
+                    "other.pem"], cwd=folder, capture_output=True, check=True)
+    return folder
 
 
 def key_of(text):
@@ -107,45 +99,22 @@ def ask_oracle(oracle, folder, text, ours):
     return theirs
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--server", required=True)
-    parser.add_argument("--only", default="")
-    parser.add_argument("--show", action="store_true")
-    parser.add_argument("--record", action="store_true")
-    args = parser.parse_args()
-    servers.stop_servers_at_exit()
-    oracle, answers = servers.find_oracle(), checks.recording("configs")
-    if args.record and not oracle:
-        parser.error("--record needs $NATS_SERVER")
-    passed = failed = skipped = 0
-    with tempfile.TemporaryDirectory() as folder:
-        have_certificate = make_certificate(folder)
-        for name, text in records():
-            if args.only not in name + text or not timing.selected(check):
-                continue
-            if "cert.pem" in text and not have_certificate:
-                print(f"SKIP configs {name}: openssl is not installed")
-                skipped += 1
-                continue
-            pathlib.Path(folder, "t.conf").write_text(text)
-            ours = check(os.path.abspath(args.server), folder)
-            if oracle and not text.startswith("#! "):
-                answers[key_of(text)] = ask_oracle(oracle, folder, text, ours)
-            theirs = answers.get(key_of(text))
-            problem = compare(text, ours, theirs) if theirs or text.startswith("#! ") else "nothing is recorded for it"
-            if args.show:
-                print(name, repr(text), ours, theirs, sep="\n    ")
-            if problem:
-                print(f"FAIL {name}: {text.strip()!r}\n     {problem}")
-                failed += 1
-            else:
-                passed += 1
-    if args.record:
-        checks.write_recording("configs", {key: answers[key] for _, text in records() if (key := key_of(text)) in answers})
-    print(f"configs: {passed} passed, {failed} failed, {skipped} skipped")
-    return 1 if failed else 0
+@pytest.fixture(scope="module")
+def answers():
+    """What nats-server says about each file, by key_of()."""
+    recorded = checks.recording("configs")
+    yield recorded
+    if checks.RECORD:
+        checks.write_recording("configs", {key: recorded[key] for _, text in records() if (key := key_of(text)) in recorded})
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@each("text", dict(records()))
+def test_file(text, binary, oracle, with_certificate, answers):
+    differs = text.startswith("#! ")
+    (with_certificate / "t.conf").write_text(text)
+    ours = check(binary, with_certificate)
+    if oracle and not differs:
+        answers[key_of(text)] = ask_oracle(oracle, with_certificate, text, ours)
+    checks.expect(differs or key_of(text) in answers, "nothing is recorded for it")
+    problem = compare(text, ours, answers.get(key_of(text)))
+    checks.expect(problem is None, "%r\n%s" % (text, problem))

@@ -1,11 +1,7 @@
-#!/usr/bin/env python3
 """SIGHUP: what happens to connections, log, files and certificates; compared with the real nats-server.
 
-  reload.py --server PATH [--only TEXT] [--record]
-
 Each case starts a server, connects a client, replaces the configuration and sends SIGHUP. With $NATS_SERVER
-the same is done to nats-server, and what the client saw must be the same, but for the differences that the table names. The last line
-printed is "reload: N passed, N failed, N skipped".
+the same is done to nats-server, and what the client saw must be the same, but for the differences that the table names.
 """
 
 import contextlib
@@ -17,16 +13,16 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 import urllib.request
 
-import server as servers
-import timing
-from checkclient import Client
-from checks import Failed, Skipped, expect, expect_recorded, run_checks
-from server import Server
+from harness import server as servers
+from harness import timing
+from harness.checkclient import Client
+from harness.checks import Failed, Skipped, expect, expect_recorded
+from harness.marks import each
+from harness.server import Server
 
 LISTEN = 'listen: "127.0.0.1:-1"\n'
 
@@ -143,7 +139,8 @@ def outcome(binary, before, after, connect, wanted):
             return seen_by(client, 1 if wanted[0] in ("INFO", TOO_MANY) else 0)
 
 
-def check_case(binary, oracle, case):
+@each("case", {case[0]: case for case in CASES})
+def test_connected_client(binary, oracle, case):
     _, before, after, connect, wanted, other = case
     seen = outcome(binary, before, after, connect, wanted)
     expect(seen == wanted, "the client saw %r instead of %r" % (seen, wanted))
@@ -152,7 +149,7 @@ def check_case(binary, oracle, case):
         expect(seen == (other or wanted), "nats-server's client saw %r" % seen)
 
 
-def check_account_limit(binary, oracle):
+def test_account_limit(binary, oracle):
     """A lowered max_connections of an account closes as many of its clients as are too many, and no others."""
     text = "accounts { A { users [{user: a, password: b}], limits { max_connections: %d } }, B { users [{user: x, password: b}] } }"
     for one in filter(None, (binary, oracle)):
@@ -168,7 +165,7 @@ def check_account_limit(binary, oracle):
             expect(timing.until(lambda: left() <= 2) and left() == 2 and seen_by(other) == ["PONG"], "%d are left" % left())
 
 
-def check_account_subs(binary, oracle):
+def test_account_subs(binary, oracle):
     """A lowered max_subs of an account closes the clients that have more, and no others."""
     text = "accounts { A { users [{user: a, password: b}], limits { max_subs: %d } } }"
     with Running(binary, text % 9) as running, Client(running.server.address, AS_A) as few, Client(running.server.address, AS_A) as many:
@@ -188,7 +185,7 @@ REFUSED = (
 )
 
 
-def check_refused(binary, oracle):
+def test_refused(binary, oracle):
     """One change that cannot be made refuses all; the words are nats-server's."""
     for one in filter(None, (binary, oracle)):
         words = {}
@@ -203,7 +200,7 @@ def check_refused(binary, oracle):
         expect_recorded("reload", "refused", words)
 
 
-def check_cluster(binary, oracle):
+def test_cluster(binary, oracle):
     """Changes of the cluster block are told in nats-server's words."""
     with socket.socket() as taken:  # and not listened at: nobody answers there
         taken.bind(("127.0.0.1", 0))
@@ -224,7 +221,7 @@ def check_cluster(binary, oracle):
             expect(all(lines == wanted for lines in told), "%r: %r" % (change, told))
 
 
-def check_bad_file(binary, oracle):
+def test_bad_file(binary, oracle):
     with Running(binary, "") as running:
         done, line = running.reload("nonsense: 1")
         expect(not done and "unknown field" in line, line)
@@ -239,7 +236,7 @@ def check_bad_file(binary, oracle):
                server.log())
 
 
-def check_log_and_files(binary, oracle):
+def test_log_and_files(binary, oracle):
     with Running(binary, "") as running:
         one, two, pid, ports = (os.path.join(running.directory, name)
                                 for name in ("one.log", "two.log", "pid", "ports"))
@@ -287,7 +284,7 @@ def served_by(address):
             return secure.getpeercert(binary_form=True)
 
 
-def check_certificates(binary, oracle):
+def test_certificates(binary, oracle):
     if shutil.which("openssl") is None:
         raise Skipped("openssl is not installed")
     with tempfile.TemporaryDirectory() as directory:
@@ -314,7 +311,7 @@ def check_certificates(binary, oracle):
                 client.flush()
 
 
-def check_max_connections(binary, oracle):
+def test_max_connections(binary, oracle):
     with Running(binary, "") as running:
         clients = [Client(running.server.address) for _ in range(20)]
         for client in clients:
@@ -334,7 +331,7 @@ def check_max_connections(binary, oracle):
             client.sock.close()
 
 
-def check_load_time(binary, oracle):
+def test_load_time(binary, oracle):
     with Running(binary, 'http: "127.0.0.1:-1"\n') as running:
         found = re.search(r"Starting http monitor on 127\.0\.0\.1:(\d+)", running.server.log())
         expect(found, "no monitor")
@@ -364,7 +361,7 @@ accounts {
 """
 
 
-def check_flow(binary, oracle):
+def test_flow(binary, oracle):
     """Messages through imports and mappings while reloads come: none is lost, none comes twice."""
     if not servers.is_ringbus(binary):
         raise Skipped("shards are ringbus' own")
@@ -436,7 +433,7 @@ def check_flow(binary, oracle):
             client.flush()
 
 
-def check_import_changes(binary, oracle):
+def test_import_changes(binary, oracle):
     """A reload that takes an import away, and one that brings it back."""
     with_import = FLOW.replace("shards: 2\n", "") % ""
     without = with_import.replace('{stream: {account: EXP, subject: "s.>"}, prefix: "in"}, ', "")
@@ -486,7 +483,7 @@ def traces_of(client, subject):
     return seen
 
 
-def check_tracing(binary, oracle):
+def test_tracing(binary, oracle):
     """msg_trace of an account, allow_trace of an export and of an import are in force from the reload on."""
     steps = ((("", "", ""), [("trace.asked", ["in", "se"])], [("trace.asked", ["in", "si"])]),
              (("msg_trace: trace.one", "", TRACE_ALLOWED),
@@ -512,30 +509,3 @@ def check_tracing(binary, oracle):
                     expect(done, line)
                     got = traces_of(exporter, "s.1"), traces_of(importer, "req")
                     expect(got == (stream, service), "%s with %s: %s" % (one, parts, got))
-
-
-CHECKS = tuple((case[0], lambda binary, oracle, case=case: check_case(binary, oracle, case))
-               for case in CASES) + (
-    ("what cannot be changed", check_refused),
-    ("changes of the cluster", check_cluster),
-    ("bad files", check_bad_file),
-    ("log, pid file, ports file", check_log_and_files),
-    ("certificates", check_certificates),
-    ("max_connections lowered", check_max_connections),
-    ("max_connections of an account lowered", check_account_limit),
-    ("max_subs of an account lowered", check_account_subs),
-    ("config_load_time", check_load_time),
-    ("messages go on", check_flow),
-    ("imports come and go", check_import_changes),
-    ("message tracing", check_tracing),
-)
-
-
-def cases(binary):
-    oracle = servers.find_oracle()
-    for name, check in CHECKS:
-        yield name, lambda check=check: check(binary, oracle)
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("reload", __doc__, cases))

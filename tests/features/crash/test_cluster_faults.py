@@ -1,31 +1,28 @@
-#!/usr/bin/env python3
 """Three nodes, and one of them fails in every way that a machine has: what the other two tell each other must not suffer.
-
-  cluster_faults.py --server PATH [--peer PATH] [--only TEXT]
 
 Clients on the first two nodes publish and subscribe all the time, numbered messages of several sizes. Meanwhile the third node, which wants
 them all, too, is stopped, killed, suspended and cut off from the network, and comes back. Between the first two nothing may be lost, doubled
 or reordered, and a long wait is printed; a node that takes nothing costs bounded memory and is named in the log. --peer: another binary for the
-third node, as nats-server. Ends with "cluster_faults: N passed, N failed, 0 skipped": one per fault.
+third node, as nats-server.
 """
 
-import argparse
 import contextlib
 import itertools
-import os
 import re
 import selectors
 import signal
 import socket
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import peers  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from checks import Failed, expect, outcome_of  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import peers, timing
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.marks import each
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
 SIZES = (16, 200, 5000)
 LARGE = 40000
@@ -297,22 +294,13 @@ def check(nodes, fault):
         sum(wanted.values()), 1000 * max(client.longest for client in subscribers)))
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", required=True)
-    parser.add_argument("--peer")
-    parser.add_argument("--only", default="")
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    servers.stop_servers_at_exit()
-    counts = {"passed": 0, "failed": 0}
-    with Nodes(options.server, options.peer or options.server) as nodes:
-        for name, fault in FAULTS:
-            if options.only in name:
-                counts[outcome_of("cluster", name, lambda fault=fault: check(nodes, fault))] += 1
-                sys.stdout.flush()
-    print("cluster_faults: %d passed, %d failed, 0 skipped" % (counts["passed"], counts["failed"]))
-    return 1 if counts["failed"] else 0
+@pytest.fixture(scope="module", params=["rrr", pytest.param("rrn", marks=pytest.mark.live)])
+def nodes(request, options):
+    """The third one is ringbus, or nats-server."""
+    with Nodes(options.server, servers.find_oracle() if "n" in request.param else options.server) as started:
+        yield started
 
 
-sys.exit(main())
+@each("fault", dict(FAULTS))
+def test_fault(nodes, fault):
+    check(nodes, fault)

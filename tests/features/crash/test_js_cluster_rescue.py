@@ -1,21 +1,20 @@
-#!/usr/bin/env python3
 """A majority of stores is lost: the steps of docs/operations.md, and what becomes of servers that return with their old stores.
 
 Each check has a cluster of its own; they mostly wait, so they run beside each other.
 """
 
-import concurrent.futures
 import glob
 import json
 import os
-import sys
 import time
 
-import checks
-import js_servers
-import timing
-from checks import expect
-from js_servers import Servers, error_of, until
+import pytest
+
+from harness import js_servers, timing
+from harness.checks import expect
+from harness.js_servers import Servers, error_of, until
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.paired]
 
 
 def logs(c, name, text):
@@ -75,7 +74,7 @@ def stores_of(c, name):
     return {os.stat(path).st_ino for path in glob.glob(os.path.join(c.store(name), "jetstream", "*", "streams", "*"))}
 
 
-def wiped(binary):
+def test_wiped(binary):
     """Two of three stores are wiped, and their servers run again."""
     with Servers(binary, 3) as c:
         c.add("S")
@@ -129,7 +128,7 @@ def wiped(binary):
         c.add("NEW", num_replicas=1)
 
 
-def returning(binary):
+def test_returning(binary):
     """Three of five servers are away during a rescue, and return with their stores. Of the two others one is behind."""
     with Servers(binary, 5) as c:
         away = ("n3", "n4", "n5")
@@ -177,7 +176,7 @@ def returning(binary):
         c.settled("LATE", 1)
 
 
-def one_stream(binary):
+def test_one_stream(binary):
     """The meta group keeps its majority, a stream loses its own."""
     with Servers(binary, 5) as c:
         leader = c.meta_leader()
@@ -204,15 +203,3 @@ def one_stream(binary):
         c.start(*members)
         c.settled("S", 3)
         c.expect_messages("S", range(1, 21))
-
-
-def cases(binary):
-    every = (wiped, returning, one_stream)
-    with concurrent.futures.ThreadPoolExecutor(len(every)) as pool:
-        outcomes = [(check.__name__.replace("_", " "), pool.submit(check, binary)) for check in every]
-        yield from ((name, outcome.result) for name, outcome in outcomes)
-
-
-if __name__ == "__main__":
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    sys.exit(checks.run_checks("js_cluster_rescue", __doc__, cases))

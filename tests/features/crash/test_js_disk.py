@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """JetStream on a disk that is full, and on one that is slow: the real binary on a small file system of its own.
-
-  js_disk.py --server PATH [--parts LIST] [--directory PATH]
 
   full     an ext4 image of 192 MB, filled by publishes and by somebody else's file. Publishes are refused with E10023 (503) at once,
            reads, deletes, acks and a restart go on, and publishing resumes by itself when there is room again
@@ -14,39 +11,35 @@
   slow     the same image behind a limit of 8 MB/s (cgroup blkio): publishers are held back, every publish is answered
 
 In all of them: what was acknowledged is there, once, at its sequence. Parts that need a mount or a cgroup are skipped, visibly,
-without the rights for it. Ends with "N passed, N failed, N skipped".
+without the rights for it.
 """
 
-import argparse
 import concurrent.futures
 import contextlib
 import json
 import os
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 import traceback
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import compare  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from jetstream import Js, Message  # noqa: E402 pylint: disable=wrong-import-position
-from js_kill import Wrong, answer, expect, read_all, start  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
 
-MB = 1 << 20
-BODY = "x" * 16000
+from harness import compare, timing
+from harness import server as servers
+from harness.checks import Skipped
+from harness.jetstream import Js
+from harness.js_disk import BODY, MB, Publisher, expect_refusal, make, until_refused, until_taken
+from harness.js_kill import Wrong, answer, expect, start
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
+
 ANSWER_SECONDS = 15  # a publish that waits longer for its answer is printed
 SLOW_BYTES = 8 * MB  # per second
 CGROUP = "/sys/fs/cgroup/blkio"
-
-
-class Skipped(Exception):
-    """The machine does not allow it."""
 
 
 def run(*command):
@@ -92,87 +85,6 @@ class Disk:
     def device(self):
         number = os.stat(self.path).st_dev
         return "%d:%d" % (os.major(number), os.minor(number))
-
-
-class Publisher:
-    """Publishes with many in flight, and what became of each."""
-
-    def __init__(self, subject, body=BODY):
-        self.subject, self.body, self.next = subject, body, 0
-        self.acked, self.refused, self.slowest = {}, {}, 0.0
-        self.late = {}
-
-    def publish(self, js, count, inflight=64, patient=False):
-        """The numbers that were refused, and why. Patient: those without an answer in time are kept for finish()."""
-        waiting, refused, sent = {}, {}, 0
-        while sent < count or waiting:
-            while sent < count and len(waiting) < inflight:
-                inbox = js.inbox()
-                self.next, sent = self.next + 1, sent + 1
-                waiting[inbox] = (self.next, time.monotonic())
-                js.publish(self.subject, "%d %s" % (self.next, self.body), None, inbox)
-            one = js.take(lambda one: isinstance(one, Message) and one.subject in waiting, 3 if patient else timing.LIMIT)
-            if one is None and patient:
-                self.late.update(waiting)
-                break
-            expect(one is not None, "%s: %d publishes were not answered within %d s", self.subject, len(waiting), timing.LIMIT)
-            number, since = waiting.pop(one.subject)
-            self.slowest = max(self.slowest, time.monotonic() - since)
-            document = json.loads(one.body)
-            if "error" in document:
-                refused[number] = document["error"]
-            else:
-                self.acked[document["seq"]] = number
-        self.refused.update(refused)
-        return refused
-
-    def finish(self, js, seconds):
-        """What was accepted when the disk had no room left is answered when it has."""
-        while self.late:
-            one = js.take(lambda one: isinstance(one, Message) and one.subject in self.late, seconds)
-            expect(one is not None, "%s: %d publishes were not answered though there is room", self.subject, len(self.late))
-            number, _ = self.late.pop(one.subject)
-            document = json.loads(one.body)
-            if "error" not in document:
-                self.acked[document["seq"]] = number
-
-    def check(self, js, stream, gone=(), batch=1000):
-        """All that was acknowledged is there, but for the sequences that are gone; nothing that was refused is."""
-        there = {seq: int(body.split()[0]) for seq, (_, _, body) in read_all(js, stream, batch).items()}
-        wanted = {seq: number for seq, number in self.acked.items() if seq not in gone}
-        missing = sorted(set(wanted.items()) - set(there.items()))
-        expect(not missing, "%s: %d acknowledged messages are missing: %s", stream, len(missing), missing[:5])
-        extra = sorted(set(there.items()) - set(wanted.items()))
-        expect(not extra, "%s: %d messages are there that were not acknowledged: %s", stream, len(extra), extra[:5])
-
-
-def make(js, name, **config):
-    document = answer(js, "$JS.API.STREAM.CREATE." + name, json.dumps({
-        "name": name, "subjects": [name.lower() + ".>"], "allow_direct": True, **config}))
-    expect("error" not in document, "%s: %s", name, document.get("error"))
-
-
-def expect_refusal(refused, code, err_code):
-    for number, error in refused.items():
-        expect((error["code"], error["err_code"]) == (code, err_code), "publish %d: %s", number, error)
-
-
-def until_refused(js, publisher, code, err_code, rounds=200):
-    for _ in range(rounds):
-        refused = publisher.publish(js, 100)
-        expect_refusal(refused, code, err_code)
-        if len(refused) == 100:
-            return
-    raise Wrong("%s: nothing is refused after %d messages" % (publisher.subject, publisher.next))
-
-
-def until_taken(js, publisher, seconds=timing.LIMIT):
-    """It resumes by itself."""
-    limit = time.monotonic() + seconds
-    while publisher.publish(js, 10):
-        expect(time.monotonic() < limit, "%s: still refused %d s after there was room: %s", publisher.subject, seconds,
-               list(publisher.refused.values())[-1])
-        timing.pause(0.2)
 
 
 def fetch_and_ack(js, stream, consumer, count):
@@ -458,9 +370,10 @@ PARTS = {
 }
 
 
-def play(options, name):
+@pytest.mark.parametrize("name", PARTS)
+def test_disk(options, name):
     play_part, size, jetstream, more = PARTS[name]
-    directory = tempfile.mkdtemp(prefix="js-disk-", dir=options.directory or os.getcwd())
+    directory = tempfile.mkdtemp(prefix="js-disk-", dir=options.directory )
     try:
         with Disk(directory, size, KINDS.get(name, "ext4")) as disk:
             config = "server_name: one\njetstream { store_dir: \"%s/store\", %s }\n%s\n" % (disk.path, jetstream, more)
@@ -473,42 +386,7 @@ def play(options, name):
                 raise Wrong("\n".join([str(wrong), *traceback.format_tb(wrong.__traceback__), disk.usage(), *server.lines[-30:]])) from wrong
             finally:
                 server.stop()
-                if options.verbose:
-                    print("\n".join(server.lines[-30:]))
+
     finally:
         if not os.path.ismount(os.path.join(directory, "disk")):
             subprocess.run(["rm", "-rf", directory], check=False)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--directory", metavar="PATH", default=None, help="where the images are (a real disk); default: here")
-    parser.add_argument("--parts", metavar="LIST", default=",".join(PARTS))
-    parser.add_argument("--verbose", action="store_true", help="print what the server said last")
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    servers.stop_servers_at_exit()
-    passed, failed, skipped = 0, 0, 0
-    for name in options.parts.split(","):
-        began = time.monotonic()
-        try:
-            play(options, name)
-            passed += 1
-            print("PASS js_disk %s (%.1f s)" % (name, time.monotonic() - began))
-        except Skipped as why:
-            skipped += 1
-            print("SKIP js_disk %s: %s" % (name, why))
-        except Wrong as wrong:
-            failed += 1
-            print("FAIL js_disk %s: %s" % (name, wrong))
-        except Exception:  # pylint: disable=broad-except # the other parts are run as well
-            failed += 1
-            print("FAIL js_disk %s: %s" % (name, traceback.format_exc()))
-        sys.stdout.flush()
-    print("js_disk: %d passed, %d failed, %d skipped" % (passed, failed, skipped))
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

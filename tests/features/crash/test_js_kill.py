@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """JetStream on a real disk: SIGKILL under load, restart, and everything that was confirmed must be so.
-
-  js_kill.py --server PATH [--rounds N] [--seed N] [--directory PATH] [--jetstream TEXT] [--parts LIST]
 
 Six clients at once, each with a stream of its own and a model of it:
   log    64 publishes in flight with ids, and a consumer with explicit acks
@@ -13,74 +10,28 @@ Six clients at once, each with a stream of its own and a model of it:
 
 After each kill: what was acknowledged is there once and in order; what was refused or deleted is not; an ack that was
 confirmed is never delivered again; ids are remembered; the one operation in flight happened wholly or not at all. A fifth of the
-rounds kill the server once more while it starts. Ends with "js_kill: N passed, N failed, 0 skipped": one per round. The seed is printed.
+rounds kill the server once more while it starts. The seed is printed.
 --jetstream adds text to the block of the configuration ("sync_interval: always"). nats-server passes "--parts log,kv,batch";
 its deletes and acks may be forgotten at a kill.
 """
 
-import argparse
 import json
-import os
 import random
-import shutil
 import signal
-import sys
-import tempfile
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import compare  # noqa: E402 pylint: disable=wrong-import-position
-import jetstream  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from jetstream import Js, Message  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import compare, jetstream, timing
+from harness import server as servers
+from harness.jetstream import Js, Message
+from harness.js_kill import Gone, Wrong, answer, expect, read_all, start
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
 S = 1_000_000_000
 FLIGHT = 64
 LOG_KEEPS = 4000
-
-
-class Gone(Exception):
-    """The server was killed."""
-
-
-class Wrong(Exception):
-    """What a check found."""
-
-
-def expect(condition, text, *values):
-    if not condition:
-        raise Wrong(text % values)
-
-
-def answer(js, subject, body=b"", headers=None):
-    """A request's JSON; Gone when none comes."""
-    reply = js.request(subject, body, headers)
-    if reply is None:
-        raise Gone
-    return json.loads(reply.body) if reply.body else {}
-
-
-def read_all(js, stream, batch=1000):
-    """{sequence: (subject, headers, body)} by direct gets, which no consumer has a part in."""
-    found, seq = {}, 1
-    while True:
-        inbox = js.inbox()
-        js.publish("$JS.API.DIRECT.GET." + stream, json.dumps({"seq": seq, "batch": batch}), None, inbox)
-        last = 0
-        while True:
-            one = js.take(lambda one: isinstance(one, Message) and one.subject == inbox)
-            expect(one is not None, "%s: a direct get was not answered", stream)
-            if one.status:
-                break
-            number = int(one.header("Nats-Sequence"))
-            expect(number > last and number not in found, "%s: sequence %d came after %d", stream, number, last)
-            found[number] = (one.header("Nats-Subject"), dict(one.headers), one.body.decode())
-            last = number
-        if one.status.startswith("404") or one.header("Nats-Num-Pending") == "0":
-            return found
-        expect(one.status.startswith("204"), "%s: direct get said %s", stream, one.status)
-        seq = last + 1
 
 
 class Part(threading.Thread):
@@ -417,11 +368,6 @@ class Chunks(Part):
         self.last = self.sent = last
 
 
-def start(server):
-    server.lines, server.host, server.port = [], None, None
-    server.start()
-
-
 def play(server, running, parts, chance):
     """One round: work, kill, restart, check. The parts for the next one."""
     for part in parts:
@@ -450,50 +396,14 @@ def play(server, running, parts, chance):
     return problems
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--directory", metavar="PATH", default=None, help="where to store (a real disk); default: here")
-    parser.add_argument("--jetstream", metavar="TEXT", default="")
-    parser.add_argument("--parts", metavar="LIST", default="log,queue,del,kv,batch,chunks")
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    servers.stop_servers_at_exit()
-    seed = options.seed
-    print("js_kill: seed %d (the schedule of the machine is not part of it)" % seed)
-    chance = random.Random(seed)
-    directory = tempfile.mkdtemp(prefix="js-kill-", dir=options.directory or os.getcwd())
-    config = jetstream.CONFIG.replace("STORE", directory) % (options.jetstream, "")
-    passed, failed = 0, 0
-    kinds = {"log": Log, "queue": Queue, "del": Del, "kv": Kv, "batch": Batch, "chunks": Chunks}
-    parts = [kinds[name](chance.randrange(1 << 32)) for name in options.parts.split(",")]
-    server = servers.Server(options.server, config=config)
-    running = compare.Running(server, servers.is_ringbus(options.server), directory, None)
-    try:
-        server.start()
+def test_kills(binary, options, evidence):
+    chance = random.Random(options.seed)
+    parts = [kind(chance.randrange(1 << 32)) for kind in (Log, Queue, Del, Kv, Batch, Chunks)]
+    with servers.Server(binary, config=jetstream.CONFIG.replace("STORE", evidence) % (options.jetstream, "")) as server:
+        running = compare.Running(server, servers.is_ringbus(binary), evidence, None)
         for part in parts:
             part.begin(running)
         for number in range(1, options.rounds + 1):
             problems = play(server, running, parts, chance)
-            for problem in problems:
-                print("FAIL js_kill round %d: %s" % (number, problem))
-            passed, failed = passed + (not problems), failed + bool(problems)
-            sys.stdout.flush()
-            if problems: # the models are wrong from here on
-                break
+            expect(not problems, "round %d, seed %d: %s" % (number, options.seed, "\n".join(problems)))
             parts = [part.again() for part in parts]
-        print("     confirmed: " + ", ".join("%s %d" % (part.stream, part.done_count) for part in parts))
-    finally:
-        server.stop()
-        if failed:
-            print("the store is kept: " + directory)
-        else:
-            shutil.rmtree(directory, ignore_errors=True)
-    print("js_kill: %d passed, %d failed, 0 skipped" % (passed, failed))
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

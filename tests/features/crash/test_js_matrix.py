@@ -1,15 +1,11 @@
-#!/usr/bin/env python3
 """What a JetStream cluster promises (docs/reliability.md), one check for each event, on three servers in network namespaces.
 
-  js_matrix.py --server PATH [--short] [--only TEXT] [--jobs N] [--directory PATH]
-
-Each check is a process with servers of its own (cluster_scene.py). Most end alike: all heals, each replica leads in turn, and has every
-acknowledged message. --short: about one check of each promise. Ends with "js_matrix: N passed, N failed, N skipped"; stores and logs of a failure are kept.
+Each case is a process with servers of its own (cluster_scene.py). Most end alike: all heals, each replica leads in turn, and has every
+acknowledged message. The part "crash" has about one case of each promise, and "faults" has the rest. Stores and logs of a failure are kept.
 
 Needs the right to make network namespaces; checks of disks need that to mount, and those of clocks libfaketime. Else they are skipped.
 """
 
-import argparse
 import concurrent.futures
 import contextlib
 import datetime
@@ -18,21 +14,16 @@ import glob
 import itertools
 import json
 import os
-import shutil
-import subprocess
-import sys
-import tempfile
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import cluster_load as load  # noqa: E402 pylint: disable=wrong-import-position
-import cluster_net  # noqa: E402 pylint: disable=wrong-import-position
-import js_cluster  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from checks import Skipped  # noqa: E402 pylint: disable=wrong-import-position
-from cluster_load import S, Wrong, expect  # noqa: E402 pylint: disable=wrong-import-position
-from cluster_scene import STREAM, Scene, document, flip_bit, wait  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import cluster_load as load
+from harness import cluster_net, js_cluster, timing
+from harness.cluster_load import S, expect
+from harness.cluster_scene import STREAM, Scene, document, flip_bit, wait
+
+pytestmark = [pytest.mark.timed, pytest.mark.paired]
 
 CHECKS, SHORT = {}, set()
 SILENCE = 3.0 # seconds for what must not happen: longer than an election
@@ -670,58 +661,14 @@ def reads(scene):
 
 # ---- the program
 
-def run_one(options):
-    """In a process of its own: prints one line, which begins with ok, FAIL or SKIP."""
-    began, scene, directory = time.monotonic(), None, None
-    try:
-        cluster_net.enter()
-        servers.stop_servers_at_exit()
-        directory = tempfile.mkdtemp(prefix="js-matrix-", dir=options.directory or os.getcwd())
-        scene = Scene(options, directory, 1)
-        CHECKS[options.check](scene)
-        scene.stop_all()
-        word, text = "ok  ", "%.1f s" % (time.monotonic() - began)
-    except Skipped as why:
-        word, text = "SKIP", str(why)
-    except (Wrong, servers.ServerError) as problem:
-        word, text = "FAIL", "%s (stores and logs are kept: %s)" % (problem, directory)
-    finally:
-        if scene is not None:
+@pytest.mark.parametrize("name", [pytest.param(name, marks=pytest.mark.part("crash" if name in SHORT else "faults")) for name in CHECKS])
+def test_promise(options, name, evidence):
+    def play():
+        scene = Scene(options, evidence, 1)
+        try:
+            CHECKS[name](scene)
+            scene.stop_all()
+        finally:
             scene.end()
-    if word != "FAIL" and directory:
-        shutil.rmtree(directory, ignore_errors=True)
-    print("%s js_matrix %s: %s" % (word, options.check, text))
-    return 0
 
-
-def spawn(options, name):
-    done = subprocess.run([sys.executable, os.path.abspath(__file__), "--server", options.server, "--directory", options.directory, "--check", name],
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
-    lines = [line for line in done.stdout.splitlines() if line.startswith(("ok   ", "SKIP "))]
-    failed = done.returncode != 0 or not lines
-    print(lines[-1] if not failed else done.stdout.rstrip() if done.returncode == 0 else "FAIL js_matrix %s:\n%s" % (name, done.stdout), flush=True)
-    return "FAIL" if failed else lines[-1][:4]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", required=True)
-    parser.add_argument("--short", action="store_true")
-    parser.add_argument("--only", default="", help="checks whose name contains this")
-    parser.add_argument("--jobs", type=int, default=2, help="checks that run side by side")
-    parser.add_argument("--directory", default="", help="where to store (a real disk); default: here")
-    parser.add_argument("--check", help=argparse.SUPPRESS)
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    options.jetstream = ""
-    if options.check:
-        return run_one(options)
-    names = [name for name in CHECKS if options.only in name and (name in SHORT or not options.short)]
-    with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-        words = list(pool.map(functools.partial(spawn, options), names))
-    print("js_matrix: %d passed, %d failed, %d skipped" % (words.count("ok  "), words.count("FAIL"), words.count("SKIP")))
-    return 1 if "FAIL" in words else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    cluster_net.in_own_network(play)

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """A server in a cgroup with little memory, as in a container: it refuses what does not fit and is never killed.
-
-  js_memory.py --server PATH [--limits LIST] [--parts LIST] [--directory PATH]
 
 The budget is not configured. At each limit (in MiB):
   memory       streams in memory grow until publishes are refused with E10023; purged, they take messages again
@@ -12,10 +9,8 @@ The budget is not configured. At each limit (in MiB):
                to streams in memory, of which one takes most of the budget, and to another process in the cgroup
 
 Each ends with a look at the cgroup: nothing was killed, and the server still answers. Skipped, visibly, where no cgroup can be made.
-Ends with "N passed, N failed, N skipped".
 """
 
-import argparse
 import json
 import os
 import shutil
@@ -24,15 +19,17 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import compare  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from jetstream import Js  # noqa: E402 pylint: disable=wrong-import-position
-from js_disk import MB, Publisher, Skipped, expect_refusal, make, until_refused, until_taken  # noqa: E402 pylint: disable=wrong-import-position
-from js_kill import Gone, Wrong, answer, expect, start  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import compare, timing
+from harness import server as servers
+from harness.checks import Skipped
+from harness.jetstream import Js
+from harness.js_disk import MB, Publisher, expect_refusal, make, until_refused, until_taken
+from harness.js_kill import Gone, Wrong, answer, expect, start
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed]
 
 CGROUPS = "/sys/fs/cgroup"
 USERS = "abcdef"
@@ -251,10 +248,12 @@ def cache(server, running, limit):
 PARTS = {"cache": cache, "memory": memory, "subjects": subjects, "file": file, "connections": connections}
 
 
-def play(options, name, limit):
-    directory = tempfile.mkdtemp(prefix="js-memory-", dir=options.directory or os.getcwd())
+@pytest.mark.parametrize("name", PARTS)
+@pytest.mark.parametrize("limit", [128, 512])
+def test_memory(options, name, limit):
+    directory = tempfile.mkdtemp(prefix="js-memory-", dir=options.directory )
     server = Contained(options.server, config="server_name: one\njetstream { store_dir: \"%s\" }\n%s\n" % (
-        directory, options.config + {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")))
+        directory,  {"memory": ACCOUNTS, "cache": "shards: %d" % (limit // 64)}.get(name, "")))
     try:
         with Cgroup(limit * MB) as cgroup:
             server.cgroup = cgroup
@@ -271,41 +270,6 @@ def play(options, name, limit):
                 expect(cgroup.killed() == 0 and server.process.poll() is None, "the server was killed for its memory")
             finally:
                 server.stop()
-                if options.verbose:
-                    print("\n".join(server.lines[-30:]))
+                print("\n".join(server.lines[-30:]))
     finally:
         shutil.rmtree(directory, ignore_errors=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--directory", metavar="PATH", default=None, help="where the store is (a real disk); default: here")
-    parser.add_argument("--limits", metavar="LIST", default="128,512")
-    parser.add_argument("--parts", metavar="LIST", default=",".join(PARTS))
-    parser.add_argument("--config", metavar="TEXT", default="", help="added to the configuration")
-    parser.add_argument("--verbose", action="store_true", help="print what the server said last")
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    servers.stop_servers_at_exit()
-    passed, failed, skipped = 0, 0, 0
-    for limit in options.limits.split(","):
-        for name in options.parts.split(","):
-            began = time.monotonic()
-            try:
-                play(options, name, int(limit))
-                passed += 1
-                print("PASS js_memory %s %s (%.1f s)" % (name, limit, time.monotonic() - began))
-            except Skipped as why:
-                skipped += 1
-                print("SKIP js_memory %s %s: %s" % (name, limit, why))
-            except (Wrong, servers.ServerError) as wrong:
-                failed += 1
-                print("FAIL js_memory %s %s: %s" % (name, limit, wrong))
-            sys.stdout.flush()
-    print("js_memory: %d passed, %d failed, %d skipped" % (passed, failed, skipped))
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

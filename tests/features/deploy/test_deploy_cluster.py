@@ -1,19 +1,16 @@
-#!/usr/bin/env python3
-"""Sets up a cluster as docs/cluster.md says: its openssl commands, docs/deploy/cluster.conf on three servers, and a fourth that knows one of them.
-
-  cluster.py --server PATH
-"""
+"""Sets up a cluster as docs/cluster.md says: its openssl commands, docs/deploy/cluster.conf on three servers, and a fourth that knows one of them."""
 
 import os
 import re
 import subprocess
-import sys
 import tempfile
 
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
-sys.path.insert(0, os.path.join(ROOT, "tests", "interop", "py"))
-import peers  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import ROOT, peers
+from harness import server as servers
+
+pytestmark = pytest.mark.part("deploy")
 
 NAMES = ("n1", "n2", "n3", "n4")
 
@@ -58,14 +55,12 @@ def meet(nodes):
         client.sock.close()
 
 
-def main():
-    binary = sys.argv[sys.argv.index("--server") + 1]
-    servers.stop_servers_at_exit()
+def test_cluster_of_the_manual(binary, monkeypatch):
     ports, nodes = peers.free_ports(4), []
     with tempfile.TemporaryDirectory() as directory:
         make_certs(directory)
         for at, name in enumerate(NAMES):
-            os.environ["NODE"] = name  # the drop-in's
+            monkeypatch.setenv("NODE", name)  # the drop-in's
             node = servers.Server(binary, config=config_of(directory, at, ports))
             node.name = name
             nodes.append(node.start())
@@ -76,7 +71,3 @@ def main():
         meet(nodes[:3])
         for node in nodes[:3]:
             assert node.stop() == 0
-    print("deploy cluster: passed")
-
-
-main()

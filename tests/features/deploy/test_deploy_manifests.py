@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """The manifests of docs/deploy: valid by their schemas, and with configurations that the server takes.
-
-  manifests.py --server PATH
 
 The programs that check schemas are in tests/requirements-system.txt.
 """
@@ -9,10 +6,15 @@ The programs that check schemas are in tests/requirements-system.txt.
 import os
 import re
 import subprocess
-import sys
 import tempfile
 
-DEPLOY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "deploy")
+import pytest
+
+from harness import ROOT
+
+pytestmark = pytest.mark.part("deploy")
+
+DEPLOY = ROOT / "docs/deploy"
 PASSWORDS = ("8203945517", "Zk3/q+Vb9w0=", 'a "b" $c \\ #%')
 
 
@@ -47,16 +49,13 @@ def check_schema(*command):
     assert done.returncode == 0, (done.stdout + done.stderr).decode()
 
 
-def main():
-    binary = sys.argv[sys.argv.index("--server") + 1]
+def test_configurations(binary):
     with tempfile.TemporaryDirectory() as directory:
         for password in (None, *PASSWORDS):
             check_config(binary, block("kubernetes.yaml", "ringbus.conf"), directory, password)
         check_config(binary, block("compose.yaml", "content").replace("$$", "$"), directory)
+
+
+def test_schemas():
     check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
     check_schema("kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))
-    print("deploy manifests: passed")
-    return 0
-
-
-sys.exit(main())

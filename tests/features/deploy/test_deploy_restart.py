@@ -1,38 +1,33 @@
-#!/usr/bin/env python3
 """The runbooks of docs/cluster.md while a client publishes: from one server with a store of release 0.1.0 to three replicas of its
 streams, then restarts with docs/deploy/restart-cluster.sh.
 
-  restart.py --server PATH
-
 Each message that was acknowledged must be there once, and all that the old release stored, also without the first server. The script must not
-touch a cluster that is not healthy, and must stop at a server whose replicas do not become current. This program is the script's "ssh", too:
-restart.py MACHINE COMMAND, with the folder in RINGBUS_TEST.
+touch a cluster that is not healthy, and must stop at a server whose replicas do not become current.
 """
 
 import os
 import signal
 import subprocess
-import sys
 import tarfile
 import tempfile
 import threading
 import time
-import urllib.error
-import urllib.request
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, "..", "interop", "py"))
-sys.path.insert(0, os.path.join(HERE, "..", "compat"))
-import check_store  # noqa: E402 pylint: disable=wrong-import-position
-import kit  # noqa: E402 pylint: disable=wrong-import-position
-import natsclient  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-from compare import Running  # noqa: E402 pylint: disable=wrong-import-position
-from jetstream import Js  # noqa: E402 pylint: disable=wrong-import-position
-from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
 
-SCRIPT = os.path.join(HERE, "..", "..", "docs", "deploy", "restart-cluster.sh")
-OLD_STORE = os.path.join(HERE, "..", "compat", "store-51561d7-kill.tar.gz")
+import check_store
+import kit
+from harness import ROOT, TESTS, natsclient
+from harness import server as servers
+from harness.compare import Running
+from harness.fake_ssh import health
+from harness.jetstream import Js
+from harness.ports import free_ports
+
+pytestmark = pytest.mark.part("deploy")
+
+SCRIPT = ROOT / "docs/deploy/restart-cluster.sh"
+OLD_STORE = TESTS / "compat/store-51561d7-kill.tar.gz"
 LOADED = "MANY"  # the stream of that store that gets the messages
 NAMES = ("n1", "n2", "n3")
 CONFIG = """
@@ -46,31 +41,6 @@ CLUSTER = 'cluster { name: C, listen: "127.0.0.1:%d", routes: [%s] }'
 GROW_SECONDS = 120.0
 ANSWER_SECONDS = 2.0
 LOST_SECONDS = 20.0
-
-
-def health(folder, machine, path="/healthz"):
-    with open(os.path.join(folder, machine), encoding="ascii") as file:
-        port = int(file.read())
-    try:
-        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=10) as answer:
-            return answer.read().decode().strip()
-    except urllib.error.HTTPError as error:
-        return error.read().decode()
-    except OSError as error:
-        return str(error)
-
-
-def run_command(folder, machine, command):
-    """What ssh would do."""
-    if command.startswith("curl"):
-        print(health(folder, machine, command.split(":8222")[1].rstrip("'")))
-        return 0
-    order = os.path.join(folder, "restart-" + machine)
-    with open(order, "w", encoding="ascii"):
-        pass
-    while os.path.exists(order):
-        time.sleep(0.05)
-    return 0 if os.path.exists(os.path.join(folder, machine)) else 1
 
 
 class Cluster:
@@ -180,7 +150,7 @@ def api(cluster, subject, body):
 
 
 def run_script(folder, *args, names=NAMES):
-    environment = {**os.environ, "RINGBUS_RUN": os.path.abspath(__file__), "RINGBUS_TEST": folder}
+    environment = {**os.environ, "RINGBUS_RUN": str(TESTS / "harness/fake_ssh.py"), "RINGBUS_TEST": folder}
     done = subprocess.run([SCRIPT, *args, *names], env=environment, capture_output=True, timeout=150, check=False)
     return done.returncode, (done.stdout + done.stderr).decode()
 
@@ -256,9 +226,7 @@ def wait_healthy(cluster):
         time.sleep(0.1)
 
 
-def main():
-    binary = sys.argv[sys.argv.index("--server") + 1]
-    servers.stop_servers_at_exit()
+def test_growth_and_restarts(binary):
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         with tarfile.open(OLD_STORE) as packed:
             packed.extractall(folder)
@@ -280,10 +248,5 @@ def main():
         check_stored(cluster, publisher, before)
         check_stops(cluster)
         cluster.stop()
-    print("deploy restart: passed; %d messages, the longest wait %.1f s on the way to a cluster, %.1f s during restarts" % (
+    print(" %d messages, the longest wait %.1f s on the way to a cluster, %.1f s during restarts" % (
         publisher.count, growing, publisher.longest))
-
-
-if "RINGBUS_TEST" in os.environ:
-    sys.exit(run_command(os.environ["RINGBUS_TEST"], sys.argv[1], sys.argv[2]))
-main()

@@ -1,7 +1,5 @@
 """Three servers on DPDK ports, whose interfaces have no kernel address, behind a switch that loses and reorders frames.
 
-  cluster.py --server PATH [--only TEXT]
-
 They are a cluster, or a leaf node and two clusters of one. Links have passwords and TLS. A server may be on io_uring, or the
 nats-server that NATS_SERVER names. Needs root.
 """
@@ -16,15 +14,17 @@ import subprocess
 import sys
 import tempfile
 
-import network
-from network import BITS, EAL, ip, servers
-from peer import Peer, WebSocketLink, flow
+import pytest
 
-import checks  # of ../py
-import timing
-from checks import expect, given
+from harness import TESTS, network, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.dpdk_peer import Peer, WebSocketLink, flow
+from harness.marks import each
+from harness.network import BITS, EAL, ip
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+pytestmark = pytest.mark.part("dpdk")
+
 LOST_PERCENT, LATE_PERCENT = 2, 5
 ADDRESSES = ["10.99.0.%d" % (11 + i) for i in range(3)]
 CONFIG = """
@@ -78,7 +78,7 @@ class Node(network.Monitored):
 
 
 def make_certificate(work):
-    subprocess.run(["sh", os.path.join(HERE, "..", "..", "support", "certs.sh"), work], check=True)
+    subprocess.run(["sh", TESTS / "support/certs.sh", work], check=True)
     subprocess.run(["openssl", "req", "-x509", "-CA", "ca.pem", "-CAkey", "ca-key.pem", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=node",
                     "-keyout", "node-key.pem", "-out", "node.pem", "-addext", "basicConstraints=CA:FALSE",
                     "-addext", "subjectAltName=" + ",".join("IP:" + address for address in ADDRESSES)],
@@ -101,7 +101,7 @@ def cluster(binaries, kinds, jetstream, links=CLUSTER):
         for name in jacks:
             ip("link", "set", name, "arp", "off", "up")  # else this kernel answers there, past the switch
         switch = stack.enter_context(subprocess.Popen(
-            [sys.executable, os.path.join(HERE, "switch.py"), str(LOST_PERCENT), str(LATE_PERCENT), *jacks],
+            [sys.executable, TESTS / "harness/switch.py", str(LOST_PERCENT), str(LATE_PERCENT), *jacks],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         switch.stdout.readline()
         for node in nodes:
@@ -192,7 +192,8 @@ def stream_outlives_its_leader(nodes):
             expect(peer.receive()[2].endswith(b"\r\n\r\n" + body_of(number)), "message %d is another" % number)
 
 
-def of_ringbus(binary, kinds):
+@each("kinds", {"two shards each": [(2, 2), (2, 1), (2, 2)], "four, three and one shard": [(4, 4), (3, 2), (1, 1)], "with io_uring": [(4, 1), (2, 2), "uring"]})
+def test_of_ringbus(binary, kinds):
     with cluster([binary] * 3, kinds, True) as nodes:
         messages_cross(nodes)
         stream_outlives_its_leader(nodes)
@@ -200,14 +201,15 @@ def of_ringbus(binary, kinds):
             expect(False, "the monitor answers on the port")
 
 
-def with_nats_server(binary):
-    with cluster([binary, binary, servers.find_oracle() or checks.no_oracle()], [(4, 2), (2, 2), "nats"], False) as nodes:
+def test_with_nats_server(binary):
+    with cluster([binary, binary, servers.find_oracle() or pytest.skip("needs nats-server")], [(4, 2), (2, 2), "nats"], False) as nodes:
         messages_cross(nodes)
 
 
-def beyond_a_cluster(binary, kinds):
+@each("kinds", {"leaf node and gateway": [(3, 2), (2, 1), (2, 2)], "hub and gateway of nats-server": [(2, 2), "nats", "nats"], "leaf node and gateway of nats-server": ["nats", (2, 2), (2, 2)]})
+def test_beyond_a_cluster(binary, kinds):
     """Messages cross the leaf node link, the gateway, and both."""
-    binaries = [(servers.find_oracle() or checks.no_oracle()) if kind == "nats" else binary for kind in kinds]
+    binaries = [(servers.find_oracle() or pytest.skip("needs nats-server")) if kind == "nats" else binary for kind in kinds]
     with cluster(binaries, kinds, False, BEYOND) as nodes:
         problems = []
         for number, (here, there) in enumerate(itertools.permutations(nodes, 2)):
@@ -218,17 +220,3 @@ def beyond_a_cluster(binary, kinds):
                        "%s does not learn of %s:\n%s" % (here.name, subject, here.log()[-3000:]))
                 flow(sender, receiver, subject, 1500, problems, subscribe=False)
         expect(not problems, "; ".join(problems))
-
-
-def cases(binary):
-    yield "two shards each", given(of_ringbus, binary, [(2, 2), (2, 1), (2, 2)])
-    yield "four, three and one shard", given(of_ringbus, binary, [(4, 4), (3, 2), (1, 1)])
-    yield "with io_uring", given(of_ringbus, binary, [(4, 1), (2, 2), "uring"])
-    yield "with nats-server", given(with_nats_server, binary)
-    yield "leaf node and gateway", given(beyond_a_cluster, binary, [(3, 2), (2, 1), (2, 2)])
-    yield "hub and gateway of nats-server", given(beyond_a_cluster, binary, [(2, 2), "nats", "nats"])
-    yield "leaf node and gateway of nats-server", given(beyond_a_cluster, binary, ["nats", (2, 2), (2, 2)])
-
-
-if __name__ == "__main__":
-    sys.exit(network.run_checks("dpdk_cluster", __doc__, cases))

@@ -1,7 +1,5 @@
 """Clients of the kernel's TCP against a server behind a cable: a DPDK port with TCP of its own, or the kernel's.
 
-  run.py --server PATH [--lossy PATH] [--kinds af_packet,tap,af_xdp] [--only TEXT] [--churn SECONDS [--pause SECONDS]]
-
 Kinds are virtual ports of DPDK, or uring and epoll: then the server is on the kernel's TCP at the same place, for a comparison.
 --lossy is tests/support/lossy_ringbus, the same server with a port that loses frames. Needs root; a network of its own is made
 and ends with the program (network.py).
@@ -11,38 +9,39 @@ import argparse
 import contextlib
 import os
 import random
-import re
 import shutil
 import signal
 import socket
 import struct
 import subprocess
 import sys
-import tempfile
 import threading
 import time
 
-import network
-from network import OTHER, SERVER, Server, servers
-from peer import Peer, WebSocketLink, flow, ping
+import pytest
 
-import checks  # of ../py
-import natsclient
-from checks import Skipped, expect
+from harness import exchange, natsclient, network
+from harness import server as servers
+from harness.checks import Skipped, expect
+from harness.dpdk_peer import Peer, WebSocketLink, flow, ping
+from harness.network import OTHER, SERVER, Server
+
+pytestmark = pytest.mark.part("dpdk")
 
 MIB = 1 << 20
 CROWD = 500
 LOSS_PERCENT = 5
 AT_REST_SECONDS = 20.0  # connections that were closed wait for the last of their frames
 
+CHURN_SECONDS, CHURN_PAUSE_SECONDS = 10, 0.01
+
 
 class Fixture:
     """What checks of one kind share: a server that goes on through all of them."""
 
-    def __init__(self, options, kind, work):
-        self.options, self.kind, self.work = options, kind, work
-        self.certs = os.path.join(work, "certs")
-        self.server = Server(options.server, kind, config=CONFIG.replace("CERTS", self.certs).replace(
+    def __init__(self, binary, kind, work, certs):
+        self.kind, self.work, self.certs = kind, work, certs
+        self.server = Server(binary, kind, config=CONFIG.replace("CERTS", self.certs).replace(
             "STORE", os.path.join(work, kind)), queues=1 if kind == "af_xdp" else 2)  # DPDK sees one on a veth
         self.address = (SERVER, 4222)
         self.tls = natsclient.tls(os.path.join(self.certs, "ca.pem"))
@@ -70,15 +69,33 @@ allow_non_tls: true
 websocket { port: 8080, no_tls: true }
 """
 
+
 # ---------------------------------------------------------------- messages
 
+@pytest.fixture(scope="module", params=network.KINDS)
+def kind(request):
+    return request.param
 
-def echo(f):
+
+@pytest.fixture(scope="module")
+def port(options, kind, certs, tmp_path_factory):
+    made = Fixture(options.server, kind, str(tmp_path_factory.mktemp("dpdk")), certs)
+    try:
+        made.server.start()
+    except servers.ServerError as error:
+        if kind == "af_xdp" and "[FTL] transport dpdk:" in str(error):
+            pytest.skip("this kernel or this build of DPDK has no af_xdp:\n%s" % error)
+        raise
+    yield made
+    made.server.stop()
+
+
+def test_echo(port):
     expect(ping(SERVER), "no answer to an ICMP echo")
 
 
-def request_and_reply(f):
-    with f.peer() as service, f.peer() as client:
+def test_request_and_reply(port):
+    with port.peer() as service, port.peer() as client:
         service.subscribe("service")
         for i in range(200):
             inbox = "_INBOX.%d" % i
@@ -89,9 +106,9 @@ def request_and_reply(f):
             expect(client.receive()[2] == b"%d!" % i, "answer %d is another" % i)
 
 
-def ten_thousand_each_way(f):
+def test_ten_thousand_each_way(port):
     problems = []
-    with f.peer() as a, f.peer() as b, f.peer() as c, f.peer() as d:
+    with port.peer() as a, port.peer() as b, port.peer() as c, port.peer() as d:
         other = threading.Thread(target=flow, args=(a, b, "there", 10000, problems))
         other.start()
         flow(c, d, "back", 10000, problems)
@@ -110,9 +127,9 @@ def payloads_of_a_mebibyte(f, count=32):
         thread.join()
 
 
-def crowd(f):
+def test_crowd(port):
     with contextlib.ExitStack() as stack:
-        peers = [stack.enter_context(f.peer()) for _ in range(CROWD)]
+        peers = [stack.enter_context(port.peer()) for _ in range(CROWD)]
         for peer in peers:
             peer.subscribe("all")
         for round_number in range(3):
@@ -125,12 +142,12 @@ def crowd(f):
         expect(sorted(peers[0].receive()[2] for _ in peers) == wanted, "some of the crowd's messages are missing")
 
 
-def killed_mid_payload(f):
+def test_killed_mid_payload(port):
     """A process that is killed in the middle of a publish, by SIGKILL and with a reset: nobody hears it, others go on."""
     script = ("import socket,struct,sys;s=socket.create_connection((%r,4222));s.recv(4096);"
               "s.sendall(b'CONNECT {\"verbose\":false}\\r\\nPUB dead 1000000\\r\\n'+b'x'*500000);print(1,flush=True);"
               "sys.stdin.read()" % SERVER)
-    with f.peer() as witness:
+    with port.peer() as witness:
         witness.subscribe("dead")
         for how in ("killed", "reset"):
             if how == "killed":
@@ -141,20 +158,19 @@ def killed_mid_payload(f):
                 child.stdin.close()
                 child.stdout.close()
             else:
-                sock = servers.connect(f.address)
+                sock = servers.connect(port.address)
                 sock.sendall(b"CONNECT {}\r\nPUB dead 1000000\r\n" + b"x" * 500000)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
                 sock.close()
             witness.publish("dead", how.encode())
             expect(witness.receive()[2] == how.encode(), "half a payload was delivered")
-        wait_for(lambda: '"num_connections": 1' in f.server.page("/connz"), "the dead are still connected", 5)
+        wait_for(lambda: '"num_connections": 1' in port.server.page("/connz"), "the dead are still connected", 5)
 
 
 # ---------------------------------------------------------------- layers above
 
-
-def tls(f):
-    with f.peer(tls=f.tls) as a, f.peer() as b:
+def test_tls(port):
+    with port.peer(tls=port.tls) as a, port.peer() as b:
         b.subscribe("secret")
         body = random.Random(1).randbytes(300000)
         a.publish("secret", body)
@@ -164,8 +180,8 @@ def tls(f):
         expect(a.receive()[2] == body, "another payload")
 
 
-def websocket(f):
-    with Peer(None, link=WebSocketLink((SERVER, 8080))) as a, f.peer() as b:
+def test_websocket(port):
+    with Peer(None, link=WebSocketLink((SERVER, 8080))) as a, port.peer() as b:
         a.subscribe("ws")
         for size in (0, 125, 126, 70000, 500000):
             b.publish("ws", b"w" * size)
@@ -175,9 +191,9 @@ def websocket(f):
         expect(b.receive()[2] == b"from a browser", "another payload")
 
 
-def jetstream(f):
+def test_jetstream(port):
     """Acknowledged publishes, then all of them by a consumer; a stream's home may be another shard's."""
-    with f.peer() as js:
+    with port.peer() as js:
         for stream in ("ONE", "TWO"):
             made = js.request("$JS.API.STREAM.CREATE." + stream,
                               b'{"name":"%s","subjects":["%s.>"]}' % (stream.encode(), stream.lower().encode()))
@@ -201,11 +217,10 @@ def jetstream(f):
 
 # ---------------------------------------------------------------- interfaces
 
-
-def loopback_beside(f):
+def test_loopback_beside(port):
     """A client on the server's machine and one behind the port talk to each other."""
-    near_socket = network.inside(f.server.pid, lambda: servers.connect(("127.0.0.1", 4222)))
-    with Peer(None, link=near_socket) as near, f.peer() as far:
+    near_socket = network.inside(port.server.pid, lambda: servers.connect(("127.0.0.1", 4222)))
+    with Peer(None, link=near_socket) as near, port.peer() as far:
         near.subscribe("near")
         far.publish("near", b"hello")
         expect(near.receive()[2] == b"hello", "another message")
@@ -226,27 +241,27 @@ def no_other_interface(f):
         expect(False, "%s:%d takes connections" % (OTHER, port))
 
 
-def reload(f):
+def test_reload(port):
     """A port that changed is refused; the rest of the file is not."""
-    if not f.has_port:
+    if not port.has_port:
         raise Skipped("there is no port")
-    path = f.server.process.args[-1]
+    path = port.server.process.args[-1]
     with open(path, encoding="utf-8") as file:
         text = file.read()
     for changed, line in ((text.replace("/24", "/25"), "transport dpdk: address"),
                           (text + "\nping_max: 5\n", "Reloaded: ping_max = 5")):
         with open(path, "w", encoding="utf-8") as file:
             file.write(changed)
-        f.server.process.send_signal(signal.SIGHUP)
-        expect(f.server.wait_line(lambda have, line=line: line in have, 5), "no line with " + line)
+        port.server.process.send_signal(signal.SIGHUP)
+        expect(port.server.wait_line(lambda have, line=line: line in have, 5), "no line with " + line)
 
 
-def nats_tool(f):
+def test_nats_tool(port):
     """A client of others: requests and a stream of messages."""
     tool = shutil.which("nats") or os.path.expanduser("~/go/bin/nats")
     if not os.access(tool, os.X_OK):
         raise Skipped("the nats tool is not installed")
-    with f.peer() as service:
+    with port.peer() as service:
         service.subscribe("tool")
         child = subprocess.Popen([tool, "--no-context", "-s", "nats://%s:4222" % SERVER, "request", "--raw", "tool", "ask"],
                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -257,7 +272,6 @@ def nats_tool(f):
 
 
 # ---------------------------------------------------------------- what is left
-
 
 def wait_for(condition, problem, seconds):
     limit = time.monotonic() + seconds
@@ -291,27 +305,27 @@ def churn_once(f, dice):
     peer.close()
 
 
-def churn(f):
+def test_churn(port):
     """Connections come and go; then everything is as it was."""
     def used():
-        return {name: value for name, value in f.server.metrics().items() if name in IN_USE}
+        return {name: value for name, value in port.server.metrics().items() if name in IN_USE}
 
     def at_rest():
-        return '"num_connections": 0' in f.server.page("/connz")
+        return '"num_connections": 0' in port.server.page("/connz")
 
     wait_for(at_rest, "connections of earlier checks are left", AT_REST_SECONDS)
-    if f.has_port:
+    if port.has_port:
         wait_for(lambda: used()["connections"] == 0, lambda: "at the start %s" % used(), AT_REST_SECONDS)
     before, counts, problems = used(), [0] * 4, []
-    limit = time.monotonic() + f.options.churn
+    limit = time.monotonic() + CHURN_SECONDS
 
     def work(index):
         dice = random.Random(index)
         while time.monotonic() < limit and not problems:
             try:
-                churn_once(f, dice)
+                churn_once(port, dice)
                 counts[index] += 1
-                time.sleep(f.options.pause)
+                time.sleep(CHURN_PAUSE_SECONDS)
             except OSError as error:
                 problems.append(repr(error))
 
@@ -322,39 +336,33 @@ def churn(f):
         worker.join()
     expect(not problems, "; ".join(problems))
     wait_for(at_rest, "connections are left", AT_REST_SECONDS)
-    wait_for(lambda: all(value <= before[name] + (RING_FRAMES if name == "frame_buffers" and f.kind == "af_xdp" else 0)
+    wait_for(lambda: all(value <= before[name] + (RING_FRAMES if name == "frame_buffers" and port.kind == "af_xdp" else 0)
                          for name, value in used().items()),
              lambda: "%s before, %s after" % (before, used()), AT_REST_SECONDS)
     print("     %d connections came and went; in use before and after: %s, %s" % (sum(counts), before, used()))
 
 
-def stops(f):
+def test_stops(port):
     """SIGTERM with clients connected ends it as always."""
-    with f.peer() as peer:
-        expect(f.server.stop() == 0, "its exit code is not 0")
+    with port.peer() as peer:
+        expect(port.server.stop() == 0, "its exit code is not 0")
         expect(not peer.link.recv(10), "the client was not closed")
 
 
-CHECKS = (echo, request_and_reply, ten_thousand_each_way, payloads_of_a_mebibyte, crowd, killed_mid_payload, tls, websocket,
-          jetstream, loopback_beside, no_other_interface, reload, nats_tool, churn, stops)
+def test_exchanges(binary, port):
+    """The raw exchanges that need no configuration, byte by byte and in pieces of many sizes."""
+    port.server.stop()
+    with Server(binary, port.kind):
+        target = exchange.Target("server", address=(SERVER, 4222))
+        problems = ["%s: %s" % (one.where, problem) for one in exchange.read_all() if not one.group.config
+                    for problem in exchange.check(one, target, None)]
+    expect(not problems, "\n".join(problems))
 
 
-def exchanges(options, kind):
-    """The raw exchanges that the interop tests compare with nats-server, byte by byte and in pieces of many sizes."""
-    program = os.path.join(os.path.dirname(os.path.abspath(checks.__file__)), "exchange.py")
-    with Server(options.server, kind):
-        done = subprocess.run([sys.executable, program, "--addr", SERVER + ":4222"], capture_output=True, text=True,
-                              timeout=300, check=False)
-        last = done.stdout.strip().rpartition("\n")[2]
-        expect(done.returncode == 0 and re.match(r"exchange: [1-9][0-9]* passed, 0 failed", last), done.stdout[-2000:] + done.stderr)
-        print("     " + last)
-
-
-def lossy(options, kind):
+def test_lossy(binary, port):
     """One frame in twenty is lost, each way: what is above TCP does not see it."""
-    if options.lossy is None:
-        raise Skipped("no --lossy")
-    with Server(options.lossy, kind, args=[str(LOSS_PERCENT)], config='write_deadline: "60s"') as server:
+    port.server.stop()
+    with Server(os.path.join(os.path.dirname(binary), "tests/support/lossy_ringbus"), port.kind, args=[str(LOSS_PERCENT)], config='write_deadline: "60s"') as server:
         f = argparse.Namespace(peer=lambda **fields: Peer((SERVER, 4222), seconds=60, **fields))
         problems = []
         with f.peer() as a, f.peer() as b:
@@ -365,67 +373,9 @@ def lossy(options, kind):
         expect(found["retransmits_total"] > 0, "nothing was sent again: %s" % found)
 
 
-# ---------------------------------------------------------------- the program
+def test_payloads_of_a_mebibyte(port):
+    payloads_of_a_mebibyte(port)
 
 
-def run_kind(options, kind, work, counts):
-    def count(name, check):
-        if options.only in name:
-            outcome = checks.outcome_of("dpdk", "%s %s" % (kind, name), check)
-            counts[outcome] += 1
-            if outcome == "failed":
-                print("     the server's last lines:\n     " + "\n     ".join(f.server.log().splitlines()[-5:]))
-            sys.stdout.flush()
-
-    f = Fixture(options, kind, work)
-    try:
-        f.server.start()
-    except (servers.ServerError, network.NoNetworkError) as error:
-        text = str(error)
-        if kind == "af_xdp" and "[FTL] transport dpdk:" in text:
-            counts["skipped"] += 1
-            print("SKIP dpdk af_xdp: this kernel or this build of DPDK has none:\n" + text)
-        else:
-            counts["failed"] += 1
-            print("FAIL dpdk %s: %s" % (kind, text))
-        return
-    try:
-        for check in CHECKS:
-            count(check.__name__, lambda check=check: check(f))
-            if f.server.process.poll() is not None and check is not stops:
-                counts["failed"] += 1
-                print("FAIL dpdk %s: the server is gone\n%s" % (kind, f.server.log()))
-                break
-    finally:
-        f.server.stop()
-    if kind in network.KINDS:
-        count("exchanges", lambda: exchanges(options, kind))
-        count("lossy", lambda: lossy(options, kind))
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--lossy", metavar="PATH")
-    parser.add_argument("--kinds", default=",".join(network.KINDS))
-    parser.add_argument("--only", metavar="TEXT", default="")
-    parser.add_argument("--churn", metavar="SECONDS", type=float, default=10.0)
-    parser.add_argument("--pause", metavar="SECONDS", type=float, default=0.01,
-                        help="between connections of that; for a long run beside others")
-    options = parser.parse_args()
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
-    servers.stop_servers_at_exit()
-    if not network.enter_or_skip("dpdk"):
-        return 0
-    here = os.path.dirname(os.path.abspath(__file__))
-    with tempfile.TemporaryDirectory(prefix="dpdk-") as work:
-        subprocess.run(["sh", os.path.join(here, "..", "..", "support", "certs.sh"), os.path.join(work, "certs")],
-                       check=True, stdout=subprocess.DEVNULL)
-        for kind in options.kinds.split(","):
-            run_kind(options, kind, work, counts)
-    print("%d passed, %d failed, %d skipped" % (counts["passed"], counts["failed"], counts["skipped"]))
-    return 1 if counts["failed"] else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def test_no_other_interface(port):
+    no_other_interface(port)

@@ -1,7 +1,4 @@
-"""Four shards on virtual ports with one, two and four queues, with and without offloads. Needs root.
-
-  queues.py --server PATH [--only TEXT]
-"""
+"""Four shards on virtual ports with one, two and four queues, with and without offloads. Needs root."""
 
 import contextlib
 import glob
@@ -10,15 +7,18 @@ import random
 import signal
 import socket
 import subprocess
-import sys
 import threading
 
-import network
-from network import SERVER, Server, servers
-from peer import Peer
+import pytest
 
-import timing  # of ../py
-from checks import Skipped, expect, given
+from harness import server as servers
+from harness import timing
+from harness.checks import Skipped, expect
+from harness.dpdk_peer import Peer
+from harness.network import SERVER, Server
+
+pytestmark = pytest.mark.part("dpdk")
+PORTS = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # DPDK sees one queue of af_xdp on a veth
 
 SHARDS, CONNECTIONS, BUSIEST_MAX = 4, 64, 0.40
 ROUNDS, BATCH = 60, 500
@@ -53,7 +53,8 @@ def cpu_of_threads(server):
     return {path: int(servers.text_of(path).split()[0]) for path in glob.glob("/proc/%d/task/*/schedstat" % server.pid)}
 
 
-def work_is_spread(binary, kind, queues, first_port):
+@pytest.mark.parametrize("kind, queues, first_port", [(*port, 20000 + 256 * number) for number, port in enumerate(PORTS)])
+def test_work_is_spread(binary, kind, queues, first_port):
     with started(binary, kind, queues) as server, contextlib.ExitStack() as stack:
         expect("queues=%d " % queues in server.log(), server.log())
         peers = [stack.enter_context(peer_from(first_port + i)) for i in range(CONNECTIONS)]
@@ -78,7 +79,8 @@ def work_is_spread(binary, kind, queues, first_port):
         expect(server.metrics()["handed_frames_total"] > 0, "no frame was handed over")
 
 
-def large_payloads(binary, offloads):
+@pytest.mark.parametrize("offloads", ["true", "false"])
+def test_large_payloads(binary, offloads):
     """The kernel at the other end of the tap checks each checksum."""
     with started(binary, "tap", SHARDS, "offloads: %s" % offloads) as server:
         offers = subprocess.check_output(["pkg-config", "--modversion", "libdpdk"]).startswith(b"22.")  # docs/dpdk.md
@@ -102,7 +104,7 @@ def is_refused():
     return False
 
 
-def limit_is_the_ports(binary):
+def test_limit_is_the_ports(binary):
     with started(binary, "af_packet", 2, "max_connections: 9"), contextlib.ExitStack() as stack:
         peers = [stack.enter_context(Peer((SERVER, 4222))) for _ in range(9)]
         expect(all(is_refused() for _ in range(20)), "a tenth connection is served")
@@ -110,7 +112,7 @@ def limit_is_the_ports(binary):
         expect(timing.until(lambda: not is_refused()), "the room of a closed connection is not used")
 
 
-def lame_duck_closes_each_listener(binary):
+def test_lame_duck_closes_each_listener(binary):
     with started(binary, "af_packet", 2) as server, Peer((SERVER, 4222), protocol=1) as peer:
         server.process.send_signal(signal.SIGUSR2)
         while b'"ldm":true' not in peer.line():
@@ -128,17 +130,9 @@ def start_is_refused(binary, queues, dpdk, words):
         expect(words in str(error), str(error))
 
 
-def cases(binary):
-    ports = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # DPDK sees one queue of af_xdp on a veth
-    for number, (kind, queues) in enumerate(ports):
-        yield "%s with %d queues" % (kind, queues), given(work_is_spread, binary, kind, queues, 20000 + 256 * number)
-    for offloads in ("true", "false"):
-        yield "offloads: " + offloads, given(large_payloads, binary, offloads)
-    yield "max_connections", given(limit_is_the_ports, binary)
-    yield "lame duck", given(lame_duck_closes_each_listener, binary)
-    yield "more queues than the port has", given(start_is_refused, binary, 2, "queues: 3", "queues is 3, but the port has 2")
-    yield "queues that nobody reads", given(start_is_refused, binary, 6, "", "over 6 queues of the port, but only 4 would be read")
+def test_more_queues_than_the_port_has(binary):
+    start_is_refused(binary, 2, "queues: 3", "queues is 3, but the port has 2")
 
 
-if __name__ == "__main__":
-    sys.exit(network.run_checks("dpdk_queues", __doc__, cases))
+def test_queues_that_nobody_reads(binary):
+    start_is_refused(binary, 6, "", "over 6 queues of the port, but only 4 would be read")

@@ -1,22 +1,22 @@
-#!/usr/bin/env python3
 """JetStream across gateways: one meta group for clusters with equal domains, and requests that stay apart otherwise.
 
-  gateway_js.py --server PATH [--only TEXT]
-
-Mixed super-clusters need $NATS_SERVER. The last line printed is "gateway_js: N passed, N failed, N skipped".
+Mixed super-clusters need $NATS_SERVER.
 """
 
 import contextlib
 import json
 import signal
-import sys
 import tempfile
 import threading
 
-import peers
-import timing
-from checks import expect, given
-from superclusters import Site, bodies, request, settle
+import pytest
+
+from harness import peers, timing
+from harness.checks import expect
+from harness.marks import mixtures
+from harness.superclusters import Site, bodies, request, settle
+
+pytestmark = pytest.mark.paired
 
 ACCOUNTS = """
 system_account: SYS
@@ -85,7 +85,7 @@ def wait_meta(nodes, size=None):
     expect(timing.until(formed), "no meta group")
 
 
-def check_shared(binary, certs):
+def test_shared(binary, certs):
     """Streams are placed by cluster, and are used, mirrored and moved from the other one."""
     block = 'authorization { user: gate, password: secret }\n' + peers.tls_block(certs, "peer-name")
     with Site(east=3, west=3, edge=1) as site:
@@ -147,8 +147,8 @@ def publishing(clients, pause=0.005):
             thread.join()
 
 
-@timing.timed
-def check_step_down(binary):
+@pytest.mark.timed
+def test_step_down(binary):
     """Each publish from another cluster is answered while the lead moves."""
     with Site(east=1, west=3) as site:
         nodes = start(site, binary, "west") + start(site, binary, "east", None)
@@ -164,7 +164,7 @@ def check_step_down(binary):
         expect(client.wait(lambda _: len(client.got["acks"]) >= len(sent)), "%d of %d are answered" % (len(client.got["acks"]), len(sent)))
 
 
-def check_move(binary):
+def test_move(binary):
     """A stream moves to another cluster while it gets messages: each acknowledged one is there, and none that was refused."""
     with Site(east=3, west=3) as site:
         nodes = start(site, binary, "east") + start(site, binary, "west")
@@ -189,7 +189,7 @@ def check_move(binary):
         expect(not wrong and len(set(stored)) == count, "%r" % wrong)
 
 
-def check_loss(binary):
+def test_loss(binary):
     """Two clusters go on without the third, which has its streams when it is back."""
     with Site(east=2, west=2, north=2) as site:
         nodes = [node for name in site.route_ports for node in start(site, binary, name, shards=1)]
@@ -210,8 +210,8 @@ def check_loss(binary):
         expect([api.holds(name, count)["cluster"]["name"] for name, count in (("N", 1), ("W", 0))] == ["north", "west"], "streams")
 
 
-@timing.timed
-def check_voters(binary):
+@pytest.mark.timed
+def test_voters(binary):
     """Most servers are in one cluster, but not most voters."""
     with Site(east=6, west=2, north=2) as site:
         nodes = [node for name in site.route_ports for node in start(site, binary, name, shards=1)]
@@ -263,7 +263,7 @@ def expect_apart(site, nodes):
     expect_once(apis)
 
 
-def check_single_servers(binary):
+def test_single_servers(binary):
     """Without a cluster block there is no meta group."""
     with Site(east=1, west=1) as site:
         nodes = start(site, binary, "east") + start(site, binary, "west")
@@ -271,7 +271,7 @@ def check_single_servers(binary):
         expect_apart(site, nodes)
 
 
-def check_founded_apart(binary):
+def test_founded_apart(binary):
     """Clusters that had JetStream before they had gateways keep their streams."""
     with Site(east=2, west=2) as site:
         nodes = start(site, binary, "east", remotes={}) + start(site, binary, "west", remotes={})
@@ -282,10 +282,12 @@ def check_founded_apart(binary):
         expect_apart(site, nodes[1:3])
 
 
-def check_foreign(binary, oracle, domain):
+@pytest.mark.parametrize("domain", ["", "e"])
+@pytest.mark.live
+def test_foreign(binary, nats, domain):
     """Beside a nats-server with JetStream, ringbus needs a domain."""
     with Site(east=2, west=3) as site:
-        theirs = start(site, oracle, "west", remotes={})
+        theirs = start(site, nats, "west", remotes={})
         wait_meta(theirs)
         nodes = start(site, binary, "east", domain)
         if domain:
@@ -300,7 +302,7 @@ def check_foreign(binary, oracle, domain):
             expect_once([api, Api(site, nodes[0])])
 
 
-def check_burst(binary):
+def test_burst(binary):
     """Four times what may wait for a stream's disk comes over a gateway, which is slowed: each stream stores all of it."""
     count = 20000
     with Site(east=2, west=1) as site:
@@ -320,16 +322,6 @@ def check_burst(binary):
             expect(last.get("seq") == count + 2, "the last publish gets %r" % last)
 
 
-def cases(ringbus, oracle, certs):
-    yield "shared", given(check_shared, ringbus, certs)
-    yield "domains", given(check_domains, ringbus, ringbus)
-    for check in (check_move, check_loss, check_voters, check_step_down, check_founded_apart, check_single_servers, check_burst):
-        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
-    if oracle:
-        yield "domains, asked from nats-server", given(check_domains, ringbus, oracle)
-        yield "beside nats-server", given(check_foreign, ringbus, oracle, "")
-        yield "beside nats-server, with a domain", given(check_foreign, ringbus, oracle, "e")
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("gateway_js", cases))
+@mixtures("rr rn")
+def test_domains(binaries):
+    check_domains(*binaries)

@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """Super-clusters of ringbus, and of ringbus and nats-server: who gets which message, and whom a server dials or refuses.
 
-  gateways.py --server PATH [--only TEXT]
-
-Mixed super-clusters need $NATS_SERVER. The last line printed is "gateways: N passed, N failed, N skipped".
+Mixed super-clusters need $NATS_SERVER.
 """
 
 import contextlib
@@ -12,24 +9,22 @@ import itertools
 import json
 import signal
 import socket
-import sys
 
-import natsclient
-import peers
-import route_dials
-import route_rules
-import routes
-import server as servers
-import timing
-from checks import expect, expect_recorded, given
-from peers import mixtures
-from superclusters import ACCOUNTS, Node, Site, bodies, request, settle
+import pytest
+
+from harness import natsclient, peers, route_dials, route_rules, routes, timing
+from harness import server as servers
+from harness.checks import expect, expect_recorded
+from harness.marks import mixtures
+from harness.superclusters import ACCOUNTS, Node, Site, bodies, request, settle
+
+pytestmark = pytest.mark.paired
 
 LOGIN = 'authorization { user: gate, password: "%s" }'
 OUTBOUND = 'Outbound gateway connection to "%s"'
 
-# Messages
 
+# Messages
 
 def start_three(site, binaries, **options):
     """One server in the east, without a cluster block, and two in the west."""
@@ -44,7 +39,8 @@ def check_story(binaries, shards, certs=None):
             expect_recorded("routes", "story", routes.story(site, user, settle))
 
 
-def check_queues(binaries):
+@mixtures("rrrr rnnr nrrr")
+def test_queues(binaries):
     """A group is served in the publisher's cluster, else in one other; a message names many groups."""
     with Site(east=1, west=2, north=1) as site:
         nodes = [*start_three(site, binaries[:3], shards=4), site.start(binaries[3], "north", shards=4)]
@@ -80,7 +76,8 @@ def serve(client, sid, count):
         client.pub(reply, b"answer")
 
 
-def check_replies(binaries):
+@mixtures("rrr rnn nrr rnr")
+def test_replies(binaries):
     """Answers reach new inboxes on each server once, and so do other subscribers; also through imports, with their latency."""
     with Site(east=1, west=2) as site:
         nodes = start_three(site, binaries, shards=4)
@@ -110,7 +107,8 @@ def check_replies(binaries):
             expect([len(client.got[name]) for client in (own[at], own[to], importers[at])] == [1, 1, 1], "doubled " + name)
 
 
-def check_system(binaries):
+@mixtures("rrr rnn nrr")
+def test_system(binaries):
     """Each server answers a request to all once, and reports its part of a trace."""
     with Site(east=1, west=2) as site:
         nodes = start_three(site, binaries)
@@ -131,7 +129,8 @@ def check_system(binaries):
         expect(kinds == {"west0": [0, 2], "east0": [2, 0]}, "%r" % kinds)
 
 
-def check_leaf_nodes(binaries):
+@mixtures("rrrr rrrn nrrr rnnr")
+def test_leaf_nodes(binaries):
     """Leaf nodes at two clusters and a client between them hear each other once, and answer new inboxes."""
     with Site(east=1, west=2) as site:
         ports = peers.free_ports(2)
@@ -157,7 +156,8 @@ def check_leaf_nodes(binaries):
         expect([len(client.got["all"]) for client in clients] == [6] * 3, "%r" % [client.got["all"] for client in clients])
 
 
-def check_interest(binaries):
+@mixtures("rrr nrr")
+def test_interest(binaries):
     """Interest that was there before the connection, that has ended while it was lost, and of an account that a reload adds."""
     later = ACCOUNTS.replace("accounts {", "accounts { C { users: [{ user: c, password: c }] }")
     with Site(east=1, west=2) as site:
@@ -188,10 +188,11 @@ def check_interest(binaries):
         for sender in senders:
             expect("503" in request(sender, "many.7")[0][2], "a responder that is gone")
 
+
 # Dialling
 
-
-def check_gossip(binaries):
+@mixtures("rrrr nrnr rnrn")
+def test_gossip(binaries):
     """Only one server knows two other clusters; all meet. A server is found that no configuration names."""
     with Site(east=1, west=2, north=1) as site:
         nodes = [site.start(binaries[0], "east", 0, {}), site.start(binaries[3], "north", 0, {})]
@@ -201,7 +202,7 @@ def check_gossip(binaries):
         settle([site.client(node) for node in nodes])
 
 
-def check_forgotten(binary):
+def test_forgotten(binary):
     """A discovered cluster is dialled `connect_retries` more times."""
     with Site(east=1, west=1) as site:
         east, west = site.start(binary, "east", 0, {}, block="connect_retries: 1"), site.start(binary, "west")
@@ -213,7 +214,7 @@ def check_forgotten(binary):
         settle([site.client(east), site.client(west)])
 
 
-def check_reload(binary):
+def test_reload(binary):
     """Gateways are added and removed; a new password counts for the next connection."""
     def terms(password):
         return {"block": "reject_unknown_cluster: true\n" + LOGIN % password}
@@ -241,10 +242,10 @@ class Resolving(Node):
     run = route_dials.Node.run
 
 
-def check_names(binary, folder):
+def test_names(binary, certs):
     """Each address of a name is tried, although another name is never resolved."""
     with Site(east=1, west=1, north=1) as site:
-        site.resolver = route_dials.make_resolver(folder)
+        site.resolver = route_dials.make_resolver(certs)
         route_dials.Site.name(site, "west.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
         west = site.start(binary, "west", 0, {})
         east = site.start(binary, "east", 0, site.urls(["west"], host="west.test") | site.urls(["north"], host="north.test"), kind=Resolving, shards=1)
@@ -264,8 +265,8 @@ def check_certificates(binaries, certs, rule, login):
         nodes.pop(1).stop()
         settle([site.client(node) for node in nodes])
 
-# The test as the other side
 
+# The test as the other side
 
 def info_line(**fields):
     return b"INFO %s\r\n" % json.dumps({"server_id": "PEER", "server_name": "peer", "gateway": "west", "gateway_iom": True, "headers": True,
@@ -285,7 +286,7 @@ def read_until(sock, text):
     return stream
 
 
-def check_refusals(binary):
+def test_refusals(binary):
     with Site(east=1) as site:
         east = site.start(binary, "east", block=LOGIN % routes.HASH)
         site.client(east).sub("secret", "secret")
@@ -306,7 +307,7 @@ def check_refusals(binary):
             east.says(logged)
 
 
-def check_wrong_cluster(binary):
+def test_wrong_cluster(binary):
     with Site(east=1, west=1) as site:
         west = site.start(binary, "west", 0, {})
         east = site.start(binary, "east", 0, {"north": site.urls(["west"])["west"], "south": ["nats://127.0.0.1:%d" % west.port]})
@@ -314,7 +315,7 @@ def check_wrong_cluster(binary):
         east.says('Attempt to connect to gateway "south" using wrong port')
 
 
-def check_first_and_last(binary):
+def test_first_and_last(binary):
     """Subscribers on all shards are one RS+ and one RS-."""
     with Site(east=1) as site:
         east = site.start(binary, "east", shards=4)
@@ -349,7 +350,7 @@ def listen_as(site, cluster):
     return listener
 
 
-def check_nearest(binary):
+def test_nearest(binary):
     """The north gets its PING first and answers last, so the west serves the queue group."""
     interest = b"RS+ A work team 1\r\nRS+ A work\r\n"
     with Site(east=1, north=1, west=1) as site:
@@ -368,7 +369,7 @@ def check_nearest(binary):
         read_until(north, b"RMSG A work 0")
 
 
-def check_mapped_reply(binary):
+def test_mapped_reply(binary):
     """An answer finds its way although the other side never says that it wants it, and a request says where it is from."""
     with Site(east=1, west=1) as site:
         listener, east = listen_as(site, "west"), site.start(binary, "east", shards=4)
@@ -389,7 +390,7 @@ def check_mapped_reply(binary):
         expect(client.wait(lambda _: "newer" in client.got) and bodies(client, "newer") == ["2"], "%r" % client.got)
 
 
-def check_dialled_before_reload(binary):
+def test_dialled_before_reload(binary):
     """Only a connection that the server has chosen to make under a new login gets the password."""
     with Site(east=1, west=1) as site:
         listener, east = listen_as(site, "west"), site.start(binary, "east", block=LOGIN % "first", shards=4)
@@ -411,7 +412,7 @@ def cluster_hash(name):
     return bytes(b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"[byte % 62] for byte in hashlib.sha256(name.encode()).digest()[:6])
 
 
-def check_returns(binary):
+def test_returns(binary):
     """A server that has started anew is dialled at once, although its old connection hangs."""
     with Site(east=1, west=1) as site:
         listener, east = listen_as(site, "west"), site.start(binary, "east", block="ping_max: 100")
@@ -422,7 +423,7 @@ def check_returns(binary):
         east.says('Server "peer" has started anew')
 
 
-def check_stale(binary):
+def test_stale(binary):
     with Site(east=1, west=1) as site:
         listener = listen_as(site, "west")
         site.start(binary, "east", block='ping_interval: "100ms"')
@@ -430,7 +431,7 @@ def check_stale(binary):
         accept_east(site, listener)
 
 
-def check_stuck(binary):
+def test_stuck(binary):
     """A cluster that reads nothing costs two deadlines, and clients go on."""
     with Site(east=1, west=1) as site:
         listener, east = listen_as(site, "west"), site.start(binary, "east", block='write_deadline: "300ms"')
@@ -445,22 +446,21 @@ def check_stuck(binary):
         accept_east(site, listener)
 
 
-def cases(ringbus, oracle, certs):
-    yield from mixtures("story %s, 1 shard", check_story, ringbus, oracle, "rrr rnn", 1)
-    yield from mixtures("story %s, 4 shards, TLS", check_story, ringbus, oracle, "rrr nrr rrn", 4, certs)
-    yield from mixtures("queue groups %s", check_queues, ringbus, oracle, "rrrr rnnr nrrr")
-    yield from mixtures("replies %s", check_replies, ringbus, oracle, "rrr rnn nrr rnr")
-    yield from mixtures("system %s", check_system, ringbus, oracle, "rrr rnn nrr")
-    yield from mixtures("leaf nodes %s", check_leaf_nodes, ringbus, oracle, "rrrr rrrn nrrr rnnr")
-    yield from mixtures("interest %s", check_interest, ringbus, oracle, "rrr nrr")
-    yield from mixtures("gossip %s", check_gossip, ringbus, oracle, "rrrr nrnr rnrn")
-    yield from mixtures("verify_and_map %s", check_certificates, ringbus, oracle, "rrr nrr", certs, "verify_and_map: true", "authorization { user: localhost }")
-    yield from mixtures("known URLs %s", check_certificates, ringbus, oracle, "rrr", certs, "verify_cert_and_check_known_urls: true", "")
-    yield "names", given(check_names, ringbus, certs)
-    for check in (check_forgotten, check_reload, check_refusals, check_wrong_cluster, check_first_and_last, check_nearest, check_mapped_reply,
-                  check_dialled_before_reload, check_returns, check_stale, check_stuck):
-        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
+@mixtures("rrr rnn")
+def test_story(binaries):
+    check_story(binaries, 1)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("gateways", cases))
+@mixtures("rrr nrr rrn")
+def test_story_with_four_shards_and_tls(binaries, certs):
+    check_story(binaries, 4, certs)
+
+
+@mixtures("rrr nrr")
+def test_verify_and_map(binaries, certs):
+    check_certificates(binaries, certs, "verify_and_map: true", "authorization { user: localhost }")
+
+
+@mixtures("rrr")
+def test_known_urls(binaries, certs):
+    check_certificates(binaries, certs, "verify_cert_and_check_known_urls: true", "")

@@ -1,14 +1,9 @@
-#!/usr/bin/env python3
 """JetStream between accounts, compared with nats-server: limits of an account, a domain, the API of one account used from another,
 users who may do only a part.
-
-  js_accounts.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 """
 
-import sys
-
-import jetstream
-from jetstream import LONG, Js, scenario
+from harness import jetstream
+from harness.jetstream import LONG, Js, scenario
 
 ACCOUNTS = """system_account: SYS
 accounts {
@@ -40,7 +35,7 @@ def user(name):
 
 
 @scenario("domain: hub", ACCOUNTS, login=user("hub"))
-def limits(js, rec):
+def test_limits(js, rec):
     rec("info", [js.api("INFO"), js.api("INFO", prefix="$JS.hub.API."), js.api("INFO", prefix="$JS.x.API.")])
     rec("streams", [js.api("STREAM.CREATE." + name, {"name": name, "subjects": ["orders." + name]}).get("error") for name in "ABCD"])
     rec("max_bytes", js.api("STREAM.UPDATE.A", {"name": "A", "subjects": ["orders.A"], "max_bytes": 100000}))
@@ -52,10 +47,11 @@ def limits(js, rec):
                       for name, pending in (("x", 0), ("y", 11), ("y", 10), ("z", 0))])
     rec("info in the end", js.api("INFO"))
 
+
 @scenario("", """accounts { A { jetstream: { max_mem: 1000, max_file: 1000, max_streams: 4, max_consumers: 3 }, users: [{user: a, password: p}] } }
 no_auth_user: a
 """)
-def reserved(js, rec):
+def test_reserved(js, rec):
     """What is reserved is gone for others, limited or not; in which order limits and mistakes are told."""
     made = [("all", {"max_bytes": 1000}), ("nothing left", {}), ("nothing left, one", {"max_bytes": 1}), ("memory", {"storage": "memory"}),
             ("memory reserved", {"storage": "memory", "max_bytes": 1000}), ("too many consumers", {"max_consumers": 4}),
@@ -76,7 +72,7 @@ def reserved(js, rec):
 
 
 @scenario("domain: hub", ACCOUNTS, login=user("hub"))
-def imported(js, rec, running):
+def test_imported(js, rec, running):
     js.stream("A", subjects=["orders.>"])
     js.consumer("A", "x")
     with Js(running, **user("app")) as app:
@@ -92,7 +88,7 @@ def imported(js, rec, running):
 
 
 @scenario("", ACCOUNTS, login=user("all"))
-def permitted(js, rec, running):
+def test_permitted(js, rec, running):
     js.stream("S", allow_direct=True)
     js.consumer("S", "C")
     js.store("s.1", "x")
@@ -110,7 +106,3 @@ def permitted(js, rec, running):
         worker.fetch("S", "C", {"no_wait": True}) # the only marker that it may send
         rec("worker looks", jetstream.records(worker.came(inbox)) or refusal and "nothing came")
     rec("consumer", js.about("S", "C"))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_accounts", __doc__))

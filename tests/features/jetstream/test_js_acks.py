@@ -1,17 +1,15 @@
-#!/usr/bin/env python3
-"""Acknowledgements, compared with nats-server: each word and policy, redelivery, and how many may be outstanding.
-
-  js_acks.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Acknowledgements, compared with nats-server: each word and policy, redelivery, and how many may be outstanding."""
 
 import hashlib
 import json
-import sys
 import time
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, filled, masked, records, scenario
+import pytest
+
+from harness import timing
+from harness.jetstream import LONG, MS, S, filled, masked, records, scenario
+
+pytestmark = pytest.mark.replicated
 
 
 def account_hash(name):
@@ -21,7 +19,7 @@ def account_hash(name):
 
 
 @scenario()
-def acks(js, rec):
+def test_acks(js, rec):
     filled(js, 12, subjects=1)
     js.consumer("S", "C")
     sid = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.>")
@@ -80,7 +78,7 @@ def js_next(js, reply, payload, count):
 
 
 @scenario()
-def ack_all(js, rec):
+def test_ack_all(js, rec):
     filled(js, 10)
     js.consumer("S", "C", ack_policy="all")
     js.consumer("S", "N", ack_policy="none")
@@ -96,7 +94,7 @@ def ack_all(js, rec):
 
 
 @scenario()
-def redelivery(js, rec):
+def test_redelivery(js, rec):
     filled(js, 4, subjects=1)
     js.consumer("S", "C", max_deliver=2)
     sid = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>")
@@ -126,7 +124,7 @@ def delivery_times(js, backoff):
 
 
 @scenario()
-def backoff(js, rec):
+def test_backoff(js, rec):
     times = delivery_times(js, [200 * MS, 600 * MS])
     rec("not before 0.2, 0.8, 1.4 s", [times[1] > 0.19, times[2] > 0.79, times[3] > 1.39])
     rec("no more", [one.status for one in js.fetch("S", "C", {"batch": 1, "expires": 1000 * MS})])
@@ -137,15 +135,15 @@ def backoff(js, rec):
 
 
 @scenario()
-@timing.timed
-def backoff_in_time(js, rec):
+@pytest.mark.timed
+def test_backoff_in_time(js, rec):
     times = delivery_times(js, [S, 3 * S])
     rec("within 1.5 s of 1, 4, 7 s", [due - 0.01 < at < due + 1.5 for at, due in zip(times[1:], (1, 4, 7))])
 
 
 @scenario()
-@timing.timed
-def working(js, rec):
+@pytest.mark.timed
+def test_working(js, rec):
     """+WPI keeps it; a NAK with delay comes when it is due."""
     filled(js, 2, subjects=1)
     js.consumer("S", "C", ack_wait=2500 * MS)
@@ -162,7 +160,7 @@ def working(js, rec):
 
 
 @scenario()
-def max_ack_pending(js, rec):
+def test_max_ack_pending(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "C", max_ack_pending=3)
     sid = js.begin("S", "C", {"batch": 10, "expires": LONG})
@@ -201,7 +199,7 @@ def acks_of_each_policy(js, rec, stream):
 
 
 @scenario()
-def acks_of_policies(js, rec):
+def test_acks_of_policies(js, rec):
     js.stream("S")
     js.stream("L", consumer_limits={"max_ack_pending": 100, "inactive_threshold": 20 * S})
     for stream in "SL":
@@ -211,14 +209,14 @@ def acks_of_policies(js, rec):
 
 
 @scenario("limits { max_ack_pending: 50, max_request_batch: 20 }")
-def acks_within_the_server(js, rec):
+def test_acks_within_the_server(js, rec):
     js.stream("S")
     acks_of_each_policy(js, rec, "S")
 
 
 @scenario()
-@timing.timed
-def acks_in_force(js, rec):
+@pytest.mark.timed
+def test_acks_in_force(js, rec):
     """What of it counts for messages."""
     filled(js, 5, subjects=1)
     names = []
@@ -234,7 +232,3 @@ def acks_in_force(js, rec):
     js.flush()
     for name, sid in sids:
         rec(name, [one.status or "%s %s" % (one.body.decode(), one.reply.split(".")[4]) for one in js.came(sid)])
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_acks", __doc__))

@@ -1,14 +1,8 @@
-#!/usr/bin/env python3
-"""Advisories and metrics of JetStream, compared with nats-server: subjects, order of what happened, documents.
-
-  js_advisories.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Advisories and metrics of JetStream, compared with nats-server: subjects, order of what happened, documents."""
 
 import json
-import sys
 
-import jetstream
-from jetstream import LONG, MS, Js, masked, scenario, wait_for
+from harness.jetstream import LONG, MS, Js, masked, scenario, wait_for
 
 
 def heard(js, sid, count):
@@ -24,7 +18,7 @@ def heard(js, sid, count):
 
 
 @scenario()
-def life(js, rec):
+def test_life(js, rec):
     sid = js.subscribe("$JS.EVENT.ADVISORY.STREAM.>")
     consumers = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.>")
     js.stream("S")
@@ -57,7 +51,7 @@ def life(js, rec):
 
 
 @scenario()
-def audit(js, rec):
+def test_audit(js, rec):
     sid = js.subscribe("$JS.EVENT.ADVISORY.API")
     for label, subject, body in (("info", "INFO", ""), ("create", "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]}),
                                  ("error", "STREAM.INFO.X", ""), ("text", "STREAM.NAMES", "what?"),
@@ -73,7 +67,7 @@ def audit(js, rec):
 
 
 @scenario()
-def samples(js, rec):
+def test_samples(js, rec):
     js.stream("S")
     for i in range(6):
         js.store("s.x", "m")
@@ -102,7 +96,7 @@ def samples(js, rec):
 
 
 @scenario()
-def deliveries(js, rec):
+def test_deliveries(js, rec):
     js.stream("S")
     for i in range(4):
         js.store("s.x", "m")
@@ -123,16 +117,17 @@ def deliveries(js, rec):
 
 
 @scenario("domain: hub")
-def with_domain(js, rec):
+def test_with_domain(js, rec):
     sid = js.subscribe("$JS.EVENT.>")
     js.stream("S")
     rec("create", sorted(heard(js, sid, 2), key=json.dumps))
+
 
 @scenario("", """accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, B { jetstream: enabled, users: [{ user: b, password: b }] }
     $SYS { users: [{ user: sys, password: sys }] } }
 no_auth_user: a
 """)
-def across_accounts(js, rec, running):
+def test_across_accounts(js, rec, running):
     with Js(running, user="b", **{"pass": "b"}) as b, Js(running, user="sys", **{"pass": "sys"}) as admin:
         mine, theirs, system = js.subscribe("$JS.EVENT.>"), b.subscribe("$JS.EVENT.>"), admin.subscribe("$JS.EVENT.>")
         js.stream("S")
@@ -142,7 +137,7 @@ def across_accounts(js, rec, running):
 
 
 @scenario()
-def audit_without_listener(js, rec):
+def test_audit_without_listener(js, rec):
     js.stream("S")
     js.raw("STREAM.INFO.S")
     js.linger(0.1)
@@ -151,7 +146,3 @@ def audit_without_listener(js, rec):
     js.stream("KEEP", subjects=["$JS.EVENT.ADVISORY.>"])
     js.raw("STREAM.INFO.S")
     rec("kept in a stream", wait_for(lambda: js.raw("STREAM.INFO.KEEP")["state"]["messages"] > 0))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_advisories", __doc__))

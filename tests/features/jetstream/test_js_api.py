@@ -1,14 +1,9 @@
-#!/usr/bin/env python3
-"""The $JS.API of one node, compared with nats-server: bodies and subjects that are wrong, domains, limits, accounts, restart.
-
-  js_api.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""The $JS.API of one node, compared with nats-server: bodies and subjects that are wrong, domains, limits, accounts, restart."""
 
 import json
-import sys
 
-import jetstream
-from jetstream import LONG, S, consumer_config, scenario
+from harness import jetstream
+from harness.jetstream import LONG, S, consumer_config, scenario
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -62,7 +57,7 @@ DIFFERS = {
 
 
 @scenario()
-def plumbing(js, rec):
+def test_plumbing(js, rec):
     rec("info, no body", js.api("INFO"))
     rec("info, body", js.api("INFO", "{}"))
     rec("info, text", js.api("INFO", "what?"))
@@ -88,7 +83,7 @@ def plumbing(js, rec):
 
 
 @scenario()
-def bad_json(js, rec):
+def test_bad_json(js, rec):
     js.stream("S")
     js.consumer("S", "C")
     bodies = (("empty", ""), ("text", "what?"), ("number", "7"), ("array", "[]"), ("object", "{}"), ("cut", '{"name":"S"'),
@@ -106,7 +101,7 @@ def bad_json(js, rec):
 
 
 @scenario()
-def unknown_things(js, rec):
+def test_unknown_things(js, rec):
     for subject in ("STREAM.INFO.X", "STREAM.UPDATE.X", "STREAM.DELETE.X", "STREAM.PURGE.X", "STREAM.MSG.GET.X",
                     "STREAM.MSG.DELETE.X", "STREAM.SNAPSHOT.X", "STREAM.LEADER.STEPDOWN.X", "STREAM.PEER.REMOVE.X",
                     "CONSUMER.CREATE.X.C", "CONSUMER.DURABLE.CREATE.X.C", "CONSUMER.CREATE.X", "CONSUMER.NAMES.X",
@@ -132,7 +127,7 @@ def unknown_things(js, rec):
 
 
 @scenario("strict: false")
-def lenient(js, rec):
+def test_lenient(js, rec):
     rec("create", js.api("STREAM.CREATE.S", {"name": "S", "nope": 1}))
     rec("names", js.api("STREAM.NAMES", {"nope": 1}))
     rec("consumer", js.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "nope": 1, "config": {"durable_name": "C", "what": 2}}))
@@ -140,7 +135,7 @@ def lenient(js, rec):
 
 
 @scenario("domain: hub")
-def domain(js, rec):
+def test_domain(js, rec):
     rec("info", js.api("INFO"))
     rec("info by domain", js.api("INFO", prefix="$JS.hub.API."))
     rec("create", js.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_direct": True}))
@@ -155,7 +150,7 @@ def domain(js, rec):
 
 
 @scenario("max_mem: 1MB, max_file: 1MB")
-def server_limits(js, rec):
+def test_server_limits(js, rec):
     rec("file, too much", js.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 2_000_000}))
     rec("memory, too much", js.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 2_000_000, "storage": "memory"}))
     rec("half", js.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 600_000}))
@@ -173,7 +168,7 @@ def server_limits(js, rec):
 
 
 @scenario("limits { max_ack_pending: 50, max_request_batch: 20, duplicate_window: 10s }")
-def server_asset_limits(js, rec):
+def test_server_asset_limits(js, rec):
     rec("window lowered", js.api("STREAM.CREATE.S", {"name": "S"})["config"])
     rec("window above", js.api("STREAM.CREATE.T", {"name": "T", "duplicate_window": 20 * S}))
     rec("window, pedantic", js.api("STREAM.CREATE.T", {"name": "T", "pedantic": True}))
@@ -199,7 +194,7 @@ no_auth_user: a
 
 
 @scenario("", ACCOUNTS)
-def accounts(js, rec, running):
+def test_accounts(js, rec, running):
     rec("A: info", js.api("INFO"))
     rec("A: one", js.api("STREAM.CREATE.S", {"name": "S", "max_bytes": 500_000}))
     rec("A: reservation", js.api("STREAM.CREATE.T", {"name": "T", "max_bytes": 600_000}))
@@ -240,7 +235,7 @@ def accounts(js, rec, running):
 
 
 @scenario()
-def after_restart(js, rec, running):
+def test_after_restart(js, rec, running):
     """What streams and consumers look like on the other side of SIGKILL."""
     js.stream("S", max_msgs_per_subject=3, metadata={"a": "b"}, allow_direct=True)
     js.stream("M", storage="memory")
@@ -286,9 +281,10 @@ def at_once(js, *requests):
             codes.append(json.loads(found[0].body).get("error", {}).get("err_code", "ok") if found and found[0].body else "no answer")
     return codes
 
+
 @scenario("", """accounts { A { jetstream { max_file: 1000000, max_streams: 6 }, users: [{ user: a, password: a }] } }
 no_auth_user: a""")
-def requests_at_once(js, rec):
+def test_requests_at_once(js, rec):
     """Requests that come in one write are answered as if each waited for the one before."""
     def update(name, *subjects, **more):
         return "STREAM.UPDATE." + name, {"name": name, "subjects": subjects, **more}
@@ -321,7 +317,3 @@ def requests_at_once(js, rec):
     rec("a consumer, deleted and made", at_once(js, ("CONSUMER.DELETE.A.a", {}), consumer("A", "a", ack_policy="none")))
     rec("a limit and a consumer", at_once(js, update("B", "x", consumer_limits={"max_ack_pending": 5}), consumer("B", "b", max_ack_pending=6)))
     rec("a consumer and a limit", at_once(js, consumer("D", "d", max_ack_pending=6), update("D", "z", consumer_limits={"max_ack_pending": 5})))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api", __doc__, DIFFERS))

@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
-"""Requests about consumers, compared with nats-server: configurations, updates, subjects, limits.
-
-  js_api_consumers.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Requests about consumers, compared with nats-server: configurations, updates, subjects, limits."""
 
 import json
-import sys
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, consumer_config, masked, scenario
+import pytest
+
+from harness import jetstream
+from harness.jetstream import LONG, MS, S, consumer_config, masked, scenario
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -18,7 +17,6 @@ DIFFERS = {
         "type": "io.nats.jetstream.api.v1.consumer_create_response",
         "error": {"code": 400, "err_code": 10102, "description": "consumer name is too long, maximum allowed is 255"}},
 }
-
 
 # Consumer configurations on a limits stream: label, fields.
 CONSUMERS = (
@@ -148,7 +146,7 @@ CONSUMERS = (
 
 
 @scenario()
-def consumer_configs(js, rec):
+def test_consumer_configs(js, rec):
     js.stream("S")
     for i in range(6):
         js.store("s.%d" % (i % 3), "message %d" % i)
@@ -160,7 +158,7 @@ def consumer_configs(js, rec):
 
 
 @scenario()
-def consumer_pedantic(js, rec):
+def test_consumer_pedantic(js, rec):
     js.stream("S", consumer_limits={"max_ack_pending": 10, "inactive_threshold": 50 * S})
     for label, fields in (("plain", {}), ("all set", {"max_ack_pending": 5, "inactive_threshold": S}),
                           ("threshold only", {"inactive_threshold": S}), ("pending only", {"max_ack_pending": 5}),
@@ -180,7 +178,7 @@ def consumer_pedantic(js, rec):
 
 
 @scenario()
-def consumer_subjects(js, rec):
+def test_consumer_subjects(js, rec):
     js.stream("S")
     for label, subject, config, more in (
             ("old ephemeral", "CREATE.S", {"deliver_subject": "d"}, {}),
@@ -261,18 +259,18 @@ def updates(js, rec, cases):
 
 
 @scenario()
-def consumer_updates(js, rec):
+def test_consumer_updates(js, rec):
     updates(js, rec, CONSUMER_UPDATES)
 
 
 @scenario()
-@timing.timed
-def updates_before_inactivity(js, rec):
+@pytest.mark.timed
+def test_updates_before_inactivity(js, rec):
     updates(js, rec, (("inactive", {}, {"inactive_threshold": 10 * S}), ("durable to name", {}, {"durable_name": None, "name": "C"})))
 
 
 @scenario()
-def consumer_retention(js, rec):
+def test_consumer_retention(js, rec):
     """What work queue and interest streams ask of their consumers."""
     js.stream("W", retention="workqueue")
     js.stream("I", retention="interest")
@@ -303,7 +301,7 @@ def consumer_retention(js, rec):
 
 
 @scenario()
-def many_consumers(js, rec):
+def test_many_consumers(js, rec):
     """A stream that says nothing about it takes 1,000 consumers."""
     for name, config in (("S", {}), ("T", {"max_consumers": 1001})):
         js.stream(name, storage="memory", **config)
@@ -326,7 +324,7 @@ def many_consumers(js, rec):
 
 
 @scenario()
-def consumer_life(js, rec):
+def test_consumer_life(js, rec):
     js.stream("S")
     for i in range(4):
         js.store("s.x", "message %d" % i)
@@ -354,7 +352,3 @@ def consumer_life(js, rec):
     rec("delete", js.api("CONSUMER.DELETE.S.C"))
     rec("delete again", js.api("CONSUMER.DELETE.S.C"))
     rec("account", js.api("INFO"))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api_consumers", __doc__, DIFFERS))

@@ -1,16 +1,14 @@
-#!/usr/bin/env python3
-"""Requests about streams and their messages, compared with nats-server: configurations, updates, lists, purges.
-
-  js_api_streams.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Requests about streams and their messages, compared with nats-server: configurations, updates, lists, purges."""
 
 import json
-import sys
 
-import jetstream
-import replicas
-import timing
-from jetstream import LONG, MS, S, scenario
+import pytest
+
+from harness import replicas, timing
+from harness.jetstream import LONG, MS, S, scenario
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -19,7 +17,6 @@ DIFFERS = {
         "type": "io.nats.jetstream.api.v1.stream_update_response",
         "error": {"code": 500, "err_code": 10052, "description": "detected cycle"}},
 }
-
 
 # Stream configurations: label, fields. One after the other, removed again when it was made; their names differ, because
 # nats-server removes the files of a deleted stream later, and a new one of that name may meet them. Records say S.
@@ -159,7 +156,7 @@ def renamed(answer, name, to):
 
 
 @scenario()
-def stream_configs(js, rec):
+def test_stream_configs(js, rec):
     for number, (label, fields) in enumerate(STREAMS):
         name = "S%03d" % number
         answer = js.api("STREAM.CREATE." + name, {"name": name, **fields})
@@ -172,7 +169,7 @@ def stream_configs(js, rec):
 
 
 @scenario()
-def stream_names(js, rec):
+def test_stream_names(js, rec):
     for label, subject, name in (("none", "S", ""), ("other", "S", "T"), ("blank", "S", "a b"), ("dot", "S", "a.b"),
                                  ("star", "S", "*"), ("slash in both", "a/b", "a/b"), ("backslash in both", "a\\b", "a\\b"),
                                  ("long", "n" * 256, "n" * 256), ("longest", "n" * 255, "n" * 255), ("star in subject", "*", "*"),
@@ -184,7 +181,7 @@ def stream_names(js, rec):
 
 
 @scenario()
-def stream_life(js, rec):
+def test_stream_life(js, rec):
     config = {"name": "S", "subjects": ["s.>"]}
     rec("create", js.api("STREAM.CREATE.S", config))
     rec("again", js.api("STREAM.CREATE.S", config))
@@ -214,7 +211,7 @@ def stream_life(js, rec):
 
 
 @scenario()
-def names_and_lists(js, rec):
+def test_names_and_lists(js, rec):
     rec("names, none", js.api("STREAM.NAMES"))
     rec("list, none", js.api("STREAM.LIST"))
     for name, subjects in (("B", ["b.>", "shared.b"]), ("A", ["a.*"]), ("C", ["c"]), ("a", ["lower.*.x"])):
@@ -297,7 +294,7 @@ UPDATES = (
 
 
 @scenario()
-def stream_updates(js, rec):
+def test_stream_updates(js, rec):
     js.stream("TAKEN", subjects=["taken.>"])
     for number, (label, made, changed) in enumerate(UPDATES):
         name = "S%03d" % number
@@ -323,7 +320,7 @@ def stream_updates(js, rec):
 
 
 @scenario()
-def update_of_none(js, rec):
+def test_update_of_none(js, rec):
     """What is wrong with a configuration is told before anybody looks whether there is such a stream."""
     for label, fields in (("good", {}), ("subject", {"subjects": ["a..b"]}), ("age", {"max_age": -1}), ("replicas", {"num_replicas": 3}),
                           ("pedantic", {"pedantic": True, "max_msgs": -2}), ("sealed", {"sealed": True}), ("name", {"name": "T"}),
@@ -333,7 +330,7 @@ def update_of_none(js, rec):
 
 
 @scenario()
-def copies_of_copies(js, rec):
+def test_copies_of_copies(js, rec):
     """Which mirrors and sources are taken for a circle, and what else is looked at among them."""
     js.stream("A", subjects=["a.>"])
     js.stream("B", subjects=["b.>"], sources=[{"name": "A", "filter_subject": "a.x"}])
@@ -367,7 +364,7 @@ def copies_of_copies(js, rec):
 
 
 @scenario()
-def message_get(js, rec):
+def test_message_get(js, rec):
     js.stream("S", allow_direct=True)
     for i in range(6):
         js.store("s.%d" % (i % 3), "message %d" % i, {"A": "b", "Number": i} if i % 2 else None)
@@ -391,7 +388,7 @@ def message_get(js, rec):
 
 
 @scenario()
-def message_delete(js, rec):
+def test_message_delete(js, rec):
     js.stream("S")
     js.stream("KEPT", deny_delete=True, deny_purge=True)
     for i in range(8):
@@ -425,7 +422,7 @@ def message_delete(js, rec):
 
 
 @scenario()
-def purge(js, rec):
+def test_purge(js, rec):
     made = 0
     for storage in ("file", "memory"):
         for label, body in (("no body", b""), ("empty", {}), ("filter", {"filter": "s.1"}), ("filter wild", {"filter": "s.*"}),
@@ -443,7 +440,3 @@ def purge(js, rec):
             rec("%s: %s" % (storage, label), js.api("STREAM.PURGE." + name, body))
             rec("%s: %s, state" % (storage, label), js.state(name))
             js.raw("STREAM.DELETE." + name)
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_api_streams", __doc__, DIFFERS))

@@ -1,14 +1,12 @@
-#!/usr/bin/env python3
-"""Atomic batches, compared with nats-server: headers, limits, what is checked at commit, advisories.
-
-  js_batch.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Atomic batches, compared with nats-server: headers, limits, what is checked at commit, advisories."""
 
 import json
-import sys
 
-import jetstream
-from jetstream import masked, scenario, wait_for
+import pytest
+
+from harness.jetstream import masked, scenario, wait_for
+
+pytestmark = pytest.mark.replicated
 
 PATIENT = "limits { batch { timeout: 1h } }"
 ID, SEQ, COMMIT = "Nats-Batch-Id", "Nats-Batch-Sequence", "Nats-Batch-Commit"
@@ -22,7 +20,7 @@ def send(js, batch, seq, subject="s.x", body="", commit=None, **more):
 
 
 @scenario(PATIENT)
-def commits(js, rec):
+def test_commits(js, rec):
     js.stream("S", allow_atomic=True)
     js.store("s.x", "before")
     rec("three", [send(js, "a", 1), send(js, "a", 2), send(js, "a", 3, commit="1")])
@@ -47,7 +45,7 @@ def commits(js, rec):
 
 
 @scenario(PATIENT)
-def refusals(js, rec):
+def test_refusals(js, rec):
     js.stream("S", allow_atomic=True)
     js.stream("OFF")
     events = js.subscribe("$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.>")
@@ -83,7 +81,7 @@ def refusals(js, rec):
 
 
 @scenario(PATIENT)
-def checks_at_commit(js, rec):
+def test_checks_at_commit(js, rec):
     js.stream("S", allow_atomic=True, max_msg_size=300, allow_rollup_hdrs=True)
     js.store("s.x", "before", {"Nats-Msg-Id": "known"})
     for label, members in (
@@ -123,7 +121,7 @@ def abandoned(js, events, count):
 
 
 @scenario("limits { batch { max_inflight_per_stream: 2, max_msgs: 3, timeout: 1h } }")
-def configured_limits(js, rec):
+def test_configured_limits(js, rec):
     js.stream("S", allow_atomic=True)
     events = js.subscribe("$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.>")
     rec("three of three", [send(js, "a", seq, commit="1" if seq == 3 else None) for seq in (1, 2, 3)])
@@ -134,7 +132,7 @@ def configured_limits(js, rec):
 
 
 @scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1s } }")
-def configured_timeout(js, rec):
+def test_configured_timeout(js, rec):
     js.stream("S", allow_atomic=True)
     for _ in range(3):
         js.store("s.x", "before")
@@ -147,7 +145,7 @@ def configured_timeout(js, rec):
 
 
 @scenario(PATIENT)
-def delivered(js, rec, running):
+def test_delivered(js, rec, running):
     """Consumers hear of it at commit; a restart forgets what was not committed."""
     js.stream("S", allow_atomic=True)
     js.consumer("S", "C", ack_policy="none", deliver_subject="push")
@@ -164,7 +162,7 @@ def delivered(js, rec, running):
 
 
 @scenario(PATIENT)
-def fast(js, rec):
+def test_fast(js, rec):
     js.stream("S", allow_batched=True)
     sid = js.subscribe("_INBOX.fast.>")
     for seq in (1, 2):
@@ -172,7 +170,3 @@ def fast(js, rec):
     js.publish("s.x", "m3", None, "_INBOX.fast.id.10.fail.3.2.$FI")
     rec("answers", [masked(one.body.decode()) for one in js.collect(sid, 2, rest=True)])
     rec("last", js.state("S")["last_seq"])
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_batch", __doc__))

@@ -1,16 +1,15 @@
-#!/usr/bin/env python3
-"""Consumers, compared with nats-server: pull statuses, push, flow control, priority groups.
-
-  js_consumer.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Consumers, compared with nats-server: pull statuses, push, flow control, priority groups."""
 
 import json
-import sys
 import time
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, Js, filled, masked, records, scenario, wait_for
+import pytest
+
+from harness import jetstream, timing
+from harness.jetstream import LONG, MS, Js, S, filled, masked, records, scenario, wait_for
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -20,7 +19,7 @@ DIFFERS = {
 
 
 @scenario()
-def pull(js, rec):
+def test_pull(js, rec):
     filled(js)
     js.consumer("S", "C")
     rec("no body", records(js.fetch("S", "C")))
@@ -46,8 +45,8 @@ def pull(js, rec):
 
 
 @scenario()
-@timing.timed
-def pull_expires(js, rec):
+@pytest.mark.timed
+def test_pull_expires(js, rec):
     """What comes before a request expires."""
     filled(js)
     js.consumer("S", "C")
@@ -60,8 +59,8 @@ def pull_expires(js, rec):
 
 
 @scenario()
-@timing.timed
-def pull_expires_paused(js, rec):
+@pytest.mark.timed
+def test_pull_expires_paused(js, rec):
     filled(js, 3)
     js.consumer("S", "C")
     js.raw("CONSUMER.PAUSE.S.C", {"pause_until": "2060-01-01T00:00:00Z"})
@@ -69,7 +68,7 @@ def pull_expires_paused(js, rec):
 
 
 @scenario()
-def pull_refusals(js, rec):
+def test_pull_refusals(js, rec):
     filled(js)
     js.consumer("S", "C", max_batch=5, max_expires=S, max_bytes=200, max_waiting=2)
     js.consumer("S", "PUSH", deliver_subject="push")
@@ -99,7 +98,7 @@ def pull_refusals(js, rec):
 
 
 @scenario()
-def pull_bytes(js, rec):
+def test_pull_bytes(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "C", ack_policy="none")
     rec("one does not fit", records(js.fetch("S", "C", {"batch": 2, "max_bytes": 10, "expires": LONG}, 1)))
@@ -110,7 +109,7 @@ def pull_bytes(js, rec):
 
 
 @scenario()
-def pull_no_wait(js, rec):
+def test_pull_no_wait(js, rec):
     filled(js, 3)
     js.consumer("S", "C")
     rec("more than there is", [one.status or one.body.decode() for one in js.fetch("S", "C", {"batch": 5, "no_wait": True}, 4)])
@@ -126,7 +125,7 @@ def pull_no_wait(js, rec):
 
 
 @scenario()
-def round_robin(js, rec):
+def test_round_robin(js, rec):
     filled(js, 0)
     js.consumer("S", "C", ack_policy="none")
     first = js.begin("S", "C", {"batch": 3, "expires": LONG})
@@ -140,7 +139,7 @@ def round_robin(js, rec):
 
 
 @scenario()
-def start_positions(js, rec):
+def test_start_positions(js, rec):
     filled(js, 9, subjects=3)
     js.raw("STREAM.MSG.DELETE.S", {"seq": 1})
     js.raw("STREAM.MSG.DELETE.S", {"seq": 5})
@@ -174,7 +173,7 @@ def start_positions(js, rec):
 
 
 @scenario()
-def pending_counts(js, rec):
+def test_pending_counts(js, rec):
     filled(js, 10, subjects=3)
     for name, config in (("ALL", {}), ("F", {"filter_subject": "s.1"}), ("M", {"filter_subjects": ["s.0", "s.2"]}),
                          ("L", {"deliver_policy": "last_per_subject", "filter_subject": "s.*"})):
@@ -204,7 +203,7 @@ def pending_counts(js, rec):
 
 
 @scenario()
-def push(js, rec):
+def test_push(js, rec):
     filled(js, 3)
     js.consumer("S", "C", deliver_subject="push.c")
     rec("nobody", js.about("S", "C"))
@@ -240,7 +239,7 @@ def without_heartbeats(js, sid, count):
 
 
 @scenario()
-def push_heartbeat(js, rec):
+def test_push_heartbeat(js, rec):
     filled(js, 2)
     js.consumer("S", "C", deliver_subject="push.c", idle_heartbeat=300 * MS, ack_policy="none")
     sid = js.subscribe("push.c")
@@ -251,7 +250,7 @@ def push_heartbeat(js, rec):
 
 
 @scenario()
-def flow_control(js, rec):
+def test_flow_control(js, rec):
     js.stream("S", storage="memory")
     for i in range(100):
         js.store("s.x", "x" * 65536)
@@ -277,7 +276,7 @@ def flow_control(js, rec):
 
 
 @scenario()
-def flow_control_policy(js, rec):
+def test_flow_control_policy(js, rec):
     filled(js, 6, subjects=1)
     answer = js.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {
         "durable_name": "C", "ack_policy": "flow_control", "deliver_subject": "push.c", "idle_heartbeat": S, "flow_control": True,
@@ -294,7 +293,7 @@ def flow_control_policy(js, rec):
 
 
 @scenario()
-def rate_limit(js, rec):
+def test_rate_limit(js, rec):
     js.stream("S")
     for _ in range(3):
         js.store("s.x", "x" * 1000)
@@ -303,8 +302,8 @@ def rate_limit(js, rec):
 
 
 @scenario()
-@timing.timed
-def replay(js, rec):
+@pytest.mark.timed
+def test_replay(js, rec):
     js.stream("S")
     for _ in range(3):
         js.store("s.x", "x" * 1000)
@@ -317,7 +316,7 @@ def replay(js, rec):
 
 
 @scenario()
-def inactivity(js, rec):
+def test_inactivity(js, rec):
     js.stream("S")
     js.consumer("S", "D")
     js.subscribe("push.b")
@@ -334,7 +333,7 @@ def inactivity(js, rec):
 
 
 @scenario()
-def pause(js, rec):
+def test_pause(js, rec):
     filled(js, 3)
     js.consumer("S", "C")
     rec("pause", js.api("CONSUMER.PAUSE.S.C", {"pause_until": "2060-01-01T00:00:00Z"}))
@@ -351,7 +350,7 @@ def pause(js, rec):
 
 
 @scenario()
-def gone_messages(js, rec):
+def test_gone_messages(js, rec):
     """What is deleted while it waits for an ack."""
     filled(js, 6, subjects=1)
     js.consumer("S", "C")
@@ -368,7 +367,7 @@ def gone_messages(js, rec):
 
 
 @scenario()
-def overflow(js, rec):
+def test_overflow(js, rec):
     filled(js, 10)
     js.consumer("S", "C", priority_policy="overflow", priority_groups=["A"])
     for label, body in (("no group", {"batch": 1, "no_wait": True}), ("other group", {"batch": 1, "no_wait": True, "group": "B"}),
@@ -385,7 +384,7 @@ def overflow(js, rec):
 
 
 @scenario()
-def pinned(js, rec):
+def test_pinned(js, rec):
     filled(js, 20)
     events = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.S.C")
     js.consumer("S", "C", priority_policy="pinned_client", priority_groups=["A"], priority_timeout=LONG)
@@ -408,7 +407,7 @@ def pinned(js, rec):
 
 
 @scenario()
-def pin_timeout(js, rec):
+def test_pin_timeout(js, rec):
     filled(js, 2)
     events = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.S.C")
     js.consumer("S", "C", priority_policy="pinned_client", priority_groups=["A"], priority_timeout=500 * MS)
@@ -419,7 +418,7 @@ def pin_timeout(js, rec):
 
 
 @scenario()
-def prioritized(js, rec):
+def test_prioritized(js, rec):
     filled(js, 0)
     js.consumer("S", "C", priority_policy="prioritized", priority_groups=["A"], ack_policy="none")
     sids = {}
@@ -440,7 +439,7 @@ def prioritized(js, rec):
 
 
 @scenario()
-def updates_that_matter(js, rec):
+def test_updates_that_matter(js, rec):
     filled(js, 10)
     js.consumer("S", "C", filter_subject="s.0")
     rec("one", [one.body.decode() for one in js.fetch("S", "C", {"batch": 1, "expires": LONG})])
@@ -468,7 +467,7 @@ def updates_that_matter(js, rec):
 
 
 @scenario()
-def reset(js, rec):
+def test_reset(js, rec):
     filled(js, 6, subjects=1)
     js.consumer("S", "C")
     for one in js.fetch("S", "C", {"batch": 4, "expires": LONG}, 4)[:2]:
@@ -482,7 +481,7 @@ def reset(js, rec):
 
 
 @scenario()
-def reset_last_per_subject(js, rec):
+def test_reset_last_per_subject(js, rec):
     """A reset finds the last message of each subject behind the floor, also those that were stored after the consumer was made."""
     filled(js, 4)
     js.consumer("S", "C", deliver_policy="last_per_subject", filter_subject="s.*")
@@ -502,7 +501,7 @@ def reset_last_per_subject(js, rec):
 
 
 @scenario()
-def reset_forwards(js, rec):
+def test_reset_forwards(js, rec):
     """Messages that a reset skips are released where the last consumer that needs them decides."""
     filled(js, 0, retention="interest")
     js.consumer("S", "C")
@@ -516,7 +515,7 @@ def reset_forwards(js, rec):
 
 
 @scenario()
-def after_restart(js, rec, running):
+def test_after_restart(js, rec, running):
     """Confirmed acks hold over SIGTERM; what was not acked comes again."""
     filled(js, 8, subjects=1)
     js.consumer("S", "C")
@@ -540,7 +539,7 @@ def after_restart(js, rec, running):
 
 
 @scenario()
-def wildcard_listener(js, rec):
+def test_wildcard_listener(js, rec):
     """A wildcard alone is no interest in nats-server; beside a plain subscription it hears what that one does."""
     filled(js, 2)
     wild = js.subscribe("some.>")
@@ -556,7 +555,7 @@ def wildcard_listener(js, rec):
 
 
 @scenario()
-def zero_time(js, rec):
+def test_zero_time(js, rec):
     """Go's zero time is a time like others where its documents have a pointer: clients send it."""
     zero = "0001-01-01T00:00:00Z"
     js.stream("S")
@@ -572,8 +571,8 @@ def zero_time(js, rec):
 
 
 @scenario()
-@timing.timed
-def thresholds(js, rec):
+@pytest.mark.timed
+def test_thresholds(js, rec):
     """How long an ephemeral consumer may idle stays said when it is asked for again, and when it is updated."""
     js.stream("S")
     js.stream("L", consumer_limits={"inactive_threshold": 20 * S})
@@ -588,14 +587,10 @@ def thresholds(js, rec):
 
 
 @scenario("limits { default_max_consumers: 2 }")
-def consumers_of_a_stream(js, rec):
+def test_consumers_of_a_stream(js, rec):
     """The server's limit holds for streams that have none of their own."""
     js.stream("S")
     js.stream("T", max_consumers=3)
     for stream in "ST":
         rec(stream, [js.raw("CONSUMER.CREATE.%s.c%d" % (stream, i), {"stream_name": stream, "config": {
             "name": "c%d" % i, "inactive_threshold": LONG}}).get("error") for i in range(4)])
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_consumer", __doc__, DIFFERS))

@@ -1,14 +1,13 @@
-#!/usr/bin/env python3
-"""Direct get, compared with nats-server: every selector, batches, last of many subjects, statuses.
-
-  js_direct.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Direct get, compared with nats-server: every selector, batches, last of many subjects, statuses."""
 
 import json
-import sys
 
-import jetstream
-from jetstream import scenario, wait_for
+import pytest
+
+from harness import jetstream
+from harness.jetstream import scenario, wait_for
+
+pytestmark = pytest.mark.replicated
 
 OLD, FUTURE = "2001-01-01T00:00:00Z", "2060-01-01T00:00:00Z"
 
@@ -38,7 +37,7 @@ def fill(js):
 
 
 @scenario()
-def single(js, rec):
+def test_single(js, rec):
     fill(js)
     when = js.raw("STREAM.MSG.GET.S", {"seq": 7})["message"]["time"]
     for label, body in (
@@ -66,7 +65,7 @@ def single(js, rec):
 
 
 @scenario()
-def switched(js, rec):
+def test_switched(js, rec):
     js.stream("OFF")
     js.store("off.x", "m")
     rec("off", js.request("$JS.API.DIRECT.GET.OFF", '{"seq":1}').record())
@@ -84,7 +83,7 @@ def switched(js, rec):
 
 
 @scenario()
-def batches(js, rec):
+def test_batches(js, rec):
     fill(js)
     when = js.raw("STREAM.MSG.GET.S", {"seq": 7})["message"]["time"]
     for label, body in (
@@ -102,7 +101,7 @@ def batches(js, rec):
 
 
 @scenario()
-def multi(js, rec):
+def test_multi(js, rec):
     fill(js)
     when = js.raw("STREAM.MSG.GET.S", {"seq": 7})["message"]["time"]
     for label, body in (
@@ -127,11 +126,12 @@ def multi(js, rec):
     page = get(js, "MANY", {"multi_last": ["many.>"], "batch": 100})
     rec("too many, by pages", (len(page), page[0], page[-1]))
 
+
 @scenario("", """accounts { A { jetstream: enabled, users: [{ user: a, password: a }, { user: r, password: r, permissions: {
     publish: ["$JS.API.DIRECT.GET.S.s.1", "$JS.API.DIRECT.GET.OTHER"] } }] } }
 no_auth_user: a
 """)
-def permissions(js, rec, running):
+def test_permissions(js, rec, running):
     """The subject form lets permissions choose who may read what."""
     fill(js)
     with jetstream.Js(running, user="r", **{"pass": "r"}) as reader:
@@ -140,7 +140,3 @@ def permissions(js, rec, running):
         reader.publish("$JS.API.DIRECT.GET.S.s.2", "", None, inbox)
         error = reader.take(lambda one: isinstance(one, bytes) and one.startswith(b"-ERR"))
         rec("not allowed", error and error.decode())
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_direct", __doc__))

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Encryption at rest, by the files of the store: on, off, other keys and ciphers, damage, and a cluster with three keys."""
 
 import json
@@ -6,17 +5,15 @@ import os
 import pathlib
 import random
 import signal
-import sys
 import tempfile
 import urllib.error
 
-import checks
-import clusters
-import jetstream
-import server as servers
-import timing
-from checks import expect
-from js_servers import Servers, until
+import pytest
+
+from harness import clusters, jetstream, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.js_servers import Servers, until
 
 PAGE = 4096
 SECRET = "c0nfidential"  # in each subject, header, body and name
@@ -88,21 +85,21 @@ def through(binary, steps):
             expect(bool(readable(store)) != keys.startswith("key"), "with %r, these are readable: %s" % (keys, readable(store)))
 
 
-def on_to_a_new_key_and_off(binary):
+def test_on_to_a_new_key_and_off(binary):
     through(binary, [("", 1, "", signal.SIGTERM), (ONE, 1, "encrypting", signal.SIGKILL),
                      (TWO + "\n" + AFTER_ONE, 2, "encrypting", signal.SIGTERM), (AFTER_TWO, 1, "decrypting", signal.SIGKILL),
                      ("", 1, "", signal.SIGTERM)])
 
 
-@timing.timed
-def other_ciphers_and_numbers_of_shards(binary):
+@pytest.mark.timed
+def test_other_ciphers_and_numbers_of_shards(binary):
     aes, chacha = ONE + ", cipher: aes", ONE + ", cipher: chacha"
     through(binary, [("", 4, "", signal.SIGKILL), (aes, 1, "encrypting", signal.SIGKILL), (aes, 3, "", signal.SIGTERM),
                      (chacha, 2, "encrypting", signal.SIGKILL), (chacha + ", " + AFTER_TWO, 4, "", signal.SIGKILL),
                      (AFTER_ONE, 1, "decrypting", signal.SIGTERM), (AFTER_ONE, 2, "", signal.SIGTERM)])
 
 
-def keys_are_checked_and_never_shown(binary):
+def test_keys_are_checked_and_never_shown(binary):
     with tempfile.TemporaryDirectory() as store:
         left = pathlib.Path(store, "jetstream/.retired-5/log/0000000000000001.wal")
         left.parent.mkdir(parents=True)
@@ -132,7 +129,7 @@ def flip(path, *offsets):
             os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, offset)[0] ^ 0x21]), offset)
 
 
-def a_changed_page_is_never_served(binary):
+def test_a_changed_page_is_never_served(binary):
     with tempfile.TemporaryDirectory() as store:
         with server_of(binary, store, ONE, 1) as server, jetstream.Js(server) as js:
             js.stream("S")
@@ -155,8 +152,8 @@ def is_ready(server):
         return False
 
 
-@timing.timed
-def a_conversion_may_end_at_any_time(binary):
+@pytest.mark.timed
+def test_a_conversion_may_end_at_any_time(binary):
     draw, count = random.Random(1), 1200
     with tempfile.TemporaryDirectory() as store:
         with server_of(binary, store, "") as server, jetstream.Js(server) as js:
@@ -190,8 +187,8 @@ class Keyed(Servers):
             super().start(name)
 
 
-@timing.timed
-def servers_with_different_keys_send_snapshots(binary):
+@pytest.mark.timed
+def test_servers_with_different_keys_send_snapshots(binary):
     with Keyed(binary) as c:
         until("a stream", lambda: c.add(SECRET))
         c.fill(SECRET, 20)
@@ -219,13 +216,3 @@ def servers_with_different_keys_send_snapshots(binary):
         c.expect_messages(SECRET, range(1, 26))
         c.kill(*c.names)
         expect([bool(readable(c.store(name))) for name in c.names] == [True, False, False], "n1 alone has no key")
-
-
-def cases(binary):
-    every = (on_to_a_new_key_and_off, other_ciphers_and_numbers_of_shards, keys_are_checked_and_never_shown,
-             a_changed_page_is_never_served, a_conversion_may_end_at_any_time, servers_with_different_keys_send_snapshots)
-    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_encryption", __doc__, cases))

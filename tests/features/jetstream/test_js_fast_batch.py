@@ -1,14 +1,11 @@
-#!/usr/bin/env python3
-"""Fast batches, compared with nats-server: flow acks, gaps, errors, duplicates, pings, both ends, limits.
+"""Fast batches, compared with nats-server: flow acks, gaps, errors, duplicates, pings, both ends, limits."""
 
-  js_fast_batch.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+import pytest
 
-import sys
+from harness import timing
+from harness.jetstream import masked, scenario
 
-import jetstream
-import timing
-from jetstream import masked, scenario
+pytestmark = pytest.mark.replicated
 
 FIRST, NEXT, LAST, END, PING = range(5)
 PATIENT = "limits { batch { timeout: 1h } }"
@@ -49,7 +46,7 @@ class Fast:
 
 
 @scenario(PATIENT)
-def ends(js, rec):
+def test_ends(js, rec):
     js.stream("S", allow_batched=True)
     a = Fast(js, "a")
     rec("first", a.ask(1))
@@ -77,7 +74,7 @@ def ends(js, rec):
 
 
 @scenario(PATIENT)
-def flow(js, rec):
+def test_flow(js, rec):
     js.stream("S", allow_batched=True)
     for size in ("1", "3", "10", "0", "-1", "x", "70000"):
         fast = Fast(js, "size" + size, flow=size)
@@ -93,7 +90,7 @@ def flow(js, rec):
 
 
 @scenario(PATIENT)
-def pings(js, rec):
+def test_pings(js, rec):
     js.stream("S", allow_batched=True)
     rec("unknown", Fast(js, "u").ask(1, PING))
     a = Fast(js, "a", flow=2)
@@ -113,7 +110,7 @@ def pings(js, rec):
 
 
 @scenario(PATIENT)
-def gaps(js, rec):
+def test_gaps(js, rec):
     js.stream("S", allow_batched=True)
     for mode in ("fail", "ok"):
         a = Fast(js, "ahead" + mode, mode)
@@ -147,7 +144,7 @@ def gaps(js, rec):
 
 
 @scenario(PATIENT)
-def refused(js, rec):
+def test_refused(js, rec):
     js.stream("S", allow_batched=True, max_msg_size=300, allow_rollup_hdrs=False)
     for mode in ("fail", "ok"):
         for label, headers in (
@@ -183,7 +180,7 @@ def refused(js, rec):
 
 
 @scenario(PATIENT)
-def duplicates(js, rec):
+def test_duplicates(js, rec):
     js.stream("S", allow_batched=True)
     js.store("s.x", "before", {"Nats-Msg-Id": "known"})
     known = {"Nats-Msg-Id": "known"}
@@ -207,7 +204,7 @@ def duplicates(js, rec):
 
 
 @scenario(PATIENT)
-def subjects(js, rec):
+def test_subjects(js, rec):
     js.stream("S", allow_batched=True)
     js.stream("OFF")
     sid = js.subscribe("_INBOX.p.>")
@@ -225,7 +222,7 @@ def subjects(js, rec):
 
 
 @scenario(PATIENT)
-def streams(js, rec):
+def test_streams(js, rec):
     rec("config", js.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_batched": True}))
     rec("mirror", js.api("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}, "allow_batched": True}))
     rec("both kinds", js.api("STREAM.CREATE.B", {"name": "B", "subjects": ["b.>"], "allow_batched": True, "allow_atomic": True}))
@@ -243,7 +240,7 @@ def streams(js, rec):
 
 
 @scenario(PATIENT)
-def kinds(js, rec):
+def test_kinds(js, rec):
     """Memory, counters, interest, transforms, limits that refuse, no_ack."""
     js.raw("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "allow_batched": True, "storage": "memory", "discard": "new", "max_msgs": 5})
     a = Fast(js, "a", "ok", 1)
@@ -274,7 +271,7 @@ def kinds(js, rec):
 
 
 @scenario("limits { batch { max_inflight_per_stream: 2, timeout: 1h } }")
-def configured_limits(js, rec):
+def test_configured_limits(js, rec):
     js.stream("S", allow_batched=True)
     a, b, c = Fast(js, "a"), Fast(js, "b"), Fast(js, "c")
     rec("two", [a.ask(1), b.ask(1)])
@@ -284,8 +281,8 @@ def configured_limits(js, rec):
 
 
 @scenario("limits { batch { timeout: 3s } }")
-@timing.timed
-def configured_timeout(js, rec):
+@pytest.mark.timed
+def test_configured_timeout(js, rec):
     js.stream("S", allow_batched=True)
     b, c = Fast(js, "b"), Fast(js, "c")
     b.ask(1)
@@ -298,7 +295,7 @@ def configured_timeout(js, rec):
 
 
 @scenario("limits { batch { max_inflight_total: 1, timeout: 1h } }")
-def configured_total(js, rec):
+def test_configured_total(js, rec):
     js.stream("S", allow_batched=True)
     js.stream("T", allow_batched=True)
     a, b = Fast(js, "a"), Fast(js, "b")
@@ -306,7 +303,3 @@ def configured_total(js, rec):
     rec("in another stream", b.ask(1, subject="t.x"))
     rec("ends", a.ask(2, LAST))
     rec("now", b.ask(1, subject="t.x"))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_fast_batch", __doc__))

@@ -1,14 +1,11 @@
-#!/usr/bin/env python3
 """Large messages and objects in a stream with three replicas."""
 
 import json
 import random
 import re
-import sys
 
-import checks
-from checks import expect
-from js_servers import LOST, Servers, until
+from harness.checks import expect
+from harness.js_servers import LOST, Servers, until
 
 BODY = random.Random(1).randbytes(100_000)
 BURST = 40
@@ -33,7 +30,7 @@ def staged(node):
     return sum(map(int, re.findall(r"^ringbus_jetstream_staged_messages_total\S* (\d+)", node.page("/metrics"), re.M)))
 
 
-def staged_bodies_reach_a_follower_and_survive_kills(binary):
+def test_staged_bodies_reach_a_follower_and_survive_kills(binary):
     with Servers(binary, 3) as c:
         until("the version", lambda: c.done("META.UPGRADE", user="sys"))
         until("a stream", lambda: c.add("S"))
@@ -60,7 +57,7 @@ def staged_bodies_reach_a_follower_and_survive_kills(binary):
             expect("damaged" not in c.nodes[name].log(), c.nodes[name].log())
 
 
-def only_the_leader_finds_objects(binary):
+def test_only_the_leader_finds_objects(binary):
     def answering(stream):
         """The servers that have told others of their interest in its direct gets."""
         return sorted({route["remote_name"] for node in c.nodes.values() for route in node.page("/routez?subs=1")["routes"]
@@ -80,12 +77,3 @@ def only_the_leader_finds_objects(binary):
             with c.client(name=name) as js:
                 found = until("an answer", lambda js=js: (one := js.request("$JS.API.DIRECT.GET.OBJ_B.OBJ_B", seconds=2.0)) and one.body)
             expect(found == b"%d" % seq, name + " has an older object")
-
-
-def cases(binary):
-    every = (staged_bodies_reach_a_follower_and_survive_kills, only_the_leader_finds_objects)
-    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_large", __doc__, cases))

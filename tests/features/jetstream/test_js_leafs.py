@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """JetStream domains on both sides of a leaf node: the API, mirrors and sources, buckets, and what happens without the link.
-
-  js_leafs.py --server PATH [--only TEXT]
 
 With $NATS_SERVER each check runs with nats-server as the hub and as the edge, too.
 """
@@ -13,18 +10,20 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 
-import clusters
-import jetstream
-import peers
-import server as servers
-import timing
-from checks import Failed, expect, given
-from js_servers import find_tool, until
-from ports import free_ports
-from relay import Relay
+import pytest
+
+from harness import clusters, jetstream, timing
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.js_servers import find_tool, until
+from harness.marks import each, mixtures
+from harness.ports import free_ports
+from harness.relay import Relay
+
+pytestmark = pytest.mark.paired
+SIZES = {"clusters": (3, 3), "single servers": (1, 1)}
 
 ACCOUNTS = """
 accounts { APP { %s users: [{user: app, password: app},
@@ -162,7 +161,9 @@ def use_api(here, there):
         expect(not again, "requests are answered twice: %s" % again)
 
 
-def api(binaries, sizes):
+@mixtures("rr rn nr")
+@each("sizes", SIZES)
+def test_api(binaries, sizes):
     with linked(binaries, sizes, users=("app", "sys")) as (hub, edge, _):
         for here, there in ((edge, hub), (hub, edge)):
             use_api(here, there)
@@ -172,7 +173,8 @@ def api(binaries, sizes):
             expect(there is edge or edge.done("STREAM.NAMES")["streams"], "the purge of one domain empties the other")
 
 
-def own_domain(binaries):
+@mixtures("rr rn nr")
+def test_own_domain(binaries):
     """The permissions of "$JS.API" hold under the server's own domain."""
     with linked(binaries) as (_, edge, _), edge.client("reader") as js:
         edge.add("S")
@@ -181,7 +183,8 @@ def own_domain(binaries):
         expect(any(b"Permissions Violation" in one for one in js.got if isinstance(one, bytes)), "the request is permitted")
 
 
-def default_domain(binaries):
+@mixtures("rr rn nr")
+def test_default_domain(binaries):
     with linked(binaries, edge={"options": None, "text": "default_js_domain { APP: hub }"}) as (hub, edge, _):
         edge.done("STREAM.CREATE.KV_b", {"name": "KV_b", "subjects": ["$KV.b.>"]})
         edge.fill("$KV.b.key", [1])
@@ -195,7 +198,9 @@ def add_copies(site, origin):
     site.add("SOURCED", sources=[{"name": origin.domain, "external": {**external, "deliver": "deliver." + site.domain}}])
 
 
-def copies(binaries, sizes):
+@mixtures("rr rn nr")
+@each("sizes", SIZES)
+def test_copies(binaries, sizes):
     """Both sides go on alone, and are killed: the consumers at the origins are gone when the link returns."""
     with linked(binaries, sizes) as (hub, edge, relays):
         pairs = ((hub, edge), (edge, hub))
@@ -222,7 +227,8 @@ def copies(binaries, sizes):
         expect_copies(30)
 
 
-def first_deliveries_lost(binaries):
+@mixtures("rr nr")
+def test_first_deliveries_lost(binaries):
     """The link swallows the first messages of a consumer, and returns while that consumer lives."""
     with linked(binaries) as (hub, edge, (relay,)):
         hub.add("hub", subjects=["in.hub"])
@@ -240,7 +246,8 @@ def first_deliveries_lost(binaries):
         edge.expect_stream("SOURCED", range(4))
 
 
-def flow_control(binaries):
+@mixtures("rr rn nr")
+def test_flow_control(binaries):
     """More bytes than a consumer sends without a confirmation."""
     with linked(binaries) as (hub, edge, _), hub.client() as js:
         hub.add("hub", subjects=["in.hub"])
@@ -250,8 +257,9 @@ def flow_control(binaries):
         until("all messages", lambda: edge.done("STREAM.INFO.hub")["state"]["messages"] == 48)
 
 
-@timing.timed  # it needs the nats tool
-def buckets(binaries):
+@mixtures("rr rn nr")
+@pytest.mark.timed  # it needs the nats tool
+def test_buckets(binaries):
     with linked(binaries) as (hub, edge, (relay,)):
         hub.nats("kv", "add", "settings")
         hub.nats("kv", "put", "settings", "colour", "blue")
@@ -268,8 +276,9 @@ def buckets(binaries):
         expect(edge.nats("kv", "get", "settings", "colour", "--raw") == "blue", "the mirror needs the link")
 
 
-@timing.timed  # likewise
-def restored_together(binaries):
+@mixtures("rr rn")
+@pytest.mark.timed  # likewise
+def test_restored_together(binaries):
     """The backup of the origin is older than that of the aggregate, so new messages get sequences that the aggregate has seen."""
     with linked(binaries) as (hub, _, _):
         hub.add("ORDERS", subjects=["in"])
@@ -286,7 +295,8 @@ def restored_together(binaries):
         hub.expect_stream("TOTAL", range(13))
 
 
-def namesakes(binaries):
+@mixtures("rr rn nr")
+def test_namesakes(binaries):
     """With js_ack_fc_v2 an acknowledgement is only for its own domain's consumer."""
     flag = {"text": "feature_flags { js_ack_fc_v2: true }"}
     with linked(binaries, hub=flag, edge=flag) as (hub, edge, _), hub.client() as at_hub, edge.client() as at_edge:
@@ -302,7 +312,8 @@ def namesakes(binaries):
         expect(waiting == [1, 0], "unacknowledged at hub and edge: %s" % waiting)
 
 
-def fast_publisher(binaries):
+@mixtures("rr rn")
+def test_fast_publisher(binaries):
     """Four times what may wait for the hub's disk: the link is slowed, and no publish is refused. With one shard no mail adds to that."""
     count = 20000
     limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
@@ -314,7 +325,8 @@ def fast_publisher(binaries):
         expect(seq == count + 2, "the last publish has sequence %s" % seq)
 
 
-def burst_for_another_server(binaries):
+@mixtures("rr rn")
+def test_burst_for_another_server(binaries):
     """The same where the stream is on the other server of the hub: the route is slowed, and with it the link."""
     count = 20000
     limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
@@ -326,7 +338,8 @@ def burst_for_another_server(binaries):
         expect(seq == count + 2, "the last publish has sequence %s" % seq)
 
 
-def wiped_edge(binaries):
+@mixtures("rr rn")
+def test_wiped_edge(binaries):
     """The new messages of a work queue have the sequences of those before. A source takes them; a mirror leaves them there."""
     with linked(binaries) as (hub, edge, _):
         def make(numbers):
@@ -350,7 +363,8 @@ def wiped_edge(binaries):
         edge.expect_stream("B", range(5, 8))
 
 
-def restored_edge(binaries):
+@mixtures("rr")
+def test_restored_edge(binaries):
     """The edge's image has a backlog, which the hub has had and removed. Only what the edge stores after the restore is new."""
     with linked(binaries) as (hub, edge, _):
         store = os.path.join(edge.folder, "edge0")
@@ -380,7 +394,8 @@ def restored_edge(binaries):
         expect(new_messages() == [b"20", b"21"], "the hub has got %s" % new_messages())
 
 
-def migrate(binaries):
+@mixtures("rr nr")
+def test_migrate(binaries):
     def leader():
         return edge.done("STREAM.INFO.S")["cluster"].get("leader")
 
@@ -395,21 +410,3 @@ def migrate(binaries):
         until("no links", lambda: edge.links() == 0)
         edge.fill("in", [2])
         edge.expect_stream("S", [1, 2])
-
-
-def cases(ringbus, oracle, unused):
-    pairs = {"rr": (ringbus, ringbus)} | ({"rn": (ringbus, oracle), "nr": (oracle, ringbus)} if oracle else {})
-    for label, binaries in pairs.items():
-        for check in (copies, api):
-            for sizes in ((3, 3), (1, 1)):
-                yield "%s %s, %d and %d servers" % (check.__name__, label, *sizes), given(check, binaries, sizes)
-        checks = [own_domain, default_domain, flow_control, buckets, namesakes]
-        checks += [fast_publisher, burst_for_another_server, wiped_edge, restored_together] if label[0] == "r" else []
-        checks += [migrate, first_deliveries_lost] if label[1] == "r" else []
-        checks += [restored_edge] if label == "rr" else []
-        for check in checks:
-            yield "%s %s" % (check.__name__.replace("_", " "), label), given(check, binaries)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("js_leafs", cases, with_certs=False))

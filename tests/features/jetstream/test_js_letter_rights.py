@@ -1,18 +1,15 @@
-#!/usr/bin/env python3
 """Who may name a stream for dead letters (docs/jetstream.md): users, importers, leaf nodes and MQTT clients, through each server."""
 
 import json
-import sys
 import tempfile
 
-import checks
-import clusters
-import jetstream
-import mqtt_servers
-from checks import expect
-from js_servers import LOST, until
-from js_settings import ask
-from leaves import Site, block, cluster, remote, url
+import pytest
+
+from harness import clusters, jetstream, mqtt_servers
+from harness.checks import expect
+from harness.js_servers import LOST, until
+from harness.js_settings import ask
+from harness.leaves import Site, block, cluster, remote, url
 
 API = ["$JS.%sAPI.%s" % (domain, path) for domain in ("", "hub.")
        for path in ("CONSUMER.CREATE.JOBS.>", "CONSUMER.DURABLE.CREATE.JOBS.*", "STREAM.RESTORE.JOBS", "STREAM.DEAD_LETTER.DEAD")]
@@ -77,7 +74,8 @@ def check_ordinary(js):
     expect(len(got) == 2 and not any(one.headers for one in got), "the subscriber got %r" % got)
 
 
-def check(binary, count):
+@pytest.mark.parametrize("count", [1, 2])
+def test_rights(binary, count):
     with tempfile.TemporaryDirectory() as folder, Site(2 * count) as site:
         def login(node, user):
             node.client = lambda: clusters.Node.client(node)
@@ -98,7 +96,7 @@ def check(binary, count):
         check_restore(admin, login(hubs[0], "allow"))
 
 
-def check_mqtt(binary):
+def test_mqtt(binary):
     """A publish and a will, which the server sends when the client's connection is gone."""
     with mqtt_servers.Stage(binary, None, 5) as stage:
         stage.serve(ACCOUNTS)
@@ -110,11 +108,3 @@ def check_mqtt(binary):
             send()
             answer = mqtt_servers.hear(admin, sid).body.decode()
             expect(DENIED in answer, answer)
-
-
-def cases(binary):
-    return [("one server", checks.given(check, binary, 1)), ("two servers", checks.given(check, binary, 2)), ("MQTT", checks.given(check_mqtt, binary))]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_letter_rights", __doc__, cases))

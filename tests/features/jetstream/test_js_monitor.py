@@ -1,18 +1,12 @@
-#!/usr/bin/env python3
-"""The monitor's pages about JetStream with all their options, compared with nats-server: members, their order, values, errors.
-
-  js_monitor.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""The monitor's pages about JetStream with all their options, compared with nats-server: members, their order, values, errors."""
 
 import json
 import re
-import sys
 import urllib.error
 import urllib.request
 
-import compare
-import jetstream
-from jetstream import LONG, S, Js, masked, scenario, wait_for
+from harness import compare, jetstream
+from harness.jetstream import LONG, Js, S, masked, scenario, wait_for
 
 CONFIG = """http: "127.0.0.1:-1"
 accounts {
@@ -74,7 +68,7 @@ def fill(js, running):
 
 
 @scenario("", CONFIG)
-def jsz(js, rec, running):
+def test_jsz(js, rec, running):
     rec("empty", page(running, "/jsz?accounts=1&streams=1"))
     fill(js, running)
     for query in ("", "accounts=1", "streams=1", "accounts=true&streams=true", "consumers=1", "accounts=1&streams=1&consumers=1&config=1",
@@ -88,7 +82,7 @@ def jsz(js, rec, running):
 
 
 @scenario("", CONFIG)
-def healthz(js, rec, running):
+def test_healthz(js, rec, running):
     fill(js, running)
     for query in ("", "js-enabled-only=1", "js-enabled-only=true", "js-server-only=1", "js-enabled=1", "js-enabled=true&js-server-only=1", "js-meta-only=1",
                   "account=A", "account=A&stream=S", "account=A&stream=S&consumer=C", "account=A&stream=S&consumer=NO", "account=A&stream=NO",
@@ -100,18 +94,14 @@ def healthz(js, rec, running):
 
 
 @scenario("domain: hub", 'http: "127.0.0.1:-1"')
-def with_domain(js, rec, running):
+def test_with_domain(js, rec, running):
     js.stream("S")
     rec("jsz", page(running, "/jsz?acc=$G&streams=1&config=1"))
     rec("varz", page(running, "/varz")[1]["jetstream"])
 
 
 @compare.scenario('http: "127.0.0.1:-1"')
-def switched_off(running):
+def test_switched_off(running):
     return {path: page(running, path) for path in (
         "/jsz", "/jsz?accounts=1", "/jsz?acc=$G", "/healthz", "/healthz?js-enabled-only=1", "/healthz?js-enabled=1", "/healthz?js-server-only=1",
         "/healthz?account=$G&stream=S", "/healthz?js-enabled-only=1&details=1")}
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_monitor", __doc__))

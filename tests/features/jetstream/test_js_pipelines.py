@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """What Telegraf 1.39, Bento 1.20 (Benthos) and Vector 0.58 ask of a server when they are configured with their defaults.
 
 The requests are those that their client libraries, nats.go and async-nats, make for the calls in their sources; the programs do not
@@ -7,11 +6,10 @@ are longer than theirs. See jetstream.py for the options.
 """
 
 import json
-import sys
 import urllib.request
 
-import jetstream
-from jetstream import LONG
+from harness import jetstream
+from harness.jetstream import LONG
 
 # Telegraf's input "nats" takes these from /varz, and the uptime from "now" and "start".
 VARZ_COUNTED = "in_msgs out_msgs in_bytes out_bytes connections total_connections routes remotes slow_consumers".split()
@@ -31,7 +29,7 @@ def settled(js, stream, consumer):
 
 
 @jetstream.scenario(config='http: "127.0.0.1:-1"')
-def telegraf_monitor(js, rec, running):
+def test_telegraf_monitor(js, rec, running):
     js.subscribe("telegraf", "telegraf_consumers")
     js.publish("telegraf", "cpu usage=1")
     rec("queue group", jetstream.records(js.collect("telegraf", 1)))
@@ -44,7 +42,7 @@ def telegraf_monitor(js, rec, running):
 
 
 @jetstream.scenario()
-def telegraf_streams(js, rec):
+def test_telegraf_streams(js, rec):
     config = {"name": "telegraf", "subjects": ["telegraf"], "retention": "limits", "max_consumers": 0, "max_msgs": 0, "max_bytes": 0,
               "discard": "old", "max_age": 0, "max_msgs_per_subject": 0, "storage": "file", "num_replicas": 0, "compression": "none",
               "allow_direct": False, "mirror_direct": False, "consumer_limits": {}}
@@ -69,7 +67,7 @@ def telegraf_streams(js, rec):
 
 
 @jetstream.scenario()
-def benthos(js, rec):
+def test_benthos(js, rec):
     js.stream("S")
     rec("output", js.store("s.a", "one", {"Content-Type": "text/plain"}))
     rec("push: stream", js.api("STREAM.NAMES", {"subject": "s.*"}))
@@ -87,7 +85,7 @@ def benthos(js, rec):
 
 
 @jetstream.scenario()
-def vector(js, rec):
+def test_vector(js, rec):
     """async-nats writes null for what it does not have: as a body, and as members of a pull request."""
     js.stream("S")
     js.consumer("S", "C")
@@ -103,7 +101,3 @@ def vector(js, rec):
     for message in messages:
         js.publish(message.reply)
     rec("source: settled", settled(js, "S", "C"))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_pipelines", __doc__))

@@ -1,16 +1,14 @@
-#!/usr/bin/env python3
-"""Priority groups of pull consumers, compared with nats-server: who is served, who is passed over, what they are told.
-
-  js_priority.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Priority groups of pull consumers, compared with nats-server: who is served, who is passed over, what they are told."""
 
 import json
-import sys
 import time
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, Js, filled, masked, records, scenario
+import pytest
+
+from harness import jetstream
+from harness.jetstream import LONG, MS, Js, S, filled, masked, records, scenario
+
+pytestmark = pytest.mark.replicated
 
 GROUP = {"priority_groups": ["A"]}
 
@@ -39,7 +37,7 @@ def pin_of(js):
 
 
 @scenario()
-def configs(js, rec):
+def test_configs(js, rec):
     js.stream("S")
     for label, config in (("no groups", {"priority_policy": "overflow"}),
                           ("two groups", {"priority_policy": "overflow", "priority_groups": ["A", "B"]}),
@@ -62,7 +60,7 @@ def configs(js, rec):
 
 
 @scenario()
-def updates(js, rec):
+def test_updates(js, rec):
     """Not from pinned to another policy: nats-server keeps the pin then, and serves nobody."""
     filled(js, 20)
     for label, config in (("overflow", {"priority_policy": "overflow", "priority_groups": ["A"]}),
@@ -76,7 +74,7 @@ def updates(js, rec):
 
 
 @scenario()
-def overflow(js, rec):
+def test_overflow(js, rec):
     js.stream("S")
     js.consumer("S", "C", priority_policy="overflow", **GROUP)
     plain, extra = ask(js, batch=2), ask(js, batch=10, min_pending=3)
@@ -93,7 +91,7 @@ def overflow(js, rec):
 
 
 @scenario()
-def minima(js, rec):
+def test_minima(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "C", priority_policy="overflow", **GROUP)
     for pending, unacked, met in ((20, 0, False), (0, 20, False), (20, 20, False), (5, 20, True), (20, 1, True), (10, 0, False),
@@ -105,8 +103,8 @@ def minima(js, rec):
 
 
 @scenario()
-@timing.timed
-def pin(js, rec):
+@pytest.mark.timed
+def test_pin(js, rec):
     """The pinned client falls silent, and another one takes its place."""
     filled(js, 30, subjects=1)
     events = js.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.S.C")
@@ -132,7 +130,7 @@ def pin(js, rec):
 
 
 @scenario()
-def stale_requests(js, rec):
+def test_stale_requests(js, rec):
     """Requests with the id of a pin that ended are told so with the next message."""
     js.stream("S")
     js.consumer("S", "C", priority_policy="pinned_client", priority_timeout=LONG, **GROUP)
@@ -148,7 +146,7 @@ def stale_requests(js, rec):
 
 
 @scenario()
-def passed_over(js, rec):
+def test_passed_over(js, rec):
     """Requests without the id while somebody is pinned."""
     filled(js, 20, subjects=1)
     js.consumer("S", "C", priority_policy="pinned_client", priority_timeout=LONG, **GROUP)
@@ -162,7 +160,7 @@ def passed_over(js, rec):
 
 
 @scenario()
-def prioritized(js, rec):
+def test_prioritized(js, rec):
     filled(js, 6, subjects=1)
     js.consumer("S", "C", priority_policy="prioritized", **GROUP)
     rec("alone", told(js.collect(ask(js, batch=6, priority=5), 6)))
@@ -176,7 +174,7 @@ def prioritized(js, rec):
 
 
 @scenario()
-def after_restart(js, rec, running):
+def test_after_restart(js, rec, running):
     filled(js, 5, subjects=1)
     js.consumer("S", "C", priority_policy="pinned_client", priority_timeout=LONG, **GROUP)
     old = pin_of(js)
@@ -185,7 +183,3 @@ def after_restart(js, rec, running):
         rec("info", again.about("S", "C")["priority_groups"])
         rec("old id", told(fetch(again, batch=1, expires=LONG, id=old)))
         rec("no id", records(fetch(again, batch=1, expires=LONG)))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_priority", __doc__))

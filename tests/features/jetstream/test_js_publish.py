@@ -1,15 +1,14 @@
-#!/usr/bin/env python3
-"""Publishing into streams, compared with nats-server: order of checks, bytes of acknowledgements, limits, dedup, rollup, TTL, markers.
-
-  js_publish.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Publishing into streams, compared with nats-server: order of checks, bytes of acknowledgements, limits, dedup, rollup, TTL, markers."""
 
 import json
-import sys
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, scenario, wait_for
+import pytest
+
+from harness import jetstream, timing
+from harness.jetstream import LONG, MS, S, scenario, wait_for
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -25,7 +24,7 @@ DIFFERS = {
 
 
 @scenario()
-def acknowledgements(js, rec):
+def test_acknowledgements(js, rec):
     js.stream("S")
     js.stream("Q", no_ack=True)
     js.stream("M", storage="memory")
@@ -56,7 +55,7 @@ def acknowledgements(js, rec):
 
 
 @scenario()
-def wildcards_as_text(js, rec):
+def test_wildcards_as_text(js, rec):
     """Who is not pedantic may publish to a subject with such tokens; it is stored as it is."""
     js.stream("S", subjects=["s.*", "t.>"], max_msgs_per_subject=2, allow_rollup_hdrs=True, allow_direct=True)
     for subject in ("s.a", "s.*", "s.>", "t.*", "t.>", "t.a.>", "s.*", "s.*", "t.*.b", "s.a*"):
@@ -75,7 +74,7 @@ def wildcards_as_text(js, rec):
 
 
 @scenario()
-def sizes(js, rec):
+def test_sizes(js, rec):
     js.stream("S", max_msg_size=100)
     js.stream("L", storage="memory")
     rec("exact", js.store("s.x", "x" * 100))
@@ -98,7 +97,7 @@ def sizes(js, rec):
 
 
 @scenario()
-def expectations(js, rec):
+def test_expectations(js, rec):
     js.stream("S")
     js.stream("E")
     rec("stream", js.store("s.x", "m", {"Nats-Expected-Stream": "S"}))
@@ -142,7 +141,7 @@ def expectations(js, rec):
 
 
 @scenario()
-def check_order(js, rec):
+def test_check_order(js, rec):
     """Two things are wrong: which one is named?"""
     js.stream("S", max_msg_size=300)
     js.store("s.x", "m", {"Nats-Msg-Id": "dup"})
@@ -174,7 +173,7 @@ def check_order(js, rec):
 
 
 @scenario()
-def limits(js, rec):
+def test_limits(js, rec):
     for storage in ("file", "memory"):
         js.stream("MSGS", storage=storage, max_msgs=3)
         js.stream("BYTES", storage=storage, max_bytes=200)
@@ -194,7 +193,7 @@ def limits(js, rec):
 
 
 @scenario()
-def discard_new(js, rec):
+def test_discard_new(js, rec):
     for storage in ("file", "memory"):
         js.stream("MSGS", storage=storage, max_msgs=3, discard="new")
         js.stream("BYTES", storage=storage, max_bytes=200, discard="new")
@@ -217,7 +216,7 @@ def discard_new(js, rec):
 
 
 @scenario()
-def deduplication(js, rec):
+def test_deduplication(js, rec):
     js.stream("S", duplicate_window=LONG)
     js.stream("OFF", duplicate_window=0, max_age=0)
     js.stream("I", retention="interest")
@@ -241,7 +240,7 @@ def deduplication(js, rec):
 
 
 @scenario()
-def rollup(js, rec):
+def test_rollup(js, rec):
     js.stream("S", allow_rollup_hdrs=True)
     js.stream("D")
     for i in range(6):
@@ -271,14 +270,14 @@ def aging(js, max_age):
 
 
 @scenario()
-@timing.timed
-def before_the_age(js, rec):
+@pytest.mark.timed
+def test_before_the_age(js, rec):
     aging(js, 3 * S)
     rec("before", [js.state(name)["messages"] for name in "AMK"])
 
 
 @scenario()
-def age(js, rec):
+def test_age(js, rec):
     aging(js, S)
     wait_for(lambda: all(js.raw("STREAM.INFO." + name)["state"]["messages"] == left
                          for name, left in (("A", 0), ("M", 0), ("K", 1))))
@@ -293,8 +292,8 @@ TTLS = ("1", "0", "5s", "1500ms", "1h", "never", "NEVER", "-1", "500ms", "soon",
 
 
 @scenario()
-@timing.timed
-def ttl_as_stored(js, rec):
+@pytest.mark.timed
+def test_ttl_as_stored(js, rec):
     """Each message is read before it expires."""
     js.stream("S", allow_msg_ttl=True)
     headers = []
@@ -305,7 +304,7 @@ def ttl_as_stored(js, rec):
 
 
 @scenario()
-def ttl(js, rec):
+def test_ttl(js, rec):
     js.stream("S", allow_msg_ttl=True)
     js.stream("OFF")
     for value in TTLS:
@@ -322,7 +321,7 @@ def ttl(js, rec):
 
 
 @scenario()
-def markers(js, rec):
+def test_markers(js, rec):
     for storage, name in (("file", "F"), ("memory", "M")):
         subject = name.lower()
         js.stream(name, storage=storage, subject_delete_marker_ttl=LONG, max_msgs_per_subject=3)
@@ -335,8 +334,8 @@ def markers(js, rec):
 
 
 @scenario()
-@timing.timed
-def markers_by_age(js, rec):
+@pytest.mark.timed
+def test_markers_by_age(js, rec):
     """The marker is read before it has that age itself."""
     js.stream("AGE", subject_delete_marker_ttl=60 * S, max_age=3 * S)
     js.store("age.x", "m")
@@ -348,8 +347,8 @@ def markers_by_age(js, rec):
 
 
 @scenario()
-@timing.timed
-def markers_of_ttls(js, rec):
+@pytest.mark.timed
+def test_markers_of_ttls(js, rec):
     """All four are stored before the first expires."""
     js.stream("ONE", subject_delete_marker_ttl=60 * S, max_msgs_per_subject=1)
     for subject, headers in (("one.a", {}), ("one.b", {"KV-Operation": "PURGE"}), ("one.c", {"KV-Operation": "DEL"}),
@@ -365,7 +364,7 @@ def markers_of_ttls(js, rec):
 
 
 @scenario()
-def retention(js, rec):
+def test_retention(js, rec):
     js.stream("I", retention="interest")
     js.stream("W", retention="workqueue")
     rec("interest, nobody", js.store("i.x", "m"))
@@ -402,7 +401,7 @@ def retention(js, rec):
 
 
 @scenario()
-def transforms(js, rec):
+def test_transforms(js, rec):
     js.stream("T", subjects=["in.*.*"], subject_transform={"src": "in.*.*", "dest": "out.$2.$1"})
     rec("publish", js.store("in.a.b", "m"))
     rec("stored", js.message("T", 1))
@@ -414,7 +413,7 @@ def transforms(js, rec):
 
 
 @scenario()
-def republish(js, rec):
+def test_republish(js, rec):
     js.stream("R", subjects=["r.*"], republish={"src": "r.*", "dest": "again.$1"})
     js.stream("H", subjects=["h.*"], republish={"src": ">", "dest": "heads.>", "headers_only": True})
     js.stream("P", subjects=["p.>"], republish={"src": "p.x.*", "dest": "some.$1"})
@@ -433,7 +432,7 @@ def republish(js, rec):
 
 
 @scenario()
-def counters(js, rec):
+def test_counters(js, rec):
     js.stream("C", allow_msg_counter=True)
     for label, body, headers in (("first", "", {"Nats-Incr": "5"}), ("plus", "", {"Nats-Incr": "+2"}), ("minus", "", {"Nats-Incr": "-10"}),
                                  ("large", "", {"Nats-Incr": "9" * 40}), ("text", "", {"Nats-Incr": "x"}), ("no header", "", None),
@@ -444,7 +443,7 @@ def counters(js, rec):
 
 
 @scenario()
-def schedules(js, rec):
+def test_schedules(js, rec):
     js.stream("C", allow_msg_schedules=True, allow_msg_ttl=True)
     for label, headers in (("no target", {"Nats-Schedule": "@at 2060-01-01T00:00:00Z"}),
                            ("at", {"Nats-Schedule": "@at 2060-01-01T00:00:00Z", "Nats-Schedule-Target": "c.target"}),
@@ -457,7 +456,7 @@ def schedules(js, rec):
 
 
 @scenario()
-def traced(js, rec):
+def test_traced(js, rec):
     """What a trace says of streams, that a message which is only traced is not stored, and that what is stored is traced no more."""
     js.stream("S", max_msg_size=150, duplicate_window=LONG)
     js.stream("I", retention="interest")
@@ -488,7 +487,7 @@ def traced(js, rec):
 
 
 @scenario()
-def times(js, rec):
+def test_times(js, rec):
     """Tools compare the times of a stream with those of its messages."""
     js.stream("S")
     for _ in range(3):
@@ -503,7 +502,7 @@ def times(js, rec):
 
 
 @scenario()
-def rollup_with_wildcards(js, rec):
+def test_rollup_with_wildcards(js, rec):
     """A rollup removes what its subject matches: so clients purge many keys at once."""
     js.stream("S", allow_rollup_hdrs=True)
     for subject in ("s.a.1", "s.a.2", "s.b.1", "s.a.1", "s.c"):
@@ -516,7 +515,7 @@ def rollup_with_wildcards(js, rec):
 
 
 @scenario()
-def lowered_limits(js, rec):
+def test_lowered_limits(js, rec):
     """Updates that lower a limit: messages that stay, and the next publishes."""
     count = 0  # a name of its own for each stream: nats-server may find messages of one that it has just deleted
     limits = {"max_msgs": 4, "max_bytes": 200, "max_msgs_per_subject": 2, "max_msg_size": 3}
@@ -534,7 +533,3 @@ def lowered_limits(js, rec):
                 rec(label, [answer["state"]["messages"], answer["state"]["first_seq"], js.store("l.0", "more"), js.store("l.new", "m"),
                             js.state(name)["messages"]])
                 js.raw("STREAM.DELETE." + name)
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_publish", __doc__, DIFFERS))

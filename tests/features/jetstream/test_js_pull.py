@@ -1,17 +1,16 @@
-#!/usr/bin/env python3
-"""Pull requests and acknowledgements to the letter, compared with nats-server: what ends a request, what each verb does.
-
-  js_pull.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Pull requests and acknowledgements to the letter, compared with nats-server: what ends a request, what each verb does."""
 
 import json
 import os
 import signal
-import sys
 
-import jetstream
-import timing
-from jetstream import LONG, MS, S, filled, masked, records, scenario, wait_for
+import pytest
+
+from harness import jetstream, timing
+from harness.jetstream import LONG, MS, S, filled, masked, records, scenario, wait_for
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -25,8 +24,8 @@ def told(messages):
 
 
 @scenario()
-@timing.timed
-def waits_and_ends(js, rec):
+@pytest.mark.timed
+def test_waits_and_ends(js, rec):
     filled(js, 3, subjects=1)
     js.consumer("S", "C")
     sid = js.begin("S", "C", {"batch": 5, "expires": 2000 * MS})
@@ -45,7 +44,7 @@ def waits_and_ends(js, rec):
 
 
 @scenario()
-def budgets(js, rec):
+def test_budgets(js, rec):
     """Each request finds six messages."""
     filled(js, 6, subjects=1)
     for label, body in (("bytes, no wait", {"batch": 9, "no_wait": True, "max_bytes": 200}),
@@ -63,7 +62,7 @@ def budgets(js, rec):
 
 
 @scenario()
-def least_bytes(js, rec):
+def test_least_bytes(js, rec):
     """The smallest max_bytes with which a message comes."""
     js.stream("S")
     js.store("s.x", "12345")
@@ -80,7 +79,7 @@ def least_bytes(js, rec):
 
 
 @scenario()
-def requests_of_the_gone(js, rec):
+def test_requests_of_the_gone(js, rec):
     """They make room, and are not counted as pending."""
     filled(js, 3, subjects=1)
     js.consumer("S", "C", max_waiting=3, max_ack_pending=1)
@@ -95,7 +94,7 @@ def requests_of_the_gone(js, rec):
 
 
 @scenario()
-def shutdown(js, rec, running):
+def test_shutdown(js, rec, running):
     """Whoever waits hears of it, on whatever shard."""
     js.stream("S")
     js.consumer("S", "C")
@@ -111,7 +110,7 @@ def shutdown(js, rec, running):
 
 
 @scenario()
-def next_forms(js, rec):
+def test_next_forms(js, rec):
     filled(js, 40, subjects=1)
     js.consumer("S", "C", max_batch=3)
     for word, count in (("+NXT 2", 2), ("+NXT3", 3), ('+NXT {"batch": 2, "expires": 3600000000000}', 2), ('+NXT{"batch":1}', 1),
@@ -127,7 +126,7 @@ def next_forms(js, rec):
 
 
 @scenario()
-def nak_forms(js, rec):
+def test_nak_forms(js, rec):
     """What comes next, and which time."""
     filled(js, 30, subjects=1)
     js.consumer("S", "C")
@@ -143,8 +142,8 @@ def nak_forms(js, rec):
 
 
 @scenario()
-@timing.timed
-def nak_of_the_overdue(js, rec):
+@pytest.mark.timed
+def test_nak_of_the_overdue(js, rec):
     """It waits for its next delivery already."""
     filled(js, 5, subjects=1)
     js.consumer("S", "C", ack_wait=S)
@@ -155,7 +154,7 @@ def nak_of_the_overdue(js, rec):
 
 
 @scenario()
-def order_of_redelivery(js, rec):
+def test_order_of_redelivery(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "C")
     got = js.fetch("S", "C", {"batch": 6, "expires": LONG}, 6)
@@ -165,8 +164,8 @@ def order_of_redelivery(js, rec):
 
 
 @scenario()
-@timing.timed
-def order_of_the_overdue(js, rec):
+@pytest.mark.timed
+def test_order_of_the_overdue(js, rec):
     filled(js, 10, subjects=1)
     js.consumer("S", "D", ack_wait=S)
     js.fetch("S", "D", {"batch": 6, "expires": LONG}, 6)
@@ -175,7 +174,7 @@ def order_of_the_overdue(js, rec):
 
 
 @scenario()
-def verbs_with_ack_all(js, rec):
+def test_verbs_with_ack_all(js, rec):
     """+TERM acknowledges what is before it, too."""
     filled(js, 10, subjects=1)
     js.consumer("S", "C", ack_policy="all")
@@ -189,7 +188,7 @@ def verbs_with_ack_all(js, rec):
 
 
 @scenario()
-def given_up(js, rec):
+def test_given_up(js, rec):
     """Delivered as often as allowed in a work queue: it stays there, a late ack removes it, the floor waits."""
     js.stream("S", retention="workqueue")
     for i in range(8):
@@ -208,7 +207,7 @@ def given_up(js, rec):
 
 
 @scenario()
-def max_deliver_raised(js, rec):
+def test_max_deliver_raised(js, rec):
     filled(js, 4, subjects=1)
     js.consumer("S", "C", max_deliver=2)
     for count in (1, 2, 3):
@@ -222,7 +221,7 @@ def max_deliver_raised(js, rec):
 
 
 @scenario()
-def overlapping_filters(js, rec):
+def test_overlapping_filters(js, rec):
     """Filters may have subjects in common, but none may be part of another."""
     js.stream("S")
     for i in range(12):
@@ -293,60 +292,60 @@ def each_request(js, rec, prepare=None, group=None, **config):
 
 
 @scenario()
-@timing.timed
-def ends_without_messages(js, rec):
+@pytest.mark.timed
+def test_ends_without_messages(js, rec):
     js.stream("S")
     each_request(js, rec)
 
 
 @scenario()
-@timing.timed
-def ends_with_some(js, rec):
+@pytest.mark.timed
+def test_ends_with_some(js, rec):
     filled(js, 3, subjects=1)
     each_request(js, rec)
 
 
 @scenario()
-@timing.timed
-def ends_filtered(js, rec):
+@pytest.mark.timed
+def test_ends_filtered(js, rec):
     filled(js, 6, subjects=3)
     each_request(js, rec, filter_subject="s.0")
 
 
 @scenario()
-@timing.timed
-def ends_when_full(js, rec):
+@pytest.mark.timed
+def test_ends_when_full(js, rec):
     """max_ack_pending is reached in the middle, with more behind it."""
     filled(js, 6, subjects=1)
     each_request(js, rec, max_ack_pending=3)
 
 
 @scenario()
-@timing.timed
-def ends_when_full_at_the_end(js, rec):
+@pytest.mark.timed
+def test_ends_when_full_at_the_end(js, rec):
     """max_ack_pending is reached with the last message."""
     filled(js, 3, subjects=1)
     each_request(js, rec, max_ack_pending=3)
 
 
 @scenario()
-@timing.timed
-def ends_when_full_before(js, rec):
+@pytest.mark.timed
+def test_ends_when_full_before(js, rec):
     """max_ack_pending was reached by an earlier request."""
     filled(js, 6, subjects=1)
     each_request(js, rec, lambda name: js.fetch("S", name, {"batch": 3, "no_wait": True}, 3), max_ack_pending=3)
 
 
 @scenario()
-@timing.timed
-def ends_when_paused(js, rec):
+@pytest.mark.timed
+def test_ends_when_paused(js, rec):
     filled(js, 6, subjects=1)
     each_request(js, rec, lambda name: js.raw("CONSUMER.PAUSE.S." + name, {"pause_until": "2100-01-01T00:00:00Z"}))
 
 
 @scenario()
-@timing.timed
-def ends_beside_another(js, rec):
+@pytest.mark.timed
+def test_ends_beside_another(js, rec):
     """The heartbeat of another request ends those that do not wait."""
     filled(js, 6, subjects=1)
     others = {}
@@ -359,27 +358,23 @@ def ends_beside_another(js, rec):
 
 
 @scenario()
-@timing.timed
-def ends_in_overflow(js, rec):
+@pytest.mark.timed
+def test_ends_in_overflow(js, rec):
     """Fewer messages are pending than the request wants to see."""
     filled(js, 6, subjects=1)
     each_request(js, rec, group={"group": "A", "min_pending": 5}, priority_groups=["A"], priority_policy="overflow")
 
 
 @scenario()
-@timing.timed
-def ends_when_another_is_pinned(js, rec):
+@pytest.mark.timed
+def test_ends_when_another_is_pinned(js, rec):
     filled(js, 6, subjects=1)
     each_request(js, rec, lambda name: js.fetch("S", name, {"batch": 1, "group": "A", "no_wait": True}), group={"group": "A"},
                  priority_groups=["A"], priority_policy="pinned_client")
 
 
 @scenario()
-@timing.timed
-def ends_prioritized(js, rec):
+@pytest.mark.timed
+def test_ends_prioritized(js, rec):
     filled(js, 3, subjects=1)
     each_request(js, rec, group={"group": "A", "priority": 3}, priority_groups=["A"], priority_policy="prioritized", max_ack_pending=3)
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_pull", __doc__, DIFFERS))

@@ -1,16 +1,14 @@
-#!/usr/bin/env python3
-"""Scheduled messages, compared with nats-server: rules, what is stored, what is produced and when, cancelling, restarts.
-
-  js_schedules.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Scheduled messages, compared with nats-server: rules, what is stored, what is produced and when, cancelling, restarts."""
 
 import re
-import sys
 import time
 
-import jetstream
-import timing
-from jetstream import scenario, wait_for
+import pytest
+
+from harness import jetstream
+from harness.jetstream import scenario, wait_for
+
+pytestmark = pytest.mark.replicated
 
 FAR = "@at 2060-01-01T00:00:00Z"
 
@@ -38,7 +36,7 @@ def early(js, subject, due):
 
 
 @scenario()
-def rules(js, rec):
+def test_rules(js, rec):
     js.stream("C", allow_msg_schedules=True, allow_msg_ttl=True)
     js.stream("N", allow_msg_schedules=True)
     js.stream("D", allow_rollup_hdrs=True)
@@ -124,7 +122,7 @@ def rules(js, rec):
 
 
 @scenario()
-def once(js, rec):
+def test_once(js, rec):
     js.stream("C", allow_msg_schedules=True, allow_msg_ttl=True)
     headers = {"Nats-Schedule": "@at 2001-01-01T00:00:00Z", "Nats-Schedule-Target": "c.t", "Other": "x", "Nats-Msg-Id": "id"}
     rec("publish", js.store("c.s", "body", headers))
@@ -148,7 +146,7 @@ def once(js, rec):
 
 
 @scenario()
-def repeated(js, rec):
+def test_repeated(js, rec):
     js.stream("C", allow_msg_schedules=True, allow_msg_ttl=True)
     js.store("c.e", "every", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.t"})
     js.store("c.c", "cron", {"Nats-Schedule": "* * * * * *", "Nats-Schedule-Target": "c.u", "Nats-Schedule-Time-Zone": "Asia/Tokyo"})
@@ -172,8 +170,8 @@ def repeated(js, rec):
 
 
 @scenario()
-@timing.timed
-def replaced(js, rec):
+@pytest.mark.timed
+def test_replaced(js, rec):
     js.stream("C", allow_msg_schedules=True)
     js.store("c.s", "first", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.t"})
     js.store("c.s", "second", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.u"})
@@ -183,7 +181,7 @@ def replaced(js, rec):
 
 
 @scenario()
-def restarts(js, rec, running):
+def test_restarts(js, rec, running):
     js.stream("C", allow_msg_schedules=True)
     due = soon(js, "c.s", "once", "c.t")
     js.store("c.e", "every", {"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "c.u"})
@@ -192,7 +190,3 @@ def restarts(js, rec, running):
         rec("not yet", early(js, "c.t", due))
         rec("once", when_there(js, "c.t")["data"])
         rec("every", when_there(js, "c.u")["data"])
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_schedules", __doc__))

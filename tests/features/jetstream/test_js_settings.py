@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Order per key, dead letters and read after write (docs/jetstream.md), on one server with four shards and on three servers.
 
 nats-server has none of them, so nothing is compared with a recording.
@@ -7,27 +6,17 @@ nats-server has none of them, so nothing is compared with a recording.
 import base64
 import json
 import signal
-import sys
 import tempfile
 
-import checks
-import jetstream
-from checks import expect
-from js_servers import LOST, Servers, error_of, until
-from js_shards import Single
+from harness import jetstream
+from harness.checks import expect
+from harness.js_servers import LOST, Servers, until
+from harness.js_settings import ask
+from harness.js_shards import Single
 
 WORKERS = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": jetstream.LONG, "max_deliver": 2,
            "metadata": {"ringbus.order_by": "2", "ringbus.dead_letter_stream": "DEAD"}}
 KEYS = "aabacb"  # of the messages 1 to 6
-
-
-def ask(js, subject, body=b""):
-    """The answer to a request that is repeated until it succeeds."""
-    def answer():
-        found = js.raw(subject, body, seconds=LOST)
-        expect(isinstance(found, dict) and "type" in found and not error_of(found), "%s: %s" % (subject, found))
-        return found
-    return until(subject, answer)
 
 
 def store(js, subject, body, headers=None):
@@ -88,7 +77,7 @@ def end_jobs(js, got, replicas):
     expect(counts == [0, 2], "JOBS and DEAD have %s messages" % counts)
 
 
-def jobs_outlive_a_kill_of_one_server(binary):
+def test_jobs_outlive_a_kill_of_one_server(binary):
     with tempfile.TemporaryDirectory() as folder:
         with Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
             got = begin_jobs(js, 1)
@@ -97,7 +86,7 @@ def jobs_outlive_a_kill_of_one_server(binary):
             end_jobs(js, got, 1)
 
 
-def a_backup_has_the_held_messages(binary):
+def test_a_backup_has_the_held_messages(binary):
     with tempfile.TemporaryDirectory() as folder, Single(binary, folder, 4, "max_streams: -1") as server, server.js() as js:
         got = begin_jobs(js, 1)
         sid = js.subscribe("chunks")
@@ -136,7 +125,7 @@ def kill(c, name):
                                                for node in c.nodes.values() for route in node.page("/routez")["routes"]))
 
 
-def all_three_outlive_a_kill_of_the_leader(binary):
+def test_all_three_outlive_a_kill_of_the_leader(binary):
     with Servers(binary, 3) as c:
         c.add("VALUES", subjects=["value"], allow_direct=True, metadata={"ringbus.read_after_write": "true"})
         with c.client() as js:
@@ -149,12 +138,3 @@ def all_three_outlive_a_kill_of_the_leader(binary):
         kill(c, min(c.nodes))
         with c.client() as js:
             expect(get(js).status[:3] == "503", "a replica without a majority answers")
-
-
-def cases(binary):
-    every = (jobs_outlive_a_kill_of_one_server, a_backup_has_the_held_messages, all_three_outlive_a_kill_of_the_leader)
-    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_settings", __doc__, cases))

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """The streams of one account on several shards: what spans them, and starts with other numbers of shards."""
 
 import contextlib
@@ -7,36 +6,15 @@ import json
 import os
 import shutil
 import signal
-import sys
 import tempfile
 
-import checks
-import clusters
-import jetstream
-import server as servers
-import timing
-from checks import expect
-from js_servers import Servers, error_of, until
+import pytest
+
+from harness.checks import expect
+from harness.js_servers import Servers, error_of, until
+from harness.js_shards import Single
 
 NAMES = ["S%d" % number for number in range(8)]
-CONFIG = """
-shards: %d
-jetstream { store_dir: "%s", max_file_store: 1G }
-accounts { APP { jetstream { %s }, users: [{user: app, password: app}] }, SYS { users: [{user: sys, password: sys}] } }
-system_account: SYS
-"""
-
-
-class Single(servers.Server):
-    page, port_of = clusters.Node.page, clusters.Node.port_of
-    client = clusters.Node.client
-
-    def __init__(self, binary, store, shards, limits):
-        super().__init__(binary, config='http: "127.0.0.1:-1"\n' + servers.patient(CONFIG % (shards, store, limits)))
-        self.store = store
-
-    def js(self, user="app"):
-        return jetstream.Js(self, user=user, **{"pass": user})
 
 
 @contextlib.contextmanager
@@ -72,8 +50,8 @@ def expect_codes(js, steps):
     expect(found == [code for _, code in steps], "the answers have the codes %s" % found)
 
 
-@timing.timed
-def subjects_and_names_are_judged_in_order(binary):
+@pytest.mark.timed
+def test_subjects_and_names_are_judged_in_order(binary):
     """A request waits two seconds at most for all earlier ones."""
     with four_shards(binary) as (server, js):
         for _ in range(10):
@@ -84,7 +62,7 @@ def subjects_and_names_are_judged_in_order(binary):
         until("all directories to go", lambda: counts(server.store) == [0] * 4)
 
 
-def one_of_many_clients_gets_a_subject(binary):
+def test_one_of_many_clients_gets_a_subject(binary):
     with four_shards(binary) as (server, _), contextlib.ExitStack() as stack:
         clients = [stack.enter_context(server.js()) for _ in NAMES]
         for turn in range(10):
@@ -96,7 +74,7 @@ def one_of_many_clients_gets_a_subject(binary):
             expect(codes == [0] + [10065] * 7, codes)
 
 
-def a_request_sees_earlier_publishes(binary):
+def test_a_request_sees_earlier_publishes(binary):
     with four_shards(binary) as (server, js), contextlib.ExitStack() as stack:
         expect_codes(js, [(create(name), 0) for name in NAMES])
         expect(counts(server.store) == [2] * 4, counts(server.store))
@@ -113,7 +91,7 @@ def a_request_sees_earlier_publishes(binary):
         expect([[one["name"] for one in account["stream_detail"]] for account in details] == [NAMES], details)
 
 
-def limits_count_all_shards(binary):
+def test_limits_count_all_shards(binary):
     with four_shards(binary, "max_streams: 6, max_file: 100000") as (_, js):
         expect_codes(js, [*((create(name, max_bytes=30000), 0) for name in NAMES[:3]), (create("BIG", max_bytes=30000), 10047),
                           *((create(name), 0) for name in NAMES[3:6]), (create("MORE"), 10027)])
@@ -121,7 +99,7 @@ def limits_count_all_shards(binary):
         expect(codes == [0] * 100 + [10002] * 20, codes)
 
 
-def sources_and_mirrors_follow(binary):
+def test_sources_and_mirrors_follow(binary):
     with four_shards(binary) as (_, js):
         js.stream("ALL", subjects=None, sources=[{"name": name} for name in NAMES])
         js.stream("COPY", subjects=None, mirror={"name": "ALL"})
@@ -131,7 +109,7 @@ def sources_and_mirrors_follow(binary):
         expect_codes(js, [(create("S0", verb="UPDATE", sources=[{"name": "ALL"}]), 10052)])
 
 
-def a_purge_takes_all_streams(binary):
+def test_a_purge_takes_all_streams(binary):
     with four_shards(binary) as (server, js), server.js("sys") as system:
         expect_codes(js, [(create(name), 0) for name in NAMES])
         expect(system.raw("ACCOUNT.PURGE.APP").get("initiated"), "the purge is refused")
@@ -142,7 +120,7 @@ def segments(store):
     return {os.stat(path).st_ino for path in glob.glob(store + "/jetstream/*/streams/*/*.seg")}
 
 
-def any_number_of_shards(binary):
+def test_any_number_of_shards(binary):
     with tempfile.TemporaryDirectory() as store:
         files = set()
         for turn, (shards, wanted) in enumerate(((1, [8]), (4, [2] * 4), (3, [2, 3, 3]), (8, [1] * 8), (2, [4, 4]), (1, [8]))):
@@ -161,7 +139,7 @@ def any_number_of_shards(binary):
             files = segments(store)
 
 
-def a_cluster_changes_its_shards(binary):
+def test_a_cluster_changes_its_shards(binary):
     def expect_even(name):
         found = counts(c.store(name))
         found[0] -= 1  # the meta group
@@ -194,7 +172,7 @@ def a_cluster_changes_its_shards(binary):
         expect(len(until("a list", lambda: c.done("STREAM.LIST"))["streams"]) == 8, "the list lacks streams")
 
 
-def the_shards_of_a_replica_share_one_ballast(binary):
+def test_the_shards_of_a_replica_share_one_ballast(binary):
     with Servers(binary, 3) as c:
         c.kill("n1")
         c.shards["n1"] = 8
@@ -207,14 +185,3 @@ def the_shards_of_a_replica_share_one_ballast(binary):
         until("one ballast", lambda: [os.path.getsize(path) for path in glob.glob(pattern + "ballast")] == [8 << 20])
         logs = sum(map(os.path.getsize, glob.glob(pattern + "*.wal")))
         expect(logs <= 8 << 20, "the logs take %d bytes" % logs)
-
-
-def cases(binary):
-    every = (subjects_and_names_are_judged_in_order, one_of_many_clients_gets_a_subject, a_request_sees_earlier_publishes,
-             limits_count_all_shards, sources_and_mirrors_follow, a_purge_takes_all_streams, any_number_of_shards,
-             a_cluster_changes_its_shards, the_shards_of_a_replica_share_one_ballast)
-    return [(check.__name__.replace("_", " "), checks.given(check, binary)) for check in every]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_shards", __doc__, cases))

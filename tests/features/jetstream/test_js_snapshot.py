@@ -1,23 +1,22 @@
-#!/usr/bin/env python3
 """Snapshot and restore, compared with nats-server: the exchange, its refusals, and that what was saved comes back. Where
 $NATS_SERVER names one, archives also cross over: each server restores what the other one saved.
-
-  js_snapshot.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 """
 
 import base64
 import hashlib
 import json
 import re
-import sys
 import tarfile
 import time
 
-import jetstream
-import old_archive
-import server as servers
-import timing
-from jetstream import LONG, S, Js, masked, scenario
+import pytest
+
+from harness import jetstream, old_archive, timing
+from harness import server as servers
+from harness.jetstream import LONG, Js, S, masked, scenario
+
+pytestmark = pytest.mark.replicated
+
 
 # Records in which ringbus is another on purpose.
 DIFFERS = {
@@ -28,7 +27,7 @@ DIFFERS = {
     "switches/small messages, next": '{"stream":"Ssmall_messages","seq":4}',
     "switches/small messages, last": {"seq": 4, "subject": "s.1", "time": "<now>"},
     # An empty stream begins at 0 when it is new; in nats-server at 1 once it was restored.
-    "variants/empty, restored": 
+    "variants/empty, restored":
         {"config": {"allow_direct": False,
                     "allow_msg_ttl": False,
                     "allow_rollup_hdrs": False,
@@ -148,7 +147,7 @@ def send_archive(js, stream, answer, archive, size=64 * 1024):
 
 
 @scenario()
-def round_trip(js, rec):
+def test_round_trip(js, rec):
     fill(js)
     before = js.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})
     consumers = {name: js.about("S", name) for name in "CD"}
@@ -171,7 +170,7 @@ def round_trip(js, rec):
 
 
 @scenario()
-def variants(js, rec):
+def test_variants(js, rec):
     fill(js)
     js.stream("EMPTY")
     js.stream("M", storage="memory")
@@ -193,7 +192,7 @@ def variants(js, rec):
 
 
 @scenario()
-def switches(js, rec):
+def test_switches(js, rec):
     """Streams that would refuse, now, what a restore does to them."""
     for label, made, changed in (
             ("sealed", {}, {"sealed": True}), ("no deletes", {"deny_delete": True, "deny_purge": True}, None),
@@ -225,7 +224,7 @@ def switches(js, rec):
 
 
 @scenario()
-def refusals(js, rec):
+def test_refusals(js, rec):
     fill(js)
     for label, body in (("no body", ""), ("no subject", {}), ("empty subject", {"deliver_subject": ""}),
                         ("wild subject", {"deliver_subject": "a.*"}), ("bad subject", {"deliver_subject": "a..b"}),
@@ -255,7 +254,7 @@ def refusals(js, rec):
 
 
 @scenario()
-def nobody_listens(js, rec):
+def test_nobody_listens(js, rec):
     fill(js)
     sid = js.subscribe("$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.>")
     rec("answer", js.api("STREAM.SNAPSHOT.S", {"deliver_subject": "nobody.there"}))
@@ -264,8 +263,8 @@ def nobody_listens(js, rec):
 
 
 @scenario()
-@timing.timed
-def advisories(js, rec):
+@pytest.mark.timed
+def test_advisories(js, rec):
     """No transfer may be abandoned, which has advisories of its own."""
     fill(js)
     sid = js.subscribe("$JS.EVENT.ADVISORY.STREAM.>")
@@ -283,8 +282,9 @@ def advisories(js, rec):
     rec("restore", sorted(found, key=json.dumps))
 
 
-@scenario(live=True)
-def crossing(js, rec, running):
+@pytest.mark.live
+@scenario()
+def test_crossing(js, rec, running):
     """What the server under test saved is restored by nats-server, and the other way."""
     fill(js)
     oracle = servers.find_oracle()
@@ -337,7 +337,7 @@ def restored(js, name, request, archive, **options):
 
 
 @scenario()
-def version_1(js, rec):
+def test_version_1(js, rec):
     """Archives of nats-server before 2.15, as tests/interop/py/old_archive.py writes them."""
     rec("no index", restored(js, "A", *old("A")))
     request, archive = old("B", max_msgs_per_subject=1)
@@ -354,7 +354,7 @@ def version_1(js, rec):
 
 
 @scenario()
-def packed_again(js, rec):
+def test_packed_again(js, rec):
     """Archives of version 1 that somebody unpacked and packed again with other tools, or from a folder."""
     def pack(label, change=None, index=False, **options):
         request, archive = old("P")
@@ -397,7 +397,3 @@ def packed_again(js, rec):
     pack("backwards, with an index", lambda files: files[::-1], index=True)
     pack("by name", sorted)
     pack("with another file", lambda files: files + [("README", b"Backup of P")])
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_snapshot", __doc__, DIFFERS))

@@ -1,16 +1,15 @@
-#!/usr/bin/env python3
-"""Mirrors and sources, compared with nats-server: rules, what is stored, gaps, filters, starts, transforms, retention, promotion.
-
-  js_sources.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""Mirrors and sources, compared with nats-server: rules, what is stored, gaps, filters, starts, transforms, retention, promotion."""
 
 import json
 import re
-import sys
 import urllib.request
 
-import jetstream
-from jetstream import LONG, S, scenario, wait_for
+import pytest
+
+from harness import jetstream
+from harness.jetstream import LONG, S, scenario, wait_for
+
+pytestmark = pytest.mark.replicated
 
 DIFFERS = {
     # nats-server waits in silence for an API that nobody serves.
@@ -65,7 +64,7 @@ def create(js, name, **config):
 
 
 @scenario()
-def mirror_rules(js, rec):
+def test_mirror_rules(js, rec):
     js.stream("O", max_msg_size=1000)
     for label, config in (
             ("first seq", {"mirror": {"name": "O"}, "first_seq": 5}),
@@ -114,7 +113,7 @@ def mirror_rules(js, rec):
 
 
 @scenario()
-def source_rules(js, rec):
+def test_source_rules(js, rec):
     js.stream("O", max_msg_size=1000)
     for label, config in (
             ("no name", {"sources": [{"name": ""}]}),
@@ -157,7 +156,7 @@ def source_rules(js, rec):
 
 
 @scenario()
-def mirrors(js, rec):
+def test_mirrors(js, rec):
     js.stream("O", allow_direct=True)
     for i in range(5):
         js.store("o.%d" % (i % 2), "message %d" % i, {"Nats-Msg-Id": str(i), "Nats-Expected-Stream": "O", "Other": "x"})
@@ -189,7 +188,7 @@ def mirrors(js, rec):
 
 
 @scenario()
-def mirror_options(js, rec):
+def test_mirror_options(js, rec):
     js.stream("O")
     for i in range(10):
         js.store("o.%s" % "ab"[i % 2], "message %d" % i)
@@ -216,7 +215,7 @@ def mirror_options(js, rec):
 
 
 @scenario()
-def promotion(js, rec):
+def test_promotion(js, rec):
     js.stream("O")
     for i in range(3):
         js.store("o.x", "message %d" % i)
@@ -239,7 +238,7 @@ def promotion(js, rec):
 
 
 @scenario()
-def sources(js, rec):
+def test_sources(js, rec):
     js.stream("A")
     js.stream("B")
     for i in range(3):
@@ -273,7 +272,7 @@ def sources(js, rec):
 
 
 @scenario()
-def source_options(js, rec):
+def test_source_options(js, rec):
     js.stream("O")
     for i in range(10):
         js.store("o.%s" % "ab"[i % 2], "message %d" % i)
@@ -303,7 +302,7 @@ def source_options(js, rec):
 
 
 @scenario()
-def discard_new(js, rec):
+def test_discard_new(js, rec):
     js.stream("O")
     for i in range(5):
         js.store("o.x", "message %d" % i)
@@ -318,7 +317,7 @@ def discard_new(js, rec):
 
 
 @scenario()
-def missing(js, rec):
+def test_missing(js, rec):
     rec("mirror", create(js, "M", mirror={"name": "O"}))
     rec("source", create(js, "S", sources=[{"name": "O"}]))
     infos = [about(js, "M"), about(js, "S")]
@@ -333,7 +332,7 @@ def missing(js, rec):
 
 
 @scenario()
-def recreated(js, rec):
+def test_recreated(js, rec):
     js.stream("O")
     for i in range(3):
         js.store("o.x", "old %d" % i)
@@ -348,7 +347,7 @@ def recreated(js, rec):
 
 
 @scenario()
-def restarts(js, rec, running):
+def test_restarts(js, rec, running):
     js.stream("O")
     create(js, "M", mirror={"name": "O"})
     create(js, "S", sources=[{"name": "O"}])
@@ -368,7 +367,7 @@ def restarts(js, rec, running):
 
 
 @scenario()
-def queues(js, rec):
+def test_queues(js, rec):
     """Origins that lose what was taken."""
     js.stream("W", retention="workqueue")
     js.stream("I", retention="interest")
@@ -398,7 +397,7 @@ def queues(js, rec):
 
 
 @scenario()
-def counters(js, rec):
+def test_counters(js, rec):
     js.stream("A", allow_msg_counter=True)
     js.stream("B", allow_msg_counter=True)
     create(js, "SUM", sources=[{"name": "A", "subject_transforms": [{"src": "a.>", "dest": "sum.>"}]},
@@ -434,7 +433,7 @@ def confirmed(js, stream, name, seq):
 
 
 @scenario()
-def made_by_others(js, rec):
+def test_made_by_others(js, rec):
     """Durable consumers that were there before the mirror or source."""
     js.stream("O")
     for i in range(5):
@@ -466,7 +465,7 @@ def made_by_others(js, rec):
 
 
 @scenario()
-def made_by_others_refused(js, rec):
+def test_made_by_others_refused(js, rec):
     js.stream("O")
     js.store("o.x", "message")
     keeper(js, "O", "C", ack_policy="explicit")
@@ -494,7 +493,7 @@ ACCOUNTS = """accounts {
 
 
 @scenario(config=ACCOUNTS, login={"user": "x", "pass": "x"})
-def external(js, rec, running):
+def test_external(js, rec, running):
     js.stream("O")
     for i in range(3):
         js.store("o.x", "message %d" % i)
@@ -513,7 +512,7 @@ def external(js, rec, running):
 
 
 @scenario()
-def said_missing(js, rec):
+def test_said_missing(js, rec):
     """Information names an origin that is not there."""
     strange = {"api": "$JS.strange.API", "deliver": ""}
     js.raw("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "O"}})
@@ -524,7 +523,7 @@ def said_missing(js, rec):
 
 
 @scenario()
-def pedantic_direct(js, rec):
+def test_pedantic_direct(js, rec):
     """Whether a mirror answers direct gets follows its origin; who is pedantic has to say the same."""
     for origin in (False, True):
         js.stream("O", allow_direct=origin)
@@ -537,7 +536,7 @@ def pedantic_direct(js, rec):
 
 
 @scenario(config='http: "127.0.0.1:-1"')
-def monitored(js, rec, running):
+def test_monitored(js, rec, running):
     """Exporters read from /jsz how far mirrors and sources are; the account counts the consumers that feed them."""
     js.stream("O")
     for i in range(3):
@@ -556,7 +555,7 @@ def monitored(js, rec, running):
 
 
 @scenario()
-def overlapping_transforms(js, rec):
+def test_overlapping_transforms(js, rec):
     """Those of a source may have subjects in common, and the first that matches is taken. Those of a mirror may not."""
     js.stream("S")
     transforms = [{"src": "s.*.a", "dest": "one.{{wildcard(1)}}"}, {"src": "s.1.*", "dest": "two.{{wildcard(1)}}"}]
@@ -566,7 +565,3 @@ def overlapping_transforms(js, rec):
         js.store(subject, subject)
     wait_for(lambda: js.raw("STREAM.INFO.T")["state"]["messages"] >= 3)
     rec("source", js.raw("STREAM.INFO.T", {"subjects_filter": ">"})["state"].get("subjects"))
-
-
-if __name__ == "__main__":
-    sys.exit(jetstream.main("js_sources", __doc__, DIFFERS))

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Stores by their files: --check-store, --export-store, damage in /healthz and in backups, and replicas that must stay equal."""
 
 import json
@@ -8,20 +7,18 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tarfile
 import tempfile
 import urllib.error
 
-import checks
-import clusters
-import jetstream
-import server as servers
-import timing
-from checks import expect
-from js_servers import Servers, error_of, find_tool, until
+import pytest
 
-COMPAT = pathlib.Path(__file__).resolve().parents[2] / "compat"
+from harness import TESTS, clusters, jetstream, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.js_servers import Servers, error_of, find_tool, until
+
+COMPAT = TESTS / "compat"
 KEY = 'key: "first-key"'
 ACCOUNTS = 'accounts { "../up": { jetstream: enabled, users: [{user: u, password: p}] } }\nno_auth_user: u\n'
 
@@ -116,61 +113,61 @@ def spoil(store, seq):
     segment.write_bytes(segment.read_bytes().replace(b"<%d>xxxx" % seq, b"<%d>yyyy" % seq))
 
 
-def an_export_has_what_only_the_log_has(binary, top):
-    store, out = top / "store", top / "out"
+def test_an_export_has_what_only_the_log_has(binary, folder):
+    store, out = folder / "store", folder / "out"
     seqs = killed_store(binary, store, more="shards: 2\n" + ACCOUNTS)
     said = read_only(binary, store, "--check-store", store)
     expect("'../up > S': 29 messages up to 30, 1 consumers" in said, said)
     read_only(binary, store, "--export-store", store, out)
-    expect(sorted(os.listdir(top)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(top.rglob("*")))
+    expect(sorted(os.listdir(folder)) == ["out", "store"] and os.listdir(out) == ["%2E.%2Fup"], list(folder.rglob("*")))
     consumer = expect_export(binary, out / "%2E.%2Fup/S", seqs)
     expect((consumer["ack_floor"]["stream_seq"], consumer["num_ack_pending"], consumer["num_pending"]) == (3, 2, 24), consumer)
     for source, target, words in ((store, out, "not empty"), (store, store / "jetstream/0/out", "lies in the store"),
-                                  (out, top / "other", "there is no store")):
+                                  (out, folder / "other", "there is no store")):
         said = read_only(binary, store, "--export-store", source, target, code=1)
         expect(words in said, said)
 
 
-def an_encrypted_store_needs_its_key(binary, top):
-    store, config = top / "store", top / "server.conf"
+def test_an_encrypted_store_needs_its_key(binary, folder):
+    store, config = folder / "store", folder / "server.conf"
     seqs = killed_store(binary, store, KEY)
     for keys, code, words in (("", 1, "is encrypted"), ("key: other", 1, "another key"), (KEY, 0, "29 messages"),
                               ('key: next, prev_%s' % KEY, 0, "29 messages")):
         config.write_text("jetstream { %s }" % keys)
         said = read_only(binary, store, "-c", config, "--check-store", store, code=code)
         expect(words in said and "-key" not in said, said)
-    read_only(binary, store, "-c", config, "--export-store", store, top / "out")
-    expect_export(binary, top / "out/$G/S", seqs)
+    read_only(binary, store, "-c", config, "--export-store", store, folder / "out")
+    expect_export(binary, folder / "out/$G/S", seqs)
 
 
-def a_store_is_exported_in_the_middle_of_a_conversion(binary, top):
+def test_a_store_is_exported_in_the_middle_of_a_conversion(binary, folder):
     """The log has its new form, the stream's files have the old one, and the mark is empty."""
     for name, before, after in (("on", "", KEY), ("next", KEY, "key: next, prev_" + KEY), ("off", KEY, "prev_" + KEY)):
-        store, config = top / name / "store", top / "server.conf"
+        store, config = folder / name / "store", folder / "server.conf"
         seqs = killed_store(binary, store, before)
         with server_of(binary, store, before):
             pass  # from here on a start changes no file of the stream
         streams = store / "jetstream/0/streams"
-        shutil.copytree(streams, top / name / "old")
+        shutil.copytree(streams, folder / name / "old")
         with server_of(binary, store, after):
             pass
-        shutil.copytree(top / name / "old", streams, dirs_exist_ok=True)
+        shutil.copytree(folder / name / "old", streams, dirs_exist_ok=True)
         (store / "jetstream/0/encryption").write_bytes(b"")
         config.write_text("jetstream { %s }" % after)
-        said = read_only(binary, store, "-c", config, "--export-store", store, top / name / "out")
+        said = read_only(binary, store, "-c", config, "--export-store", store, folder / name / "out")
         expect("was being changed" in said, said)
-        expect_export(binary, top / name / "out/$G/S", seqs)
+        expect_export(binary, folder / name / "out/$G/S", seqs)
 
 
-def backups_go_past_a_damaged_message(binary, top):
-    store = top / "store"
+def test_backups_go_past_a_damaged_message(binary, folder):
+    store = folder / "store"
     seqs = killed_store(binary, store)
     spoil(store, 12)
     seqs.remove(12)
-    for arguments in (("--check-store", store), ("--export-store", store, top / "out")):
+    for arguments in (("--check-store", store), ("--export-store", store, folder / "out")):
         said = read_only(binary, store, *arguments, code=1)
         expect(re.search(r"^damage: .* 1 damaged messages?: 12$", said, re.MULTILINE), said)
-    expect_export(binary, top / "out/$G/S", seqs)
+    expect_export(binary, folder / "out/$G/S", seqs)
     with server_of(binary, store) as server, jetstream.Js(server) as js:
         sid, archive = js.subscribe("here"), b""
         answer = js.raw("STREAM.SNAPSHOT.S", {"deliver_subject": "here"})
@@ -178,45 +175,45 @@ def backups_go_past_a_damaged_message(binary, top):
             archive += one.body
             js.publish(one.reply or "nowhere")
         expect(one.status.startswith("204") and "12" in one.header("Ringbus-Left-Out"), one.record())
-    (top / "backup.json").write_text(json.dumps({"config": answer["config"], "state": answer["state"]}))
-    (top / "stream.arc.s2").write_bytes(archive)
-    expect_export(binary, top, seqs)
+    (folder / "backup.json").write_text(json.dumps({"config": answer["config"], "state": answer["state"]}))
+    (folder / "stream.arc.s2").write_bytes(archive)
+    expect_export(binary, folder, seqs)
 
 
-def a_stream_outlives_its_index_and_checkpoints(binary, top):
-    store = top / "store"
+def test_a_stream_outlives_its_index_and_checkpoints(binary, folder):
+    store = folder / "store"
     seqs = killed_store(binary, store, stops=(range(1, 5), range(5, 9), range(9, 21)))  # the log drops its first entries
     lost = [path for path in store.glob("jetstream/0/streams/**/*") if path.is_file() and path.suffix != ".seg"]
     for path in lost:
         path.unlink()
-    read_only(binary, store, "--export-store", store, top / "out", code=1)
-    expect(expect_export(binary, top / "out/$G/S", seqs)["ack_floor"]["stream_seq"] == 3, "the consumer is lost")
+    read_only(binary, store, "--export-store", store, folder / "out", code=1)
+    expect(expect_export(binary, folder / "out/$G/S", seqs)["ack_floor"]["stream_seq"] == 3, "the consumer is lost")
     with server_of(binary, store) as server, jetstream.Js(server) as js:
         expect_stream(js, "S", seqs)
         fill(js, "S", [31])
         expect("goes on from the log" in server.log(), server.log())
 
 
-def a_missing_segment_is_unhealthy(binary, top):
-    killed_store(binary, top)
-    min(top.rglob("*.seg")).unlink()
-    expect("damage: " in read_only(binary, top, "--check-store", top, code=1), "no finding")
-    with server_of(binary, top) as server:
+def test_a_missing_segment_is_unhealthy(binary, folder):
+    killed_store(binary, folder)
+    min(folder.rglob("*.seg")).unlink()
+    expect("damage: " in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
+    with server_of(binary, folder) as server:
         expect("messages are missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
 
 
-def a_missing_home_is_unhealthy_until_it_is_noted(binary, top):
-    with server_of(binary, top, more="shards: 2\n") as server, jetstream.Js(server) as js:
+def test_a_missing_home_is_unhealthy_until_it_is_noted(binary, folder):
+    with server_of(binary, folder, more="shards: 2\n") as server, jetstream.Js(server) as js:
         js.stream("S")
-    shutil.rmtree(top / "jetstream/1")
-    expect("home 1 is missing" in read_only(binary, top, "--check-store", top, code=1), "no finding")
+    shutil.rmtree(folder / "jetstream/1")
+    expect("home 1 is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
     for _ in range(2):
-        with server_of(binary, top, more="shards: 2\n") as server:
+        with server_of(binary, folder, more="shards: 2\n") as server:
             expect("home 1 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
-    (top / "jetstream/missing-home-1").unlink()
-    with server_of(binary, top) as server:
+    (folder / "jetstream/missing-home-1").unlink()
+    with server_of(binary, folder) as server:
         expect(not health(server), health(server))
-    run(binary, "--check-store", top)
+    run(binary, "--check-store", folder)
 
 
 def newest_files(store, home):
@@ -226,10 +223,10 @@ def newest_files(store, home):
     return sorted(path for path in log.glob("*.wal") if path.stem >= marker.name.split("-")[1])
 
 
-def a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
+def test_a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, folder):
     """The newest file alone; with those behind it, encrypted; and before a start that has written nothing."""
     for name, keys, idle, count in (("one", "", False, 1), ("all", KEY, False, None), ("idle", "", True, 1)):
-        store, config = top / name, top / "server.conf"
+        store, config = folder / name, folder / "server.conf"
         config.write_text("jetstream { %s }" % keys)
         killed_store(binary, store, keys)
         lost = newest_files(store, 0)[:count]
@@ -251,22 +248,22 @@ def a_missing_end_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
             run(binary, "-c", config, "--check-store", store)
 
 
-def a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, top):
-    killed_store(binary, top, "")
-    marker, = (top / "jetstream/0/log").glob("*.newest-*")
+def test_a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted(binary, folder):
+    killed_store(binary, folder, "")
+    marker, = (folder / "jetstream/0/log").glob("*.newest-*")
     marker.unlink()
-    expect(".newest-* is missing" in read_only(binary, top, "--check-store", top, code=1), "no finding")
+    expect(".newest-* is missing" in read_only(binary, folder, "--check-store", folder, code=1), "no finding")
     for _ in range(2):
-        with server_of(binary, top) as server:
+        with server_of(binary, folder) as server:
             expect("home 0 was missing" in health(server) and "[ERR]" in server.log(), health(server) + server.log())
-    (top / "jetstream/missing-home-0").unlink()
-    with server_of(binary, top) as server:
+    (folder / "jetstream/missing-home-0").unlink()
+    with server_of(binary, folder) as server:
         expect(not health(server), health(server))
-    run(binary, "--check-store", top)
+    run(binary, "--check-store", folder)
 
 
-@timing.timed
-def a_replica_without_the_end_of_its_log_elects_nobody(binary, top):
+@pytest.mark.timed
+def test_a_replica_without_the_end_of_its_log_elects_nobody(binary, folder):
     """Only the leader and `hurt` have the messages from 6 on, and no running server has heard of them."""
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("S"))
@@ -294,8 +291,8 @@ def a_replica_without_the_end_of_its_log_elects_nobody(binary, top):
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 10) and not health(c.nodes[hurt]))
 
 
-@timing.timed
-def an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, top):
+@pytest.mark.timed
+def test_an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, folder):
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("S", num_replicas=1))
         name, = c.settled("S", 1)
@@ -315,7 +312,6 @@ def an_only_replica_without_the_end_of_its_log_is_unhealthy(binary, top):
         until("health", lambda: not health(c.nodes[name]))
 
 
-@timing.timed
 def stores_of_earlier_releases_are_exported(binary, top):
     archives = sorted(COMPAT.glob("*-*.tar.gz"))
     expect(archives, "no archives in %s" % COMPAT)
@@ -339,21 +335,21 @@ def stores_of_earlier_releases_are_exported(binary, top):
                     js.raw("STREAM.DELETE." + config["name"])
 
 
-@timing.timed
-def the_tool_restores_an_export_into_both_servers(binary, top):
-    seqs = killed_store(binary, top / "store")
-    spoil(top / "store", 12)
+@pytest.mark.timed
+def test_the_tool_restores_an_export_into_both_servers(binary, folder):
+    seqs = killed_store(binary, folder / "store")
+    spoil(folder / "store", 12)
     seqs.remove(12)
-    run(binary, "--export-store", top / "store", top / "out", code=1)
-    for target in (binary, servers.find_oracle() or checks.no_oracle()):
-        with server_of(target, tempfile.mkdtemp(dir=top), more="") as server, jetstream.Js(server) as js:
-            run(find_tool(), "--no-context", "--server", "nats://%s:%d" % server.address, "stream", "restore", top / "out/$G/S")
+    run(binary, "--export-store", folder / "store", folder / "out", code=1)
+    for target in (binary, servers.find_oracle() or pytest.skip("needs nats-server")):
+        with server_of(target, tempfile.mkdtemp(dir=folder), more="") as server, jetstream.Js(server) as js:
+            run(find_tool(), "--no-context", "--server", "nats://%s:%d" % server.address, "stream", "restore", folder / "out/$G/S")
             expect_stream(js, "S", seqs)
             expect(js.about("S", "C")["num_ack_pending"] == 2, js.about("S", "C"))
 
 
-@timing.timed
-def each_member_of_a_cluster_exports_its_replica(binary, top):
+@pytest.mark.timed
+def test_each_member_of_a_cluster_exports_its_replica(binary, folder):
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("S", subjects=["s.*"]))
         c.settled("S", 3)
@@ -364,13 +360,13 @@ def each_member_of_a_cluster_exports_its_replica(binary, top):
         c.kill(*c.names)
         for name in c.names:
             store = pathlib.Path(c.store(name))
-            read_only(binary, store, "--export-store", store, top / name)
-            expect(os.listdir(top / name) == ["APP"], os.listdir(top / name))
-            expect(expect_export(binary, top / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost")
+            read_only(binary, store, "--export-store", store, folder / name)
+            expect(os.listdir(folder / name) == ["APP"], os.listdir(folder / name))
+            expect(expect_export(binary, folder / name / "APP/S", range(1, 21))["num_pending"] == 20, "the consumer is lost")
 
 
-@timing.timed
-def followers_take_what_a_reload_lets_the_leader_take(binary, top):
+@pytest.mark.timed
+def test_followers_take_what_a_reload_lets_the_leader_take(binary, folder):
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("S"))
         leader, _, away = c.settled("S", 3)
@@ -387,8 +383,8 @@ def followers_take_what_a_reload_lets_the_leader_take(binary, top):
         until("all replicas", lambda: c.holders("S") == dict.fromkeys(c.names, 2))
 
 
-@timing.timed
-def a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, top):
+@pytest.mark.timed
+def test_a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, folder):
     with Servers(binary, 3) as c:
         until("a stream", lambda: c.add("M", storage="memory", max_bytes=2000, num_replicas=1))
         seen = []
@@ -405,8 +401,8 @@ def a_stream_in_memory_holds_as_much_with_any_number_of_replicas(binary, top):
         expect(set(seen) == {(80, 2000)}, seen)
 
 
-@timing.timed
-def an_erasure_waits_for_no_follower_for_ever(binary, top):
+@pytest.mark.timed
+def test_an_erasure_waits_for_no_follower_for_ever(binary, folder):
     def holds(name):
         try:
             return any(b"~secret~" in path.read_bytes() for path in pathlib.Path(c.store(name)).rglob("*") if path.is_file())
@@ -427,24 +423,6 @@ def an_erasure_waits_for_no_follower_for_ever(binary, top):
         until("the last replica", lambda: c.holders("S") == dict.fromkeys(c.names, 4) and not holds(paused), 30)
 
 
-def cases(binary):
-    def given(check):
-        def whole():
-            with tempfile.TemporaryDirectory() as top:
-                check(binary, pathlib.Path(top))
-        return timing.timed(whole) if timing.is_timed(check) else whole
-    every = (an_export_has_what_only_the_log_has, an_encrypted_store_needs_its_key,
-             a_store_is_exported_in_the_middle_of_a_conversion, backups_go_past_a_damaged_message,
-             a_stream_outlives_its_index_and_checkpoints, a_missing_segment_is_unhealthy,
-             a_missing_home_is_unhealthy_until_it_is_noted, a_missing_end_of_the_log_is_unhealthy_until_it_is_noted,
-             a_missing_marker_of_the_log_is_unhealthy_until_it_is_noted,
-             a_replica_without_the_end_of_its_log_elects_nobody, an_only_replica_without_the_end_of_its_log_is_unhealthy,
-             stores_of_earlier_releases_are_exported,
-             the_tool_restores_an_export_into_both_servers, each_member_of_a_cluster_exports_its_replica,
-             followers_take_what_a_reload_lets_the_leader_take, a_stream_in_memory_holds_as_much_with_any_number_of_replicas,
-             an_erasure_waits_for_no_follower_for_ever)
-    return [(check.__name__.replace("_", " "), given(check)) for check in every]
-
-
-if __name__ == "__main__":
-    sys.exit(checks.run_checks("js_stores", __doc__, cases))
+@pytest.mark.timed
+def test_stores_of_earlier_releases_are_exported(binary, folder):
+    stores_of_earlier_releases_are_exported(binary, folder)

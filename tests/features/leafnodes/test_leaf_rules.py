@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """Leaf nodes: logins, permissions, refusals, reloads, and peers that misbehave.
 
-  leaf_rules.py --server PATH [--only TEXT]
-
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "leaf_rules: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import base64
@@ -11,17 +8,19 @@ import json
 import os
 import signal
 import socket
-import sys
 import tempfile
 import threading
 
-import peers
-import route_dials
-import timing
-from checks import expect, given
-from leaves import ACCOUNTS, Node, Site, block, bodies, cluster, remote, url
-from peers import mixtures, sync
-from routes import HASH
+import pytest
+
+from harness import route_dials, timing
+from harness.checks import expect
+from harness.leaves import ACCOUNTS, Node, Site, block, bodies, cluster, remote, url
+from harness.marks import each, mixtures
+from harness.peers import sync
+from harness.routes import HASH
+
+pytestmark = pytest.mark.paired
 
 SEED = "SUABRICL7E77CA2VCHV46YVZ6Y4YJV5IU7DMGFFFECK52VUHIQGQPHBIAY"  # made up for tests
 PUBLIC = "UDRFS26H4QNUTPQNDCUROX6FWYBS2XJFDPRC5YEWFE3KUQADBC6AEYOY"
@@ -59,18 +58,19 @@ def check_login(binaries, listener, login, more, user):
         joined(site, hub, leaf, user)
 
 
-def check_token(binaries):
+@mixtures("rr rn nr")
+def test_token(binaries):
     with Site() as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]), "authorization { token: secret }\n")
         site.node(binaries[1], "leaf", block(remotes=[remote(url(site.ports[0], "secret"))]))
         hub.wait_leafs(1)
 
 
-def check_wrong_logins(ringbus):
+def test_wrong_logins(binary):
     """A wrong login gets nothing, and the log says why, without the secret."""
     only_clients = "accounts { A { users: [{ user: a, password: a }, { user: c, password: c, allowed_connection_types: [STANDARD] }] } }\n"
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]), only_clients)
+        hub = site.node(binary, "hub", block(site.ports[0]), only_clients)
         own = site.client(hub)
         own.sub("1", "secret.subject")
         own.flush()
@@ -90,12 +90,12 @@ def check_wrong_logins(ringbus):
             expect("secret" not in raw.end(), "%.20r got %r" % (first, raw.stream))
         own.flush()
         expect(not own.got and "guessed" not in hub.log(), "a stranger has published, or the log has a password")
-        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], "a:guessed"))]))
+        leaf = site.node(binary, "leaf", block(remotes=[remote(url(site.ports[0], "a:guessed"))]))
         leaf.wait_log("(attempt 1): the server answers: Authorization Violation")
         expect("guessed" not in leaf.log(), "the log has the password")
 
 
-def check_credentials_file(ringbus):
+def test_credentials_file(binary):
     """The JWT and a signature go to the hub, from a file as Windows saves it; a missing file is named, and read when it is there."""
     text = "\ufeff-----BEGIN NATS USER JWT-----\r\nthe.token.itself\r\n------END NATS USER JWT------\r\n\r\n** Keep it secret **\r\n\r\n" \
            "-----BEGIN USER NKEY SEED-----\r\n%s \r\n------END USER NKEY SEED------" % SEED
@@ -103,7 +103,7 @@ def check_credentials_file(ringbus):
         path = os.path.join(folder, "leaf.creds")
         with open(path, "w", encoding="utf-8") as file:
             file.write("nothing yet")
-        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], ""), more='credentials: "%s"' % path)]))
+        leaf = site.node(binary, "leaf", block(remotes=[remote(url(site.ports[0], ""), more='credentials: "%s"' % path)]))
         listener.settimeout(timing.LIMIT)
 
         def first_line():
@@ -128,7 +128,8 @@ REFUSALS = (({"lang": "go"}, "attempted to connect to leaf node port"),
             ({"version": "2.9.25"}, 'connection rejected since minimum version required is "2.10.0"'))
 
 
-def check_refusals(binaries):
+@mixtures("r n")
+def test_refusals(binaries):
     with Site(2) as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0], more='min_version: "2.10.0"') +
                         'cluster { name: HUB, listen: "127.0.0.1:%d" }' % site.ports[1],
@@ -142,18 +143,18 @@ def check_refusals(binaries):
             expect("cannot contain spaces" in site.raw(site.ports[0], cluster="a\r\nRS+").end(), "a line break in the cluster's name")
 
 
-def check_wrong_port(ringbus):
+def test_wrong_port(binary):
     with Site() as site:
-        hub = site.node(ringbus, "hub", "")
-        site.node(ringbus, "leaf", block(remotes=[remote(hub.port)])).wait_log("(attempt 1): attempted to connect to wrong port")
+        hub = site.node(binary, "hub", "")
+        site.node(binary, "leaf", block(remotes=[remote(hub.port)])).wait_log("(attempt 1): attempted to connect to wrong port")
 
 
-def check_addresses(ringbus):
+def test_addresses(binary):
     """A dead URL, a name without an address and a name whose first address may be closed do not keep the leaf node from its hub."""
     with Site(2) as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        hub = site.node(binary, "hub", block(site.ports[0]))
         urls = url(site.ports[1]), url(site.ports[0], host="no..name"), url(site.ports[0], host="localhost")
-        leaf = site.node(ringbus, "leaf", block(remotes=[remote(*urls, more="no_randomize: true")]).replace("100ms", "1h"))
+        leaf = site.node(binary, "leaf", block(remotes=[remote(*urls, more="no_randomize: true")]).replace("100ms", "1h"))
         hub.wait_leafs(1)
         for text in ("refused or unreachable", "the name has no address"):
             leaf.wait_log(text)
@@ -163,21 +164,22 @@ class Resolving(Node):
     run = route_dials.Node.run
 
 
-def check_names(ringbus):
+def test_names(binary):
     """Each address of a name is tried, although the name of another remote is never resolved."""
     with Site() as site, tempfile.TemporaryDirectory(prefix="interop-leafs-") as site.folder:
         site.resolver = route_dials.make_resolver(site.folder)
         route_dials.Site.name(site, "hub.test", ["127.0.0.%d" % at for at in range(9, 0, -1)])
-        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        hub = site.node(binary, "hub", block(site.ports[0]))
         remotes = [remote(url(site.ports[0], "b:b", host="silent.test"), account="B"), remote(url(site.ports[0], host="hub.test"))]
-        leaf = Resolving(ringbus, "leaf", ACCOUNTS + block(remotes=remotes).replace("100ms", "1h"), 1)
+        leaf = Resolving(binary, "leaf", ACCOUNTS + block(remotes=remotes).replace("100ms", "1h"), 1)
         leaf.site = site
         site.enter_context(leaf)
         sync([site.client(hub), site.client(leaf)])
         expect(leaf.stop() == 0, "the silent name server holds up the end")
 
 
-def check_return(binaries):
+@mixtures("r n")
+def test_return(binaries):
     """A leaf node that returns takes the place of its old connection, which still hangs, on whatever shard."""
     with Site(shards=4) as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]))
@@ -221,7 +223,8 @@ def check_permissions(binaries, padding):
         expect("Violation" not in hub.log(), "the leaf node broke the rules")
 
 
-def check_deny_lists(binaries):
+@mixtures("rr rn nr")
+def test_deny_lists(binaries):
     with Site() as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]))
         leaf = site.node(binaries[1], "leaf", block(remotes=[remote(site.ports[0], more='deny_imports: ["t.in.>"], deny_exports: ["t.out", "t.{{account-hash()}}"]')]))
@@ -229,7 +232,8 @@ def check_deny_lists(binaries):
         expect(found == [["t.in.x", "t.free"], ["t.out", "t.free", "t.NUmM6cRx"]], "passed: %r" % found)
 
 
-def check_violations(binaries):
+@mixtures("r n")
+def test_violations(binaries):
     """The hub does not rely on the leaf node."""
     with Site() as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]), limited('publish: "up", subscribe: "down"'))
@@ -252,13 +256,13 @@ def check_violations(binaries):
         expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
 
 
-def check_mapped_replies(ringbus):
+def test_mapped_replies(binary):
     """A gateway's prefix gets no subject past the permissions, in either direction."""
     rights = limited('publish: "up", subscribe: "down", allow_responses: true').replace("{", "{ S {},", 1) + "system_account: S\n"
     with Site(3) as site:
         gateway = 'gateway { name: %s, listen: "127.0.0.1:%d", gateways: [{ name: H, url: "nats://127.0.0.1:%d" }] }'
-        hub = site.node(ringbus, "hub", block(site.ports[0]) + gateway % ("H", site.ports[1], site.ports[1]), rights)
-        far, own = site.client(site.node(ringbus, "far", gateway % ("F", site.ports[2], site.ports[1]), rights)), site.client(hub)
+        hub = site.node(binary, "hub", block(site.ports[0]) + gateway % ("H", site.ports[1], site.ports[1]), rights)
+        far, own = site.client(site.node(binary, "far", gateway % ("F", site.ports[2], site.ports[1]), rights)), site.client(hub)
         raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
         raw.send(b"LS+ down\r\nLS+ _GR_.>\r\n")
         sync([far, own])
@@ -279,11 +283,11 @@ def check_mapped_replies(ringbus):
         expect(b"secret" not in raw.stream, "the leaf node got %r" % raw.stream)
 
 
-def check_forged_prefixes(ringbus):
+def test_forged_prefixes(binary):
     """No subscriber gets a forbidden subject that ends like a permitted one, be it through a mapping."""
     rights = limited('publish: ["up", "*.*.inner"]').replace("users:", 'mappings: { "*.orders.>": "orders.{{wildcard(1)}}.>" }, users:', 1)
     with Site() as site:
-        own = site.client(site.node(ringbus, "hub", block(site.ports[0]), rights))
+        own = site.client(site.node(binary, "hub", block(site.ports[0]), rights))
         own.sub("1", ">")
         own.flush()
         raw = site.raw(site.ports[0], user="l", **{"pass": "l"})
@@ -294,10 +298,10 @@ def check_forged_prefixes(ringbus):
         expect([subject for subject, _, _ in own.got["1"]] == ["_R_.orders.new", "up"], "the client got %r" % own.got)
 
 
-def check_isolated_messages(ringbus):
+def test_isolated_messages(binary):
     """An isolated leaf node gets nothing of another one, on any server, and a queue group's message goes to a member that may get it."""
     with Site(4) as site:
-        hubs = [site.node(ringbus, "hub%d" % at, block(site.ports[at]) + cluster("H", site.ports[2:], at)) for at in range(2)]
+        hubs = [site.node(binary, "hub%d" % at, block(site.ports[at]) + cluster("H", site.ports[2:], at)) for at in range(2)]
         clients = [site.client(hub) for hub in hubs]
         isolated = [site.raw(site.ports[at], isolate=True) for at in (0, 0, 1)]
         sender, member = site.raw(site.ports[0], isolate=True), site.raw(site.ports[0], isolate=False)
@@ -317,12 +321,12 @@ def check_isolated_messages(ringbus):
             expect(raw.stream.count(b"LMSG") == 1, "an isolated leaf node got %r" % raw.stream)
 
 
-def check_isolated_clusters(ringbus):
+def test_isolated_clusters(binary):
     """Isolation holds across a gateway, also for a subject with the prefix of a reply."""
     accounts = ACCOUNTS.replace("{", "{ S {},", 1) + "system_account: S\n"
     with Site(4) as site:
         gateway = 'gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [{ name: G0, url: "nats://127.0.0.1:%d" }] }'
-        near, far = (site.client(site.node(ringbus, "hub%d" % at, block(site.ports[at]) + gateway % (at, site.ports[2 + at], site.ports[2]), accounts))
+        near, far = (site.client(site.node(binary, "hub%d" % at, block(site.ports[at]) + gateway % (at, site.ports[2 + at], site.ports[2]), accounts))
                      for at in range(2))
         senders = [site.raw(site.ports[0], isolate=True) for _ in range(4)]  # on both shards
         isolated, other = site.raw(site.ports[1], isolate=True), site.raw(site.ports[1], isolate=False)
@@ -350,12 +354,12 @@ def check_isolated_clusters(ringbus):
         expect(b"last" in isolated.stream and b"private" not in isolated.stream, "the isolated leaf node got %r" % isolated.stream)
 
 
-def check_payload_limits(ringbus):
+def test_payload_limits(binary):
     accounts = "accounts { %s }\n" % ",".join("%s { users: [{ user: %s, password: %s }], limits { max_payload: %d } }" % (user.upper(), user, user, limit)
                                               for user, limit in (("a", 100), ("b", -1), ("c", 200), ("d", 300)))
     of_server, of_client = (b"NATS/1.0\r\n%s: 1\r\n\r\n" % key for key in (b"Nats-Sequence", b"Own"))
     with Site() as site:
-        site.node(ringbus, "hub", "max_payload: 200\n" + block(site.ports[0]), accounts)
+        site.node(binary, "hub", "max_payload: 200\n" + block(site.ports[0]), accounts)
         for user, headers, size, passes in (("a", b"", 100, True), ("a", b"", 101, False), ("a", of_server, 100, False), ("b", b"", 201, False),
                                             ("b", of_server, 200, True), ("b", of_server, 201, False), ("b", of_client, 200, False),
                                             ("c", b"", 200, True), ("c", of_server, 200, False), ("d", of_server, 200, True), ("d", b"", 201, False)):
@@ -365,10 +369,10 @@ def check_payload_limits(ringbus):
             expect(("-ERR 'Maximum Payload Violation'" not in raw.lines()) == passes, "%s with %r and %d bytes" % (user, headers, size))
 
 
-def check_forged_headers(ringbus):
+def test_forged_headers(binary):
     """Advisories 2026-08 and 2026-20: a leaf node speaks for its own account, and is sent no trace where it may not publish."""
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]), limited('publish: ["up", "trace.ok"]'))
+        hub = site.node(binary, "hub", block(site.ports[0]), limited('publish: ["up", "trace.ok"]'))
         own, raw = site.client(hub), site.raw(site.ports[0], **{"user": "l", "pass": "l"})
         own.sub("1", "up")
         own.sub("2", "trace.*")
@@ -383,13 +387,13 @@ def check_forged_headers(ringbus):
         expect(all('"acc":"A"' in body and '"B"' not in body for body in got), "the service got %r" % got)
 
 
-def check_interest_lines(ringbus):
+def test_interest_lines(binary):
     """Interest is announced for its first and last subscriber only, whatever shard or leaf node has them."""
     def news(raw):
         return [line for line in raw.lines() if line.endswith(" wanted")]
 
     with Site(shards=4) as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        hub = site.node(binary, "hub", block(site.ports[0]))
         raws = [site.raw(site.ports[0], name=name, cluster=name[0]) for name in ("x1", "x2", "y", "z")]
         clients = [site.client(hub) for _ in range(6)]
 
@@ -410,11 +414,11 @@ def check_interest_lines(ringbus):
         step(clients, b"UNSUB 1\r\n", ["-", "-", "-", "-"])
 
 
-def check_long_list(ringbus):
+def test_long_list(binary):
     """A leaf node gets all of 60,000 subjects that change while it is told of them."""
     count = 60000
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]))
+        hub = site.node(binary, "hub", block(site.ports[0]))
         own, other = site.client(hub), site.raw(site.ports[0], name="other")
         other.send(b"".join(b"LS+ s.%d\r\n" % number for number in range(count)))
         other.lines()
@@ -433,11 +437,11 @@ def check_long_list(ringbus):
         expect(timing.until(is_right), "the leaf node knows %d subjects" % len(told))
 
 
-def check_slow_link(ringbus):
+def test_slow_link(binary):
     """A leaf node that reads slowly holds its publisher back, and loses nothing."""
     count, body = 3000, b"x" * 30000
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0], more="write_deadline: 10m") + "max_pending: 4MB")
+        hub = site.node(binary, "hub", block(site.ports[0], more="write_deadline: 10m") + "max_pending: 4MB")
         raw, own = site.raw(site.ports[0], receive_bytes=65536, name="slow"), site.client(hub)
         raw.send(b"LS+ bulk\r\n")
         raw.lines()
@@ -452,11 +456,11 @@ def check_slow_link(ringbus):
         expect(got == count * len(body), "%d of %d messages came" % (got // len(body), count))
 
 
-@timing.timed
-def check_stale(ringbus):
+@pytest.mark.timed
+def test_stale(binary):
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0], more="ping_interval: 200ms, ping_max: 2"))
-        leaf = site.node(ringbus, "leaf", block(remotes=[remote(site.ports[0])]))
+        hub = site.node(binary, "hub", block(site.ports[0], more="ping_interval: 200ms, ping_max: 2"))
+        leaf = site.node(binary, "leaf", block(remotes=[remote(site.ports[0])]))
         hub.wait_leafs(1)
         timing.pause(1.5)
         expect("Stale" not in hub.log(), "a leaf node that answers is stale")
@@ -468,7 +472,8 @@ def check_stale(ringbus):
 
 # Reloads and the end
 
-def check_reload_remotes(binaries):
+@mixtures("rr nr")
+def test_reload_remotes(binaries):
     """A server without leaf nodes gets a remote for a new account, which is disabled, enabled, compressed otherwise and removed."""
     only_b = "accounts { B { users: [{ user: b, password: b }] } }\n"
     with Site() as site:
@@ -484,7 +489,7 @@ def check_reload_remotes(binaries):
         hub.wait_leafs(0)
 
 
-def check_reload_passwords(ringbus):
+def test_reload_passwords(binary):
     def hub_text(password):
         return block(site.ports[0], more="authorization { users: [{ user: l, password: %s, account: A }, { user: m, password: m, account: B }] }" % password)
 
@@ -492,7 +497,7 @@ def check_reload_passwords(ringbus):
         return block(remotes=[remote(url(site.ports[0], "l:" + password))])
 
     with Site() as site:
-        hub, leaf = site.node(ringbus, "hub", hub_text("old")), site.node(ringbus, "leaf", leaf_text("old"))
+        hub, leaf = site.node(binary, "hub", hub_text("old")), site.node(binary, "leaf", leaf_text("old"))
         other = site.raw(site.ports[0], name="other", user="m", **{"pass": "m"})
         hub.wait_leafs(2)
         hub.rewrite(ACCOUNTS + hub_text("new"))
@@ -504,15 +509,15 @@ def check_reload_passwords(ringbus):
         expect(other.error is None, "a leaf node with the same password was closed")
 
 
-def check_reload_account(ringbus):
+def test_reload_account(binary):
     """Mappings, imports and permissions of a reload apply to a leaf node that is connected."""
     def accounts(a="", rules=""):
         return """accounts { A { users: [{ user: a, password: a }, { user: l, password: l %s }] %s }
                              B { users: [{ user: b, password: b }], exports: [{ stream: news }] } }\n""" % (rules, a)
 
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]), accounts(", mappings: { gone: x }"))
-        leaf = site.node(ringbus, "leaf", block(remotes=[remote(url(site.ports[0], "l:l"))]))
+        hub = site.node(binary, "hub", block(site.ports[0]), accounts(", mappings: { gone: x }"))
+        leaf = site.node(binary, "leaf", block(remotes=[remote(url(site.ports[0], "l:l"))]))
         own, edge = joined(site, hub, leaf)
         edge.sub("1", "news")
         leaf.wait_wanted("hub", ["gone"])
@@ -527,9 +532,9 @@ def check_reload_account(ringbus):
         expect(passed([own, edge], ["t.no", "t.yes"])[1] == ["t.yes"], "the new permissions do not apply")
 
 
-def check_lame_duck(ringbus):
+def test_lame_duck(binary):
     with Site() as site:
-        hub = site.node(ringbus, "hub", block(site.ports[0]) + "lame_duck_grace_period: 1ms, lame_duck_duration: 30s")
+        hub = site.node(binary, "hub", block(site.ports[0]) + "lame_duck_grace_period: 1ms, lame_duck_duration: 30s")
         raw = site.raw(site.ports[0], name="edge")
         raw.lines()
         hub.process.send_signal(signal.SIGUSR2)
@@ -539,7 +544,9 @@ def check_lame_duck(ringbus):
 
 # System accounts and JetStream
 
-def check_system(binaries, hub_js, leaf_js, refused):
+@mixtures("rr rn nr")
+@pytest.mark.parametrize("hub_js, leaf_js, refused", [("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)])
+def test_system(binaries, hub_js, leaf_js, refused):
     """`hub_js`, `leaf_js`: the domain, or None without JetStream."""
     def jetstream(domain, name):
         return "" if domain is None else 'jetstream { store_dir: "%s/%s" %s }\n' % (folder, name, domain and ", domain: " + domain)
@@ -561,27 +568,17 @@ def check_system(binaries, hub_js, leaf_js, refused):
         expect("set jetstream" not in hub.log() + leaf.log(), "the connection was refused")
 
 
-def cases(ringbus, oracle, certs):
-    def mixed(name, check, kinds, *args):
-        return mixtures(name + " %s", check, ringbus, oracle, kinds, *args)
-
-    for name, login in LOGINS.items():
-        yield from mixed("login as " + name, check_login, "rr rn nr", *login)
-    yield from mixed("login with a token", check_token, "rr rn nr")
-    yield from mixed("refusals", check_refusals, "r n")
-    yield from mixed("a leaf node returns", check_return, "r n")
-    yield from mixed("permissions", check_permissions, "rr rn nr", 0)
-    yield from mixed("long permissions", check_permissions, "rr nr", 5000)
-    yield from mixed("deny lists", check_deny_lists, "rr rn nr")
-    yield from mixed("violations", check_violations, "r n")
-    yield from mixed("reload of remotes", check_reload_remotes, "rr nr")
-    for hub_js, leaf_js, refused in (("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)):
-        yield from mixed("system accounts with domains %r and %r" % (hub_js, leaf_js), check_system, "rr rn nr", hub_js, leaf_js, refused)
-    for check in (check_wrong_logins, check_credentials_file, check_wrong_port, check_addresses, check_names, check_interest_lines,
-                  check_mapped_replies, check_forged_prefixes, check_isolated_messages, check_isolated_clusters, check_payload_limits,
-                  check_forged_headers, check_long_list, check_slow_link, check_stale, check_reload_passwords, check_reload_account, check_lame_duck):
-        yield check.__name__.removeprefix("check_").replace("_", " "), given(check, ringbus)
+@mixtures("rr rn nr")
+@each("login", LOGINS)
+def test_login(binaries, login):
+    check_login(binaries, *login)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("leaf_rules", cases, with_certs=False))
+@mixtures("rr rn nr")
+def test_permissions(binaries):
+    check_permissions(binaries, 0)
+
+
+@mixtures("rr nr")
+def test_long_permissions(binaries):
+    check_permissions(binaries, 5000)

@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """How a leaf node link opens: TLS in either order, WebSocket, HTTP proxies and compression, and what the log says when it cannot.
-
-  leaf_transports.py --server PATH [--only TEXT]
 
 With $NATS_SERVER the links are made with nats-server on either side, too.
 """
@@ -9,15 +6,18 @@ With $NATS_SERVER the links are made with nats-server on either side, too.
 import base64
 import random
 import ssl
-import sys
 
-import clusters
-import peers
-import server as servers
-from checks import Failed, expect, given
-from js_servers import until
-from ports import free_ports
-from relay import Relay
+import pytest
+
+from harness import clusters, peers
+from harness import server as servers
+from harness.checks import Failed, expect
+from harness.js_servers import until
+from harness.marks import each, mixtures
+from harness.ports import free_ports
+from harness.relay import Relay
+
+pytestmark = pytest.mark.paired
 
 LOGIN = b"Proxy-Authorization: Basic " + base64.b64encode(b"pu:pp")
 PROXY = 'proxy { url: "%s://localhost:PROXY", username: pu, password: pp, timeout: "60s", %s }'
@@ -120,7 +120,7 @@ def check_failure(binary, certs, scheme, remote, answer, why):
         expect(edge.wait_line(lambda line: why in line), edge.log()[-1500:])
 
 
-def check_block_before_login(binary, certs):
+def test_block_before_login(binary, certs):
     """The head of an S2 stream, and of a chunk of 1 MiB."""
     (port,) = free_ports(1)
     with node(binary, "hub", 'leafnodes { listen: "127.0.0.1:%d", authorization { user: u, password: p } }' % port, certs) as hub, \
@@ -139,15 +139,12 @@ FAILURES = (
 )
 
 
-def cases(ringbus, oracle, certs):
-    pairs = {"rr": (ringbus, ringbus)} | ({"rn": (ringbus, oracle), "nr": (oracle, ringbus)} if oracle else {})
-    for label, binaries in pairs.items():
-        for name, link in LINKS.items():
-            yield "%s %s" % (name, label), given(check_link, binaries, certs, *link)
-    yield "a large block before the login", given(check_block_before_login, ringbus, certs)
-    for failure in FAILURES:
-        yield "the log says " + failure[-1], given(check_failure, ringbus, certs, *failure)
+@mixtures("rr rn nr")
+@each("link", LINKS)
+def test_link(binaries, certs, link):
+    check_link(binaries, certs, *link)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("leaf_transports", cases))
+@each("failure", {row[-1]: row for row in FAILURES})
+def test_failure(binary, certs, failure):
+    check_failure(binary, certs, *failure)

@@ -1,21 +1,20 @@
-#!/usr/bin/env python3
 """Leaf nodes: clients get the same from hubs and leaf nodes of ringbus, of nats-server and of both, as from one cluster.
 
-  leafs.py --server PATH [--only TEXT]
-
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "leafs: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import json
 import signal
-import sys
 
-import peers
-import routes
-import timing
-from checks import expect, expect_recorded
-from leaves import Site, block, bodies, cluster, remote, url
-from peers import mixtures, sync
+import pytest
+
+from harness import routes, timing
+from harness.checks import expect, expect_recorded
+from harness.leaves import Site, block, bodies, cluster, remote, url
+from harness.marks import mixtures
+from harness.peers import sync
+
+pytestmark = pytest.mark.paired
 
 WEBSOCKET = 'websocket { listen: "127.0.0.1:%d", no_tls: true, compression: true }\n'
 
@@ -43,7 +42,8 @@ def check_star(binaries, shards, listener="", dialler=""):
         tell_story([first, hub, second], "ab")
 
 
-def check_chain(binaries):
+@mixtures("rrr nrn rnr")
+def test_chain(binaries):
     """The server in the middle is spoke of one and hub of the other, which it has dialled as well."""
     with Site(2) as site:
         top = site.node(binaries[0], "top", block(site.ports[0]))
@@ -53,10 +53,12 @@ def check_chain(binaries):
         tell_story([top, middle, bottom])
 
 
-def check_websocket(binaries, options):
+@mixtures("rrr rnr nrn")
+@pytest.mark.parametrize("remote_options", ["ws_compression: false", "ws_compression: true, ws_no_masking: true"])
+def test_websocket(binaries, remote_options):
     with Site(2) as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]) + WEBSOCKET % site.ports[1])
-        leafs = [site.node(binary, "leaf%d" % at, block(remotes=[remote(url(site.ports[1], scheme="ws"), more=options)]))
+        leafs = [site.node(binary, "leaf%d" % at, block(remotes=[remote(url(site.ports[1], scheme="ws"), more=remote_options)]))
                  for at, binary in enumerate(binaries[1:])]
         hub.wait_leafs(2)
         tell_story([hub, *leafs])
@@ -80,7 +82,8 @@ def check_clusters(binaries, picks):
         tell_story([(hubs + edges)[at] for at in picks])
 
 
-def check_interest_stays_home(binaries):
+@mixtures("rrrr rnrn nrnr")
+def test_interest_stays_home(binaries):
     """What a cluster of leaf nodes wants is not announced back to it, and ends with the subscription."""
     with Site(6) as site:
         hubs, edges = two_clusters(site, binaries)
@@ -99,7 +102,8 @@ def check_interest_stays_home(binaries):
         hubs[0].wait_wanted("edge0", [])
 
 
-def check_queue_order(binaries):
+@mixtures("rrr rnn nrr")
+def test_queue_order(binaries):
     """Members in the publisher's cluster come first, then those behind leaf nodes, by their number."""
     with Site(3) as site:
         hubs = [site.node(binaries[at], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2] if at else None))
@@ -129,7 +133,8 @@ def check_queue_order(binaries):
         expect(counts[0] == 0 and sum(counts) == 1000 and 80 < counts[1] < 350, "1 and 4 members got %r" % counts)
 
 
-def check_many_groups(binaries):
+@mixtures("rr rn nr")
+def test_many_groups(binaries):
     """A message names 600 groups on its way from one leaf node through both hubs to another."""
     with Site(4, shards=3) as site:
         hubs = [site.node(binaries[0], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2 + at])) for at in (0, 1)]
@@ -172,7 +177,8 @@ accounts {
 """
 
 
-def check_shares(binaries):
+@mixtures("rr rn nr")
+def test_shares(binaries):
     """Imports and mappings of the hub's account apply to the leaf node's clients."""
     with Site() as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]), SHARES)
@@ -199,7 +205,8 @@ def check_shares(binaries):
         expect(found == ([[("b.news.x", "", "once")]] * 3, [("new.1", "", "mapped")]), "deliveries: %r" % (found,))
 
 
-def check_imports_once(binaries):
+@mixtures("rr nr")
+def test_imports_once(binaries):
     """Each server of the edge gets the hub's request, and one of them passes it to the exporter's workers, wherever those are."""
     accounts = """accounts { A { users: [{ user: a, password: a }], imports: [{ service: { account: B, subject: pay } }] }
                              B { users: [{ user: b, password: b }], exports: [{ service: pay }] } }\n"""
@@ -229,7 +236,8 @@ def check_imports_once(binaries):
             expect(timing.until(lambda: all(edge.page("/varz")["remotes"] == len(edges) - 1 for edge in edges)), "routes stay")
 
 
-def check_failover(binaries):
+@mixtures("rr rn nr")
+def test_failover(binaries):
     """A leaf node that knows one hub learns of the other, and moves there."""
     with Site(4) as site:
         hubs = [site.node(binaries[0], "hub%d" % at, cluster("HUB", site.ports[:2], at) + block(site.ports[2 + at])) for at in (0,)]
@@ -255,7 +263,8 @@ def check_loop(binaries, names):
         expect(timing.until(lambda: sum(len(node.leafs()) for node in nodes) < 2 * len(nodes)), "the loop stays")
 
 
-def check_trace(binaries):
+@mixtures("rr rn nr")
+def test_trace(binaries):
     """Each server on the way reports, with the number of its hop."""
     with Site(shards=3) as site:
         hub = site.node(binaries[0], "hub", block(site.ports[0]))
@@ -275,30 +284,46 @@ def check_trace(binaries):
         expect((reports["leaf0"]["hops"], reports["hub"]["hops"]) == (1, 3), "hops: %r" % reports)
 
 
-def cases(ringbus, oracle, certs):
-    def mixed(name, check, kinds, *args):
-        return mixtures(name + " %s", check, ringbus, oracle, kinds, *args)
-
-    yield from mixed("star", check_star, "rrr rnn nrr", 4)
-    yield from mixed("star, one shard, no compression", check_star, "rrr rnr nrn", 1, "compression: off")
-    yield from mixed("star, best compression", check_star, "rrr rnr nrn", 2, "compression: s2_best", "compression: accept")
-    yield from mixed("chain", check_chain, "rrr nrn rnr")
-    yield from mixed("websocket", check_websocket, "rrr rnr nrn", "ws_compression: false")
-    yield from mixed("websocket, deflated and unmasked", check_websocket, "rrr rnr nrn", "ws_compression: true, ws_no_masking: true")
-    yield from mixed("clusters, two at the edge", check_clusters, "rrrr rnrn nrnr", (0, 2, 3))
-    yield from mixed("clusters, two at the hub", check_clusters, "rrrr rnnr nrrn", (2, 0, 1))
-    yield from mixed("interest stays home", check_interest_stays_home, "rrrr rnrn nrnr")
-    yield from mixed("order of queue members", check_queue_order, "rrr rnn nrr")
-    yield from mixed("many queue groups", check_many_groups, "rr rn nr")
-    yield from mixed("isolation by the hub", check_isolation, "rr rn nr", "isolate_leafnode_interest: true", "")
-    yield from mixed("isolation on request", check_isolation, "rr rn nr", "", "request_isolation: true")
-    yield from mixed("imports and mappings", check_shares, "rr rn nr")
-    yield from mixed("imports of a cluster", check_imports_once, "rr nr")
-    yield from mixed("another hub", check_failover, "rr rn nr")
-    yield from mixed("loop", check_loop, "rr rn rrr rnr", True)
-    yield from mixed("loop without names", check_loop, "rr rn rrr", False)
-    yield from mixed("trace", check_trace, "rr rn nr")
+@mixtures("rrr rnn nrr")
+def test_star(binaries):
+    check_star(binaries, 4)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("leafs", cases, with_certs=False))
+@mixtures("rrr rnr nrn")
+def test_star_with_one_shard_and_no_compression(binaries):
+    check_star(binaries, 1, "compression: off")
+
+
+@mixtures("rrr rnr nrn")
+def test_star_with_best_compression(binaries):
+    check_star(binaries, 2, "compression: s2_best", "compression: accept")
+
+
+@mixtures("rrrr rnrn nrnr")
+def test_clusters_with_two_at_the_edge(binaries):
+    check_clusters(binaries, (0, 2, 3))
+
+
+@mixtures("rrrr rnnr nrrn")
+def test_clusters_with_two_at_the_hub(binaries):
+    check_clusters(binaries, (2, 0, 1))
+
+
+@mixtures("rr rn nr")
+def test_isolation_by_the_hub(binaries):
+    check_isolation(binaries, "isolate_leafnode_interest: true", "")
+
+
+@mixtures("rr rn nr")
+def test_isolation_on_request(binaries):
+    check_isolation(binaries, "", "request_isolation: true")
+
+
+@mixtures("rr rn rrr rnr")
+def test_loop(binaries):
+    check_loop(binaries, True)
+
+
+@mixtures("rr rn rrr")
+def test_loop_without_names(binaries):
+    check_loop(binaries, False)

@@ -1,26 +1,25 @@
-#!/usr/bin/env python3
 """Leaf node links and gateways come and go under load. Nothing is ever doubled, and with all links up nothing is missing.
-
-  link_load.py --server PATH [--only TEXT]
 
   far --leaf--> edge0, edge1 --leaf--> east0, east1 <--gateway--> west0 <--leaf-- shop
 
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "link_load: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import collections
 import itertools
 import random
 import signal
-import sys
 
-import peers
-import timing
-from checks import expect
-from leaves import Site, block, cluster, remote
-from peers import mixtures
-from relay import Relay
-from superclusters import ACCOUNTS, settle
+import pytest
+
+from harness import timing
+from harness.checks import expect
+from harness.leaves import Site, block, cluster, remote
+from harness.marks import mixtures
+from harness.relay import Relay
+from harness.superclusters import ACCOUNTS, settle
+
+pytestmark = pytest.mark.paired
 
 NAMES = ("east0", "east1", "west0", "edge0", "edge1", "shop", "far")
 BURST = 40  # messages of each client
@@ -122,10 +121,16 @@ def check_faults(binaries, seed):
             load.check()
 
 
-def cases(ringbus, oracle, certs):
-    for seed, kinds in enumerate(("rrrrrrr", "rnrnrnr", "nrnrnrn")):
-        yield from mixtures("faults %s", check_faults, ringbus, oracle, kinds, seed)
+@mixtures("rrrrrrr")
+def test_faults(binaries):
+    check_faults(binaries, 0)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("link_load", cases, with_certs=False))
+@mixtures("rnrnrnr")
+def test_faults_with_ringbus_first(binaries):
+    check_faults(binaries, 1)
+
+
+@mixtures("nrnrnrn")
+def test_faults_with_nats_server_first(binaries):
+    check_faults(binaries, 2)

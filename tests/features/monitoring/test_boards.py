@@ -1,26 +1,20 @@
-#!/usr/bin/env python3
 """The Grafana boards of docs/deploy/grafana: do their queries name only metrics and labels that a cluster of three exposes?
 
-  boards.py --server PATH
-
-observers.py evaluates the queries in a real Prometheus. The last line printed is "boards: N passed, N failed, N skipped".
+observers.py evaluates the queries in a real Prometheus.
 """
 
 import functools
 import json
-import pathlib
 import re
-import sys
 
-import prom
-from checks import expect, run_checks
-from watched import Watched
+from harness import prom
+from harness.boards import BOARDS, variables
+from harness.checks import expect
+from harness.marks import each
+from harness.watched import Watched
 
-DEPLOY = pathlib.Path(__file__).resolve().parents[3] / "docs" / "deploy"
-BOARDS = [DEPLOY / "grafana" / (name + ".json") for name in ("server", "jetstream", "cluster")]
 OF_PROMETHEUS = {"job", "instance"}  # labels that it adds to every sample
 OF_GRAFANA = {"__rate_interval", "__range", "__all"}  # variables
-LABEL_VALUES = re.compile(r"label_values\((.*), (\w+)\)")
 
 
 @functools.cache
@@ -28,12 +22,6 @@ def exposed(binary):
     """The samples of all three servers."""
     with Watched([binary] * 3) as watched:
         return prom.samples("".join(node.page("/metrics") for node in watched.nodes))
-
-
-def variables(path):
-    """[(name, selector, label)] of the board's variables that are queries."""
-    return [(one["name"], *LABEL_VALUES.fullmatch(one["query"]).groups())
-            for one in json.loads(path.read_text())["templating"]["list"] if one["type"] == "query"]
 
 
 def faults_of(query, shown, samples):
@@ -55,7 +43,8 @@ def faults_of(query, shown, samples):
     return faults + ["the result lacks " + label for label in shown - (groupings[0] if groupings else common)]
 
 
-def check_board(path, binary):
+@each("path", {path.stem: path for path in BOARDS})
+def test_board(path, binary):
     board = json.loads(path.read_text())
     queries = [(title, target["expr"], set(re.findall(r"\{\{(\w+)\}\}", target.get("legendFormat", ""))))
                for title, target in prom.targets(path)]
@@ -68,14 +57,14 @@ def check_board(path, binary):
     expect(not faults, "\n  ".join(faults))
 
 
-def check_wrong_queries(binary):
+def test_wrong_queries(binary):
     for query, shown in (("sum(ringbus_conections)", ""), ('ringbus_connections{peer=~"x"}', ""), ("vector(0)", ""),
                          ("sum by (peer) (ringbus_connections)", ""), ("sum by (job) (ringbus_connections)", "shard"),
                          ('jetstream_stream_last_seq{is_stream_leader="yes"}', "")):
         expect(faults_of(query, set(shown.split()), exposed(binary)), "%s is accepted" % query)
 
 
-def check_odd_names(binary):
+def test_odd_names(binary):
     """Prometheus drops a page that is not UTF-8, and samples that are there twice."""
     with Watched([binary]) as watched:
         js, body = watched.js, b'{"stream_name": "ORDERS", "config": {"inactive_threshold": 600000000000}}'
@@ -90,12 +79,3 @@ def check_odd_names(binary):
     names = {labels["consumer_name"] for labels, _ in prom.samples(text)["ringbus_consumer_stalled"]}
     expect(names == {"billing", "audit", "c%FF", "c%FE", "c\u00e9"}, "consumers are %s" % names)
     expect(any(labels["stream_name"] == "TWICE" for labels, _ in prom.samples(text)["jetstream_stream_source_lag"]), "no lag of sources")
-
-
-def cases(binary):
-    return [(path.stem, functools.partial(check_board, path, binary)) for path in BOARDS] + \
-        [("wrong queries are found", lambda: check_wrong_queries(binary)), ("odd names", lambda: check_odd_names(binary))]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("boards", __doc__, cases))

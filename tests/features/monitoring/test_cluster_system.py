@@ -1,10 +1,7 @@
-#!/usr/bin/env python3
 """The system account, monitoring and accounts of a cluster, compared with a cluster of real nats-servers.
 
-  cluster_system.py --server PATH [--only TEXT] [--record]
-
 What comes back is compared as in system.py, with expected/cluster_system.json. With $NATS_SERVER the steps also run in a mixed cluster and in
-one of nats-servers. The last line printed is "cluster_system: N passed, N failed, N skipped".
+one of nats-servers.
 """
 
 import concurrent.futures
@@ -14,14 +11,16 @@ import os
 import re
 import signal
 import subprocess
-import sys
 
-import server as servers
-import timing
-from checks import expect, given, run_checks
-from clusters import ROUTES, Cluster, Node, compared, eventually
-from ports import free_ports
-from system import Conn, document, find_cli
+import pytest
+
+from harness import server as servers
+from harness import timing
+from harness.checks import expect
+from harness.clusters import ROUTES, Cluster, Node, compared, eventually
+from harness.marks import mixtures
+from harness.ports import free_ports
+from harness.system import Conn, document, find_cli
 
 CONFIG = """
 accounts {
@@ -147,7 +146,6 @@ def commands(cluster):
         last_words(client)
 
 
-@timing.timed
 def counted(cluster):
     """Subscribers of a subject on all servers: those of servers that answer within half a second."""
     one, two = cluster.nodes
@@ -253,9 +251,6 @@ def events(cluster):
             yield subject, [event for name, event in found if name == subject]
 
 
-SCENARIOS = (("pages", pages), ("requests", requests), ("commands", commands), ("counted", counted), ("own account", own_account), ("limits", limits), ("events", events))
-
-
 def closed(conn):
     """Whether the server has ended the connection, and said why."""
     conn.sock.setblocking(False)
@@ -267,7 +262,7 @@ def closed(conn):
         conn.sock.settimeout(timing.LIMIT)
 
 
-def check_limits_meet(binary):
+def test_limits_meet(binary):
     """Two servers that are full on their own end what is too much when they meet; one that is killed leaves its room to the others."""
     port, = free_ports(1)
     two = Node(binary, "two", CONFIG + "shards: 3\n", "pool_size: -1", [port]).start()
@@ -308,7 +303,7 @@ def check_compression(binary, other):
             expect(shown == [mode, mode], "compression %s is shown as %s" % (mode, shown))
 
 
-def check_passed_on(binary):
+def test_passed_on(binary):
     """A server that is chosen for a queue group whose members have just left it passes the message on to one that has some."""
     hello = b'CONNECT {"name":"X","cluster":"C","headers":true}\r\nINFO {"server_id":"X","server_name":"X","cluster":"C","headers":true}\r\n'
     with Cluster((binary, binary), CONFIG, 'pool_size: -1, authorization { timeout: "10m" }', "shards: 2\n") as cluster, Conn(cluster[1].address, "a", "a") as member:
@@ -331,8 +326,8 @@ COMMANDS = [
 ]
 
 
-@timing.timed
-def check_tool(binary):
+@pytest.mark.timed
+def test_tool(binary):
     """The nats tool sees the whole cluster from any of its servers; a trace leads through all."""
     tool = find_cli()
     with Cluster((binary, servers.find_oracle() or binary, binary), CONFIG, own="shards: 2\n") as cluster, \
@@ -356,15 +351,42 @@ def check_tool(binary):
                 job.result()
 
 
-def cases(binary):
-    yield from compared("cluster_system", binary, SCENARIOS, CONFIG)
-    yield "limits meet", given(check_limits_meet, binary)
-    yield "compression", given(check_compression, binary, binary)
-    if servers.find_oracle():
-        yield "compression, mixed", given(check_compression, binary, servers.find_oracle())
-    yield "passed on", given(check_passed_on, binary)
-    yield "nats tool", given(check_tool, binary)
+@mixtures("rr rn nn")
+def test_pages(binaries):
+    compared("cluster_system", "pages", pages, binaries, CONFIG)
 
 
-if __name__ == "__main__":
-    sys.exit(run_checks("cluster_system", __doc__, cases))
+@mixtures("rr rn nn")
+def test_requests(binaries):
+    compared("cluster_system", "requests", requests, binaries, CONFIG)
+
+
+@mixtures("rr rn nn")
+def test_commands(binaries):
+    compared("cluster_system", "commands", commands, binaries, CONFIG)
+
+
+@mixtures("rr rn nn")
+@pytest.mark.timed
+def test_counted(binaries):
+    compared("cluster_system", "counted", counted, binaries, CONFIG)
+
+
+@mixtures("rr rn nn")
+def test_own_account(binaries):
+    compared("cluster_system", "own account", own_account, binaries, CONFIG)
+
+
+@mixtures("rr rn nn")
+def test_limits(binaries):
+    compared("cluster_system", "limits", limits, binaries, CONFIG)
+
+
+@mixtures("rr rn nn")
+def test_events(binaries):
+    compared("cluster_system", "events", events, binaries, CONFIG)
+
+
+@mixtures("rr rn")
+def test_compression(binaries):
+    check_compression(*binaries)

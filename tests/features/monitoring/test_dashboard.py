@@ -1,22 +1,21 @@
-#!/usr/bin/env python3
 """The dashboard in headless Chromium, on one server and on three, on a desktop and on a phone, with names that look like HTML.
 
-  dashboard.py --server PATH [--only TEXT]
-
 With SCREENSHOTS=DIRECTORY in the environment it leaves pictures there. The checks are timed: the page has timers of its own.
-Skipped visibly when Chromium is not installed. The last line printed is "dashboard: N passed, N failed, N skipped".
+Skipped visibly when Chromium is not installed.
 """
 
 import json
 import os
 import re
 import signal
-import sys
 
-import browser
-import timing
-from checks import expect, given, run_checks
-from watched import Names, Watched, monitor_of
+import pytest
+
+from harness import browser, timing
+from harness.checks import expect
+from harness.watched import Names, Watched, monitor_of
+
+pytestmark = pytest.mark.part("clients")
 
 DESKTOP, PHONE = 1400, 360
 MARKUP = Names(servers=("<u>one</u>", "<u>two</u>", "<u>three</u>"), account="<s>A</s>", user="<em>a</em>",
@@ -90,8 +89,8 @@ def expect_consumer(tab):
     expect_tiles(tab, "totals", {"to deliver": "15", "to acknowledge": "5", "consumers stand still": "1"})
 
 
-@timing.timed
-def one_server(binary):
+@pytest.mark.timed
+def test_one_server(binary):
     chromium = browser.find()
     with Watched([binary], MARKUP) as watched, browser.Browser(chromium) as tab:
         node = watched.nodes[0]
@@ -115,8 +114,8 @@ def one_server(binary):
         tab.wait("document.getElementById('state').textContent.startsWith('no answer')")
 
 
-@timing.timed
-def three_servers(binary):
+@pytest.mark.timed
+def test_three_servers(binary):
     chromium = browser.find()
     with Watched([binary] * 3, MARKUP) as watched, browser.Browser(chromium) as tab:
         leader = watched.leader()
@@ -143,11 +142,3 @@ def three_servers(binary):
         look(tab, "three", DESKTOP)
         show(tab, leader, PHONE)
         look(tab, "three", PHONE)
-
-
-def cases(binary):
-    return [("one server", given(one_server, binary)), ("three servers", given(three_servers, binary))]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("dashboard", __doc__, cases))

@@ -1,24 +1,19 @@
-#!/usr/bin/env python3
 """Leaf nodes and gateways in the monitor and the system account, compared with real nats-servers.
 
-  link_monitor.py --server PATH [--only TEXT] [--record]
-
 Pages and events are compared with expected/link_monitor.json. With $NATS_SERVER the other side of each link is also a nats-server.
-The last line printed is "link_monitor: N passed, N failed, N skipped".
 """
 
 import contextlib
 import json
 import re
-import sys
 
-import prom
-import server as servers
-import timing
-from checks import Skipped, expect, expect_recorded, given, run_checks
-from clusters import Node
-from ports import free_ports
-from system import Conn
+from harness import prom, timing
+from harness import server as servers
+from harness.checks import expect, expect_recorded
+from harness.clusters import Node
+from harness.marks import mixtures
+from harness.ports import free_ports
+from harness.system import Conn
 
 ACCOUNTS = """
 system_account: S
@@ -176,7 +171,7 @@ def metric(node, name):
     return prom.samples(node.page("/metrics")).get(name, [])
 
 
-def check_remote_down(binary):
+def test_remote_down(binary):
     """A remote that is down is named without its password, and does not fail the probe."""
     port = free_ports(1)[0]
     with running(binary, "edge", EDGE % port) as edge:
@@ -189,7 +184,7 @@ def check_remote_down(binary):
             expect([value for _, value in metric(edge, "ringbus_leaf_remote_up")] == [1], "the remote counts as down")
 
 
-def check_many_leafs(binary):
+def test_many_leafs(binary):
     """More leaf nodes and subscriptions than one slice copies: each is listed once."""
     names = ["edge%d" % number for number in range(200)]
     with running(binary, "hub", HUB.replace("compression", "isolate: true, compression")) as hub, contextlib.ExitStack() as stack:
@@ -204,7 +199,7 @@ def check_many_leafs(binary):
         expect([value for _, value in metric(hub, "gnatsd_leafz_conn_subscriptions_total")] == [20] * 200, "/metrics lacks some")
 
 
-def check_gateway_metrics(binary):
+def test_gateway_metrics(binary):
     with gateway_pair(binary, binary) as (near, far), send_across(near, far, "/gatewayz?acc_name=A&subs=1"):
         [(labels, sent)] = metric(near, "gnatsd_gatewayz_outbound_gateway_conn_out_msgs")
         expect(sent >= 1 and (labels["gateway_name"], labels["remote_gateway_name"]) == ("X", "Y"), "%s is %s" % (labels, sent))
@@ -213,7 +208,7 @@ def check_gateway_metrics(binary):
         expect(timing.until(lambda: metric(near, "ringbus_gateway_up") == [({"gateway": "Y"}, 0)]), "the gateway counts as up")
 
 
-def check_limit_across(binary):
+def test_limit_across(binary):
     """An account's limits include the other cluster's."""
     with gateway_pair(binary, binary) as (near, far), Conn(near.address, "admin", "pw") as admin:
         admin.subscribe("$SYS.SERVER.ACCOUNT.L.CONNS")
@@ -233,21 +228,20 @@ def check_limit_across(binary):
             expect(b"maximum account active connections exceeded" in said, "the second leaf node is told %r" % said)
 
 
-def only_ringbus(check, binary):
-    if not servers.is_ringbus(binary):
-        raise Skipped("only for ringbus")
-    check(binary)
+@mixtures("rr rn")
+def test_hub_pages(binaries):
+    check_scenario("hub", hub_pages, *binaries)
 
 
-def cases(binary):
-    oracle = servers.find_oracle()
-    for name, scenario in (("hub", hub_pages), ("edge", edge_pages), ("events", leaf_events), ("gateway", gateway_pages)):
-        yield name, given(check_scenario, name, scenario, binary, binary)
-        if oracle and scenario is not leaf_events:
-            yield name + ", mixed", given(check_scenario, name, scenario, binary, oracle)
-    for check in (check_remote_down, check_many_leafs, check_gateway_metrics, check_limit_across):
-        yield check.__name__[len("check_"):], given(only_ringbus, check, binary)
+@mixtures("rr rn")
+def test_edge_pages(binaries):
+    check_scenario("edge", edge_pages, *binaries)
 
 
-if __name__ == "__main__":
-    sys.exit(run_checks("link_monitor", __doc__, cases))
+def test_leaf_events(binary):
+    check_scenario("events", leaf_events, binary, binary)
+
+
+@mixtures("rr rn")
+def test_gateway_pages(binaries):
+    check_scenario("gateway", gateway_pages, *binaries)

@@ -1,28 +1,23 @@
-#!/usr/bin/env python3
 """Monitoring pages of a server side by side with nats-server's.
 
-  monitor.py --server PATH|URL [--oracle URL] [--only TEXT] [--record]
+Fetches every page, with its options and with wrong ones, and compares: status, content type, CORS header, error texts, and of JSON
+documents the keys, their order and the types of values. nats-server's answers are in expected/monitor.json; with $NATS_SERVER a live one
+is asked as well. --addr names the monitor of a running server. Clients are connected at the host and port that /varz names, so that
+/connz has something to tell."""
 
-Fetches every page, with its options and with wrong ones, from both and compares: status, content type,
-CORS header, error texts, and of JSON documents the keys, their order and the types of values. A server
-given as a program is started. nats-server's answers are in expected/monitor.json, which --record makes from --server; with --oracle
-or $NATS_SERVER a live one is asked as well. Both should be configured alike; clients are connected to both, at the host and port that /varz names, so that /connz
-has something to tell. The last line printed is "monitor: N passed, N failed, N skipped".
-"""
-
-import argparse
 import contextlib
 import json
 import os
 import re
-import sys
 import types
 import urllib.error
 import urllib.request
 
-import server as servers
-import timing
-from checks import recording, write_recording
+import pytest
+
+from harness import checks, timing
+from harness import server as servers
+from harness.checks import recording, write_recording
 
 # What only one of them has, and why.
 ONLY_NATS = {
@@ -278,47 +273,6 @@ def check_methods(base):
     return faults
 
 
-class Report:
-    def __init__(self, only):
-        self.only = only
-        self.passed = self.failed = self.skipped = 0
-
-    def wants(self, name):
-        return self.only in name and timing.selected(self)
-
-    def add(self, name, faults):
-        if faults:
-            self.failed += 1
-            print("FAIL %s" % name)
-            for fault in faults:
-                print("     %s" % fault)
-        else:
-            self.passed += 1
-            print("ok   %s" % name)
-
-
-def own_checks(report, base):
-    for name, check in (("metrics", check_metrics), ("methods", check_methods)):
-        if report.wants(name):
-            report.add(name, check(base))
-
-
-def answers_of(report, base, label=""):
-    """All pages, while the clients are connected."""
-    with contextlib.closing(Clients(base)) as clients:
-        if report.wants("counters"):
-            report.add("counters after a flush" + label, check_counters(base, clients.cids[0]))
-        return {path: Answer(base, path) for path in JSON_PAGES + EXACT_PAGES if report.wants(path)}
-
-
-def side_by_side(report, ours, theirs, label=""):
-    for path, answer in ours.items():
-        if path not in theirs:
-            report.add(path + label, ["nothing is recorded for it"])
-        else:
-            report.add(path + label, check_json(path, answer, theirs[path]) if path in JSON_PAGES else check_exact(answer, theirs[path]))
-
-
 def start(stack, binary):
     """Starts a server with a monitor; the monitor's base URL."""
     server = stack.enter_context(servers.Server(binary, args=["-m", "-1"]))
@@ -326,31 +280,55 @@ def start(stack, binary):
     return "http://" + line.rpartition(" ")[2]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--server", required=True, help="program, or base URL of its monitor")
-    parser.add_argument("--oracle", help="base URL of a nats-server's monitor")
-    parser.add_argument("--only", default="", help="only checks whose name holds this text")
-    parser.add_argument("--record", action="store_true", help="--server is nats-server: its answers are written to expected/")
-    args = parser.parse_args()
-    servers.stop_servers_at_exit()
-    report = Report(args.only)
+def watch(base):
+    """The faults of the counters, and all pages while the clients are connected."""
+    with contextlib.closing(Clients(base)) as clients:
+        return types.SimpleNamespace(base=base, counter_faults=check_counters(base, clients.cids[0]),
+                                     pages={path: Answer(base, path) for path in JSON_PAGES + EXACT_PAGES})
+
+
+@pytest.fixture(scope="module")
+def ours(options):
     with contextlib.ExitStack() as stack:
-        base = args.server.rstrip("/")
-        if "://" not in base:
-            base = start(stack, base)
-        ours = answers_of(report, base)
-        if args.record:
-            write_recording("monitor", recording("monitor") | {path: answer.record(path) for path, answer in ours.items()})
-            return 0
-        own_checks(report, base)
-        side_by_side(report, ours, {path: types.SimpleNamespace(**fields) for path, fields in recording("monitor").items()})
-        if args.oracle or servers.find_oracle():
-            oracle = args.oracle.rstrip("/") if args.oracle else start(stack, servers.find_oracle())
-            side_by_side(report, ours, answers_of(report, oracle, " (nats-server)"), " (nats-server)")
-    print("monitor: %d passed, %d failed, %d skipped" % (report.passed, report.failed, report.skipped))
-    return 1 if report.failed else 0
+        yield watch("http://" + options.addr if options.addr else start(stack, options.server))
 
 
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.fixture(scope="module")
+def theirs():
+    with contextlib.ExitStack() as stack:
+        yield watch(start(stack, servers.find_oracle()))
+
+
+def expect_none(faults):
+    checks.expect(not faults, "\n".join(faults))
+
+
+def expect_alike(path, answer, other):
+    expect_none(check_json(path, answer, other) if path in JSON_PAGES else check_exact(answer, other))
+
+
+@pytest.mark.parametrize("path", JSON_PAGES + EXACT_PAGES)
+def test_page(ours, path):
+    if checks.RECORD:
+        write_recording("monitor", recording("monitor") | {path: ours.pages[path].record(path)})
+    else:
+        expect_alike(path, ours.pages[path], types.SimpleNamespace(**recording("monitor")[path]))
+
+
+@pytest.mark.live
+@pytest.mark.parametrize("path", JSON_PAGES + EXACT_PAGES)
+def test_page_beside_nats_server(ours, theirs, path):
+    expect_alike(path, ours.pages[path], theirs.pages[path])
+
+
+@pytest.mark.parametrize("server", ["ours", pytest.param("theirs", marks=pytest.mark.live)])
+def test_counters_after_a_flush(request, server):
+    expect_none(request.getfixturevalue(server).counter_faults)
+
+
+def test_metrics(ours):
+    expect_none(check_metrics(ours.base))
+
+
+def test_methods(ours):
+    expect_none(check_methods(ours.base))

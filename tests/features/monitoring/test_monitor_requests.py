@@ -1,23 +1,20 @@
-#!/usr/bin/env python3
 """What prometheus-nats-exporter, nats-surveyor and the nats tool ask of a cluster of three with JetStream, without the first two.
 
-  monitor_requests.py --server PATH [--only TEXT] [--record]
-
 The answers must have the known figures, and each member that a cluster of nats-servers gives: expected/monitor_requests.json, and
-with $NATS_SERVER a live one. observers.py runs the real programs. The last line printed is "monitor_requests: N passed, N failed, N skipped".
+with $NATS_SERVER a live one. observers.py runs the real programs.
 """
 
 import fnmatch
 import json
 import os
 import subprocess
-import sys
 
-import server as servers
-import timing
-from checks import RECORD, expect, given, recording, run_checks, write_recording
-from system import find_cli
-from watched import Watched
+import pytest
+
+from harness import timing
+from harness.checks import RECORD, expect, recording, write_recording
+from harness.system import find_cli
+from harness.watched import Watched
 
 # The exporter's, with all its flags.
 PAGES = """/varz /connz?auth=true /subsz /routez /gatewayz /leafz /accstatz?unused=1 /accountz /accountz?acc=A /healthz
@@ -76,29 +73,30 @@ def check_members(watched, wanted):
     expect(not missing, "only nats-server has %s" % sorted(missing))
 
 
-def check_recorded(watched):
+def test_recorded(cluster):
     if RECORD:
-        write_recording("monitor_requests", by_parent(needed(watched)))
+        write_recording("monitor_requests", by_parent(needed(cluster)))
     wanted = {(parent + "." + name).lstrip(".") for parent, names in recording("monitor_requests").items() for name in names}
     expect(wanted, "nothing is recorded")
-    check_members(watched, wanted)
+    check_members(cluster, wanted)
 
 
-def check_live(watched, oracle):
-    with Watched([oracle] * 3) as theirs:
-        check_members(watched, needed(theirs))
+@pytest.mark.live
+def test_live(cluster, nats):
+    with Watched([nats] * 3) as theirs:
+        check_members(cluster, needed(theirs))
 
 
-def check_statsz(watched):
+def test_statsz(cluster):
     """The surveyor's boards take each list of members for another group."""
-    metas = {one["server"]["name"]: one["statsz"]["jetstream"]["meta"] for one in ask_all(watched.connect(system=True), "SERVER.PING", None)}
+    metas = {one["server"]["name"]: one["statsz"]["jetstream"]["meta"] for one in ask_all(cluster.connect(system=True), "SERVER.PING", None)}
     listing = {name: len(meta["replicas"]) for name, meta in metas.items() if "replicas" in meta}
     expect(listing == {metas["one"]["leader"]: 2}, "only the leader must list the others: %s" % metas)
 
 
-def check_jsz(watched):
+def test_jsz(cluster):
     """Tools tell streams and consumers apart by the names of their groups, and sum what servers have to deliver."""
-    answers = ask_all(watched.connect(system=True), "SERVER.PING.JSZ", REQUESTS["SERVER.PING.JSZ"])
+    answers = ask_all(cluster.connect(system=True), "SERVER.PING.JSZ", REQUESTS["SERVER.PING.JSZ"])
     streams = [stream for one in answers for account in one["data"]["account_details"] for stream in account.get("stream_detail", [])]
     messages = sorted((stream["name"], stream["state"]["messages"]) for stream in streams)
     expect(messages == [("ALL", 20), ("COPY", 20)] + [("ORDERS", 20)] * 3, "streams are %s" % messages)
@@ -110,17 +108,17 @@ def check_jsz(watched):
     expect(len(groups) == 5 == len({group for _, group in groups if group}), "groups are %s" % groups)
 
 
-def check_page_requests(watched):
-    for node in watched.nodes:
+def test_page_requests(cluster):
+    for node in cluster.nodes:
         node.page("/leafz")
-    paged = {node.name: node.page("/varz")["http_req_stats"]["/leafz"] for node in watched.nodes}
+    paged = {node.name: node.page("/varz")["http_req_stats"]["/leafz"] for node in cluster.nodes}
     told = {one["server"]["name"]: one["data"]["http_req_stats"].get("/leafz")
-            for one in ask_all(watched.connect(system=True), "SERVER.PING.VARZ", None)}
+            for one in ask_all(cluster.connect(system=True), "SERVER.PING.VARZ", None)}
     expect(told == paged, "VARZ counts %s, /varz %s" % (told, paged))
 
 
-@timing.timed
-def check_tool(watched):
+@pytest.mark.timed
+def test_tool(cluster):
     """The commands with which operators and Nagios look at a cluster; each text with the times that it must appear."""
     tool = find_cli()
     for user, line, wanted in (
@@ -132,22 +130,13 @@ def check_tool(watched):
             ("a:a", "server check jetstream --replica-seen-critical 60s", {" streams=3 ": 1, " replicas_ok=3 ": 1}),
             ("a:a", "server check stream --stream ORDERS --peer-expect 3", {"OK:3 peers": 1}),
             ("a:a", "server check consumer --stream ORDERS --consumer billing --unprocessed-critical 99", {" pending=15;": 1})):
-        done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, watched.nodes[0].port), *line.split()], capture_output=True,
+        done = subprocess.run([tool, "-s", "nats://%s@127.0.0.1:%d" % (user, cluster.nodes[0].port), *line.split()], capture_output=True,
                               text=True, timeout=timing.LIMIT, check=False, stdin=subprocess.DEVNULL, env=dict(os.environ, HOME="/nonexistent"))
         expect(done.returncode == 0 and {text: done.stdout.count(text) for text in wanted} == wanted,
                "nats %s ended with %d:\n%s%s" % (line, done.returncode, done.stdout, done.stderr))
 
 
-def cases(binary):
-    with Watched([binary] * 3) as ours:
-        yield "members", given(check_recorded, ours)
-        if servers.find_oracle():
-            yield "members (nats-server)", given(check_live, ours, servers.find_oracle())
-        yield "meta group", given(check_statsz, ours)
-        yield "streams and consumers", given(check_jsz, ours)
-        yield "requests of pages", given(check_page_requests, ours)
-        yield "nats tool", given(check_tool, ours)
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("monitor_requests", __doc__, cases))
+@pytest.fixture(scope="module")
+def cluster(options):
+    with Watched([options.server] * 3) as watched:
+        yield watched

@@ -1,17 +1,9 @@
-#!/usr/bin/env python3
-"""What monitoring pages count, with every filter, compared with nats-server's (expected/monitor_totals.json).
-
-  monitor_totals.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""What monitoring pages count, with every filter, compared with nats-server's (expected/monitor_totals.json)."""
 
 import json
-import sys
-import tempfile
 import urllib.request
 
-import compare
-import natsclient
-import timing
+from harness import compare, natsclient, timing
 
 CONFIG = """
 http: "127.0.0.1:-1"
@@ -25,7 +17,6 @@ system_account: SYS
 """
 PLAIN = CONFIG.replace(", JETSTREAM", "")
 STREAMS = CONFIG.replace("JETSTREAM", "jetstream: enabled") + 'jetstream { store_dir: "STORE" }'
-compare.CONFIG_WORDS["STORE"] = lambda shared: tempfile.mkdtemp(prefix="store-", dir=shared["certs"])
 
 
 class Clients:
@@ -64,7 +55,7 @@ def numbers(page, *names):
 
 
 @compare.scenario(PLAIN)
-def connz(s):
+def test_connz(s):
     result = {}
     with Clients(s) as clients:
         first = min(conn["cid"] for conn in get(s, "/connz")["connections"])
@@ -87,7 +78,7 @@ def connz(s):
 
 
 @compare.scenario(PLAIN)
-def subsz(s):
+def test_subsz(s):
     """nats-server lists subscriptions of its own, too: those of an account begin with $ and come first."""
     result = {}
     with Clients(s):
@@ -106,7 +97,7 @@ def subsz(s):
 
 
 @compare.scenario(PLAIN)
-def accounts(s):
+def test_accounts(s):
     result = {}
     with Clients(s) as clients:
         for client in clients.open:
@@ -125,7 +116,7 @@ def accounts(s):
 
 
 @compare.scenario(STREAMS)
-def jsz(s):
+def test_jsz(s):
     result = {}
     with Clients(s) as clients:
         for client, streams in ((clients.open[0], ("S1", "S2")), (clients.open[3], ("S3",))):
@@ -156,7 +147,3 @@ def jsz(s):
             if "limit" in query or "offset" in query:
                 result[query]["details"] = len(result[query]["details"]) # which is a matter of their order
     return result
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("monitor_totals", __doc__))

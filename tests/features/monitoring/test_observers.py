@@ -1,12 +1,9 @@
-#!/usr/bin/env python3
 """Real programs that watch servers: prometheus-nats-exporter, nats-surveyor and Telegraf on ringbus and on nats-server, alone and as a
 cluster of three, and Prometheus with the boards of docs/deploy.
 
-  observers.py --server PATH [--only TEXT]
-
 All checks are timed, and those that compare need $NATS_SERVER.
-Each program is looked for on the PATH, and a check is skipped without it; "run.sh --only observers" builds the first three. The published
-Grafana boards of the first two are read from Go's module cache. The last line printed is "observers: N passed, N failed, N skipped".
+Each program is looked for on the PATH, and a check is skipped without it; "./dev sweep observers" builds the first three. The published
+Grafana boards of the first two are read from Go's module cache.
 """
 
 import fnmatch
@@ -17,19 +14,19 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import urllib.parse
 
-import boards
-import prom
-import server as servers
-import telegraf
-import timing
-from checks import Skipped, expect, given, run_checks
-from clusters import eventually
-from ports import free_ports
-from watched import Watched, monitor_of
+import pytest
+
+from harness import boards, prom, telegraf, timing
+from harness import server as servers
+from harness.checks import Skipped, expect
+from harness.clusters import eventually
+from harness.ports import free_ports
+from harness.watched import Watched, monitor_of
+
+pytestmark = pytest.mark.part("observers")
 
 EXPORTER, SURVEYOR = "prometheus-nats-exporter", "nats-surveyor"
 FLAGS = {EXPORTER: "-varz -connz_detailed -subz -routez -accstatz -accountz -leafz -gatewayz -healthz -healthz_js_enabled_only "
@@ -80,8 +77,11 @@ def labels_of(samples):
     return {label for labels, _ in samples for label, value in labels.items() if value}
 
 
-@timing.timed
-def check_metrics(name, binary, count):
+@pytest.mark.parametrize("name", [EXPORTER, SURVEYOR])
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.live
+@pytest.mark.timed
+def test_metrics(name, binary, count):
     program(name)
     theirs, ours = observed(name, servers.find_oracle(), count), observed(name, binary, count)
     faults, compared = [], 0
@@ -110,7 +110,6 @@ def published_boards(name):
     return found
 
 
-@timing.timed
 def check_published(name, through, binary):
     """Each metric of a program's boards that a cluster of nats-servers has is there for ringbus too."""
     used = {metric for path in published_boards(name) for _, target in prom.targets(path) for metric, _ in prom.selectors(target["expr"])}
@@ -128,8 +127,8 @@ def prometheus_config(watched):
         for node in watched.nodes)
 
 
-@timing.timed
-def check_prometheus(binary):
+@pytest.mark.timed
+def test_prometheus(binary):
     """Each query of our boards has a result; a lost server shows in the figures."""
     prometheus, (port,) = program("prometheus"), free_ports(1)
     base = "http://127.0.0.1:%d" % port
@@ -164,25 +163,23 @@ def check_prometheus(binary):
             expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0), "no lag is shown")
 
 
-@timing.timed
-def check_telegraf(binary, count):
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.live
+@pytest.mark.timed
+def test_telegraf(binary, count):
     path = program("telegraf")
     theirs, ours = (telegraf.observe(path, [one] * count) for one in (servers.find_oracle(), binary))
     expect(ours == theirs, "Telegraf saw\n  %s\nand with nats-server\n  %s" % (ours, theirs))
 
 
-def cases(binary):
-    yield "our boards in Prometheus", given(check_prometheus, binary)
-    if not servers.find_oracle():
-        return
-    for name in (EXPORTER, SURVEYOR):
-        yield name + ", one server", given(check_metrics, name, binary, 1)
-        yield name + ", three servers", given(check_metrics, name, binary, 3)
-        yield name + ", its boards", given(check_published, name, name, binary)
-    yield "telegraf, one server", given(check_telegraf, binary, 1)
-    yield "telegraf, three servers", given(check_telegraf, binary, 3)
-    yield "the exporter's boards on /metrics", given(check_published, EXPORTER, "/metrics", binary)
+@pytest.mark.parametrize("name", [EXPORTER, SURVEYOR])
+@pytest.mark.live
+@pytest.mark.timed
+def test_published_boards(name, binary):
+    check_published(name, name, binary)
 
 
-if __name__ == "__main__":
-    sys.exit(run_checks("observers", __doc__, cases))
+@pytest.mark.live
+@pytest.mark.timed
+def test_boards_of_the_exporter_on_the_own_metrics(binary):
+    check_published(EXPORTER, "/metrics", binary)

@@ -1,26 +1,42 @@
-#!/usr/bin/env python3
-"""MQTT 3.1.1 on one server. nats-server 2.15.3 passes these checks, too, but for what stands behind `t.ringbus` or only_ringbus().
-
-  mqtt311.py --server PATH [--only TEXT]
-"""
+"""MQTT 3.1.1 on one server. nats-server 2.15.3 passes these checks, too, but for what stands behind `t.ringbus` or only_ringbus()."""
 
 import json
-import sys
 import time
 
-import callout
-import mqtt_servers
-import natsclient
-import peers
-import server as servers
-import timing
-import tokens
-from checks import expect
-from mqtt_servers import fields, hear, login
-from mqtt_wire import (CONNACK, CONNECT, DISCONNECT, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, SUBSCRIBE,
-                       UNSUBSCRIBE, V4, Encoder, Reader, ack, packet, same, text, u16)
-from ports import free_ports
-from route_rules import HASH
+import pytest
+
+from harness import callout, natsclient, operators, peers, timing, tokens
+from harness import server as servers
+from harness.checks import expect
+from harness.marks import each
+from harness.mqtt_servers import fields, hear, login
+from harness.mqtt_wire import (
+    CONNACK,
+    CONNECT,
+    DISCONNECT,
+    PINGREQ,
+    PINGRESP,
+    PUBACK,
+    PUBCOMP,
+    PUBLISH,
+    PUBREC,
+    PUBREL,
+    SUBACK,
+    SUBSCRIBE,
+    UNSUBSCRIBE,
+    V4,
+    Encoder,
+    Reader,
+    ack,
+    packet,
+    same,
+    text,
+    u16,
+)
+from harness.ports import free_ports
+from harness.route_rules import HASH
+
+pytestmark = [pytest.mark.paired, pytest.mark.stage(4)]
 
 REFUSED, NOT_AUTHORIZED = 0x80, 5
 EVERY_BYTE = bytes(range(256))
@@ -28,42 +44,42 @@ EVERY_BYTE = bytes(range(256))
 
 # ---------------------------------------------------------------- delivery
 
-def qos_matrix(t):
+def test_qos_matrix(stage):
     """A message arrives once, with the lower QoS."""
-    pub, subs = t.client(), [t.client().subscribe(t.topic, qos) for qos in range(3)]
+    pub, subs = stage.client(), [stage.client().subscribe(stage.topic, qos) for qos in range(3)]
     for sent in range(3):
-        pub.publish(t.topic, EVERY_BYTE * 200, sent)
-        pub.publish(t.topic, "", sent)
+        pub.publish(stage.topic, EVERY_BYTE * 200, sent)
+        pub.publish(stage.topic, "", sent)
         for granted, sub in enumerate(subs):
             same(fields(sub.messages(2), "payload", "qos", "dup", "retain"),
                  [(payload, min(sent, granted), False, False) for payload in (EVERY_BYTE.decode("latin-1") * 200, "")])
 
 
-def order(t):
+def test_order(stage):
     """Packets in one write are acknowledged and delivered in their order."""
-    pub, sub, numbers = t.client(), t.client().subscribe(t.topic, 1), range(1, 301)
+    pub, sub, numbers = stage.client(), stage.client().subscribe(stage.topic, 1), range(1, 301)
     for qos in (0, 1):
-        pub.send(*(V4.publish(t.topic, str(number), qos, number=number) for number in numbers))
+        pub.send(*(V4.publish(stage.topic, str(number), qos, number=number) for number in numbers))
         same(sub.payloads(300), [str(number) for number in numbers])
     same([pub.take(PUBACK).number for _ in numbers], list(numbers))
 
 
-def duplicates(t):
+def test_duplicates(stage):
     """A repeated PUBLISH is a new message at QoS 1. At QoS 2 it is one only after PUBREL."""
-    pub, sub = t.client(), t.client().subscribe(t.topic, 2)
+    pub, sub = stage.client(), stage.client().subscribe(stage.topic, 2)
     for qos, payload, dup in ((1, "a", False), (1, "a", True), (2, "b", False), (2, "b", True)):
-        pub.send(V4.publish(t.topic, payload, qos, dup=dup, number=7))
+        pub.send(V4.publish(stage.topic, payload, qos, dup=dup, number=7))
         pub.take(PUBACK if qos == 1 else PUBREC, 7)
     pub.release(7)
     pub.release(7)
-    pub.send(V4.publish(t.topic, "c", 2, number=7))
+    pub.send(V4.publish(stage.topic, "c", 2, number=7))
     pub.release(pub.take(PUBREC, 7).number)
-    same(fields(sub.rest(pub, t.topic, 2), "payload", "dup"), [(payload, False) for payload in "aabc"])
+    same(fields(sub.rest(pub, stage.topic, 2), "payload", "dup"), [(payload, False) for payload in "aabc"])
 
 
-def subscriptions(t):
+def test_subscriptions(stage):
     """Each filter gets its own copy; the same filter again replaces its QoS."""
-    pub, sub, exact, wide = t.client(), t.client(), t.topic + "/a", t.topic + "/+"
+    pub, sub, exact, wide = stage.client(), stage.client(), stage.topic + "/a", stage.topic + "/+"
     same(sub.try_subscribe([(exact, 2), ("a/#/b", 0), (wide, 1)]), [2, REFUSED, 1])
     pub.publish(exact, "x", 2)
     same(sorted(fields(sub.messages(2), "qos")), [(1,), (2,)])
@@ -71,16 +87,16 @@ def subscriptions(t):
     for qos in (0, 2):
         sub.subscribe(wide, qos)
         pub.publish(exact, "y", 2)
-        same(fields(sub.rest(pub, t.topic + "/b", 2), "payload", "qos"), [("y", qos)])
+        same(fields(sub.rest(pub, stage.topic + "/b", 2), "payload", "qos"), [("y", qos)])
 
 
-def ack_wait(t):
+def test_ack_wait(stage):
     """PUBLISH and PUBREL come again until they are answered. A reload sets the time for later subscriptions."""
-    node = t.serve()
+    node = stage.serve()
     node.rewrite(node.text(mqtt='ack_wait: "250ms"'))
-    pub = t.client()
+    pub = stage.client()
     for qos in (1, 2):
-        sub, began = t.client().subscribe("q%d" % qos, qos), time.monotonic()
+        sub, began = stage.client().subscribe("q%d" % qos, qos), time.monotonic()
         pub.publish("q%d" % qos, "x", qos)
         first, again = sub.take(PUBLISH), sub.take(PUBLISH)
         expect(time.monotonic() - began >= 0.24, "the message comes again too early")
@@ -90,10 +106,10 @@ def ack_wait(t):
     sub.take(PUBREL, first.number)
 
 
-def max_ack_pending(t):
-    node = t.serve(mqtt="max_ack_pending: 2")
+def test_max_ack_pending(stage):
+    node = stage.serve(mqtt="max_ack_pending: 2")
     for limit in (2, 3):
-        pub, sub = t.client(), t.client().subscribe("w%d" % limit, 1)
+        pub, sub = stage.client(), stage.client().subscribe("w%d" % limit, 1)
         for number in range(limit + 1):
             pub.publish("w%d" % limit, str(number), 1)
         window = [sub.take(PUBLISH) for _ in range(limit)]
@@ -103,14 +119,14 @@ def max_ack_pending(t):
         node.rewrite(node.text(mqtt="max_ack_pending: 3"))
 
 
-def retained(t):
-    pub, live, root = t.client(), t.client().subscribe(t.topic + "/0"), t.topic
+def test_retained(stage):
+    pub, live, root = stage.client(), stage.client().subscribe(stage.topic + "/0"), stage.topic
     for level, payload, qos, retain in (("0", "old", 1, True), ("0", "a", 0, True), ("0", "passing", 1, False), ("0/x", "gone", 1, True),
                                         ("0/x", "", 1, True), ("1", "b", 1, True), ("2", "c", 2, True)):
         pub.publish(root + "/" + level, payload, qos, retain=retain)
     same(sorted(fields(live.messages(3), "payload", "retain")), [("a", False), ("old", False), ("passing", False)])
     pub.disconnect()
-    sub = t.client()
+    sub = stage.client()
     for granted in (2, 2, 1, 0):  # each SUBSCRIBE brings them again
         sub.subscribe(root + "/#", granted)
         same(sorted(fields(sub.messages(3), "topic", "payload", "qos", "retain")),
@@ -118,27 +134,27 @@ def retained(t):
         same(sub.rest(live, root + "/end", granted), [])
 
 
-def wills(t):
+def test_wills(stage):
     """Every end but DISCONNECT publishes the will."""
-    sub = t.client().subscribe(t.topic, 2)
-    t.client(will={"topic": t.topic, "payload": "dropped", "qos": 1}).disconnect()
+    sub = stage.client().subscribe(stage.topic, 2)
+    stage.client(will={"topic": stage.topic, "payload": "dropped", "qos": 1}).disconnect()
     for qos, end in enumerate((lambda one: one.close(), lambda one: one.send(packet(PINGRESP)), lambda one: one.close())):
-        end(t.client(will={"topic": t.topic, "payload": "will %d" % qos, "qos": qos, "retain": qos == 1}))
+        end(stage.client(will={"topic": stage.topic, "payload": "will %d" % qos, "qos": qos, "retain": qos == 1}))
         same(fields(sub.messages(1), "payload", "qos", "retain"), [("will %d" % qos, qos, False)])
-    same(fields(t.client().subscribe(t.topic, 2).messages(1), "payload", "qos", "retain"), [("will 1", 1, True)])
+    same(fields(stage.client().subscribe(stage.topic, 2).messages(1), "payload", "qos", "retain"), [("will 1", 1, True)])
 
 
-def keep_alive(t):
-    sub, began = t.client().subscribe(t.topic), time.monotonic()
-    silent = t.client(keep_alive=1, will={"topic": t.topic})
+def test_keep_alive(stage):
+    sub, began = stage.client().subscribe(stage.topic), time.monotonic()
+    silent = stage.client(keep_alive=1, will={"topic": stage.topic})
     same((silent.end(), silent.held), (None, []))
-    expect(time.monotonic() - began >= (1.45 if t.ringbus else 0.95), "closed too early")  # nats-server rounds down to seconds
+    expect(time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early")  # nats-server rounds down to seconds
     same(sub.payloads(1), ["gone"])
 
 
-@timing.timed
-def pings_keep_alive(t):
-    client = t.client(keep_alive=1)
+@pytest.mark.timed
+def test_pings_keep_alive(stage):
+    client = stage.client(keep_alive=1)
     for _ in range(4):
         timing.pause(0.7)
         client.ping()
@@ -146,57 +162,57 @@ def pings_keep_alive(t):
 
 # ---------------------------------------------------------------- sessions
 
-def session(t):
+def test_session(stage):
     """Subscriptions and messages of QoS 1 and 2 wait for their client, until a clean session discards them."""
-    pub, sub = t.client(), t.session()
-    pub.publish(t.topic + "/0", "kept", retain=True)
-    same(sub.try_subscribe([(t.topic + "/0", 0), (t.topic + "/2", 2), (t.topic + "/left", 1)]), [0, 2, 1])
+    pub, sub = stage.client(), stage.session()
+    pub.publish(stage.topic + "/0", "kept", retain=True)
+    same(sub.try_subscribe([(stage.topic + "/0", 0), (stage.topic + "/2", 2), (stage.topic + "/left", 1)]), [0, 2, 1])
     same(sub.payloads(1), ["kept"])
-    sub.unsubscribe(t.topic + "/left")
+    sub.unsubscribe(stage.topic + "/left")
     sub.disconnect()
     for level, qos in (("/left", 1), ("/0", 0), ("/2", 0), ("/2", 1), ("/2", 2)):
-        pub.publish(t.topic + level, level, qos)
-    sub = t.resume()
-    same(fields(sub.rest(pub, t.topic + "/2", 1), "payload", "qos"), [("/2", 1), ("/2", 2)])
-    same(sub.rest(pub, t.topic + "/0"), [])
+        pub.publish(stage.topic + level, level, qos)
+    sub = stage.resume()
+    same(fields(sub.rest(pub, stage.topic + "/2", 1), "payload", "qos"), [("/2", 1), ("/2", 2)])
+    same(sub.rest(pub, stage.topic + "/0"), [])
     sub.disconnect()
-    pub.publish(t.topic + "/2", "discarded", 1)
-    t.client("s").disconnect()
-    sub = t.session().subscribe(t.topic + "/end", 1)
-    pub.publish(t.topic + "/2", "unsubscribed", 1)
-    same(sub.rest(pub, t.topic + "/end", 1), [])
+    pub.publish(stage.topic + "/2", "discarded", 1)
+    stage.client("s").disconnect()
+    sub = stage.session().subscribe(stage.topic + "/end", 1)
+    pub.publish(stage.topic + "/2", "unsubscribed", 1)
+    same(sub.rest(pub, stage.topic + "/end", 1), [])
 
 
-def same_client_id(t):
+def test_same_client_id(stage):
     """The newcomer gets the session, and the will of the old connection is dropped."""
-    watcher = t.client().subscribe(t.topic + "/will")
-    old = t.session(will={"topic": t.topic + "/will"}).subscribe(t.topic, 1)
-    new = t.resume()
+    watcher = stage.client().subscribe(stage.topic + "/will")
+    old = stage.session(will={"topic": stage.topic + "/will"}).subscribe(stage.topic, 1)
+    new = stage.resume()
     old.end()
-    same(new.rest(watcher, t.topic, 1), [])
-    same(watcher.rest(new, t.topic + "/will"), [])
+    same(new.rest(watcher, stage.topic, 1), [])
+    same(watcher.rest(new, stage.topic + "/will"), [])
 
 
-def client_ids(t):
-    anonymous = [t.raw(), t.raw()]
+def test_client_ids(stage):
+    anonymous = [stage.raw(), stage.raw()]
     same([client.connect("") for client in anonymous], [0, 0])
     anonymous[0].ping()
-    same(t.raw().connect("", clean=False), 2)
+    same(stage.raw().connect("", clean=False), 2)
     for name in ("x" * 300, "zürich/$1#+"):
-        t.client(name)
-    names = [t.topic + odd for odd in (".a", "*", ">", " a", "_a")]
-    for present in (False, True)[:1 + t.ringbus]:
+        stage.client(name)
+    names = [stage.topic + odd for odd in (".a", "*", ">", " a", "_a")]
+    for present in (False, True)[:1 + stage.ringbus]:
         for name in names:
-            client = t.raw()
-            same(client.connect(name, clean=False), 0 if t.ringbus or "_" in name else 2, name)
+            client = stage.raw()
+            same(client.connect(name, clean=False), 0 if stage.ringbus or "_" in name else 2, name)
             same(client.connack.present, present, name)
 
 
-def killed(t):
+def test_killed(stage):
     """All that was acknowledged is there after kill -9, and so is each half-done exchange."""
-    node = t.serve(mqtt="" if t.ringbus else 'ack_wait: "1s"')  # nats-server sends nothing again before that
-    pub, away = t.session("pub"), t.session("away").subscribe("queue/#", 2)
-    subs = [t.session(name).subscribe(name, qos) for name, qos in (("unacked", 1), ("unreceived", 2), ("released", 2))]
+    node = stage.serve(mqtt="" if stage.ringbus else 'ack_wait: "1s"')  # nats-server sends nothing again before that
+    pub, away = stage.session("pub"), stage.session("away").subscribe("queue/#", 2)
+    subs = [stage.session(name).subscribe(name, qos) for name, qos in (("unacked", 1), ("unreceived", 2), ("released", 2))]
     pub.publish("queue/done", "done", 1)
     away.message()
     away.disconnect()
@@ -209,28 +225,28 @@ def killed(t):
     pub.take(PUBREC, 900)
     pub.publish("kept", "kept", 1, retain=True)
     node.restart()
-    pub = t.resume("pub")
+    pub = stage.resume("pub")
     pub.send(V4.publish("queue/half", "queue/half", 2, dup=True, number=900))
     pub.release(pub.take(PUBREC, 900).number)
-    same(fields(t.resume("away").rest(pub, "queue/end", 1), "payload", "qos"), [("queue/1", 1), ("queue/2", 2), ("queue/half", 2)])
+    same(fields(stage.resume("away").rest(pub, "queue/end", 1), "payload", "qos"), [("queue/1", 1), ("queue/2", 2), ("queue/half", 2)])
     for first in sent[:2]:
-        again = t.resume(first.topic).message()
+        again = stage.resume(first.topic).message()
         same((again.payload, again.qos), (first.payload, first.qos))
-        expect(not t.ringbus or (again.number, again.dup) == (first.number, True), "%s after %s" % (again, first))
-    released = t.resume("released")
+        expect(not stage.ringbus or (again.number, again.dup) == (first.number, True), "%s after %s" % (again, first))
+    released = stage.resume("released")
     released.send(ack(PUBCOMP, released.take(PUBREL, sent[2].number).number))
     same(released.rest(pub, "released", 2), [])
-    same(fields(t.client().subscribe("kept", 1).messages(1), "payload", "retain"), [("kept", True)])
+    same(fields(stage.client().subscribe("kept", 1).messages(1), "payload", "retain"), [("kept", True)])
 
 
-def resent_on_resume(t):
-    t.only_ringbus("nats-server waits for ack_wait")
-    pub, sub = t.client(), t.session().subscribe(t.topic, 2)
+def test_resent_on_resume(stage):
+    stage.only_ringbus("nats-server waits for ack_wait")
+    pub, sub = stage.client(), stage.session().subscribe(stage.topic, 2)
     for qos in (1, 2, 1):
-        pub.publish(t.topic, "x", qos)
+        pub.publish(stage.topic, "x", qos)
     sent = [sub.take(PUBLISH) for _ in range(3)]
     sub.close()
-    same(fields(t.resume().messages(3), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent])
+    same(fields(stage.resume().messages(3), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent])
 
 
 # ---------------------------------------------------------------- topics and subjects
@@ -243,9 +259,9 @@ MATCHES = {"a": "a", "a/#": "a a/b a/b/c a/", "a/+": "a/b a/", "+": "a A", "+/+"
            "#": "a A a/b a/b/c a/ /a b/b", "$own/#": "$own/a", "+/a": "/a"}
 
 
-def conversion(t):
-    t.serve()
-    client, nats = t.client(), t.nats()
+def test_conversion(stage):
+    stage.serve()
+    client, nats = stage.client(), stage.nats()
     for topic, subject in SUBJECTS.items():
         sid = nats.subscribe(subject)
         client.publish(topic, "from MQTT", 1)
@@ -256,16 +272,16 @@ def conversion(t):
         same(fields(client.messages(1), "topic", "payload", "qos"), [(topic, "from NATS", 0)])
 
 
-def wildcards(t):
+def test_wildcards(stage):
     """Live at QoS 0 and 1, and retained."""
-    t.serve()
-    pub = t.client()
+    stage.serve()
+    pub = stage.client()
     for qos, retain in ((0, False), (1, True)):
-        subs = {pattern: t.client().subscribe(pattern, qos) for pattern in MATCHES}
+        subs = {pattern: stage.client().subscribe(pattern, qos) for pattern in MATCHES}
         for topic in TOPICS:
             pub.publish(topic, "x", qos, retain=retain)
-        late = {pattern: t.client().subscribe(pattern, qos) for pattern in MATCHES
-                if retain and (t.ringbus or pattern not in ("#", "+/+", "+/a"))}  # nats-server gives these the retained $own/a
+        late = {pattern: stage.client().subscribe(pattern, qos) for pattern in MATCHES
+                if retain and (stage.ringbus or pattern not in ("#", "+/+", "+/a"))}  # nats-server gives these the retained $own/a
         for pattern, sub in [*subs.items(), *late.items()]:
             same(sorted(one.topic for one in sub.messages(len(MATCHES[pattern].split()))), sorted(MATCHES[pattern].split()), pattern)
         for pattern, sub in [*subs.items(), *late.items()]:
@@ -273,10 +289,10 @@ def wildcards(t):
             sub.disconnect()
 
 
-def invalid_filters(t):
+def test_invalid_filters(stage):
     """Control characters would be protocol lines on a route (advisory 2026-22)."""
-    filters = ["a/#/b", "a\tb", "a\r\nPUB b 0", "a\x7f", *["a#", "a/+b", "a\x01"] * t.ringbus]
-    same(t.client().try_subscribe([(one, qos) for one in filters for qos in (0, 1)]), [REFUSED] * 2 * len(filters))
+    filters = ["a/#/b", "a\tb", "a\r\nPUB b 0", "a\x7f", *["a#", "a/+b", "a\x01"] * stage.ringbus]
+    same(stage.client().try_subscribe([(one, qos) for one in filters for qos in (0, 1)]), [REFUSED] * 2 * len(filters))
 
 
 def plain_levels(t, *levels):
@@ -291,46 +307,46 @@ def plain_levels(t, *levels):
         same(fields(sub.messages(1) + t.client().subscribe(topic).messages(1), "topic", "payload"), [(topic, "x")] * 2)
 
 
-def mappings(t):
-    t.serve('mappings { "from.*": "to.{{wildcard(1)}}" }')
-    pub, sub = t.client(), t.client().subscribe("+/x", 2)
+def test_mappings(stage):
+    stage.serve('mappings { "from.*": "to.{{wildcard(1)}}" }')
+    pub, sub = stage.client(), stage.client().subscribe("+/x", 2)
     for qos in range(3):
         pub.publish("from/x", "mapped", qos)
         same(fields(sub.rest(pub, "end/x", qos), "topic", "qos"), [("to/x", qos)])
 
 
-def imports(t):
+def test_imports(stage):
     """Accounts share only what they import: neither client ids nor retained messages. nats-server loses an imported message of
     QoS 1 for a subscription of QoS 1, unless a mapping of the exporter changes its subject."""
-    t.serve("""accounts {
+    stage.serve("""accounts {
       A { jetstream: on, users: [{ user: a, password: a }], exports: [{ stream: "news.>" }]
           imports: [{ service: { account: B, subject: "in.>" }, to: "out.>" }] }
       B { jetstream: on, users: [{ user: b, password: b }], exports: [{ service: "in.>" }], mappings { in.old: in.new }
           imports: [{ stream: { account: A, subject: "news.>" }, prefix: a }] } }""")
-    a, b = t.session(**login("a")), t.session(**login("b"))
+    a, b = stage.session(**login("a")), stage.session(**login("b"))
     a.publish("private", "x", 1, retain=True)
     b.subscribe("private").subscribe("a/news/0").subscribe("a/news/1", 1).subscribe("in/#", 1)
     for topic, qos, wanted in (("news/0", 0, "a/news/0"), ("news/0", 1, "a/news/0"), ("news/1", 0, "a/news/1"), ("out/x", 0, "in/x"),
-                               ("out/old", 1, "in/new"), *[("out/x", 1, "in/x"), ("news/1", 1, "a/news/1")] * t.ringbus):
+                               ("out/old", 1, "in/new"), *[("out/x", 1, "in/x"), ("news/1", 1, "a/news/1")] * stage.ringbus):
         a.publish(topic, "x", qos)
         same(fields(b.messages(1), "topic"), [(wanted,)])
     b.disconnect()
     a.publish("out/old", "stored", 1)
-    same(fields(t.resume(**login("b")).rest(a, "out/old", 1), "payload", "qos"), [("stored", 1)])
+    same(fields(stage.resume(**login("b")).rest(a, "out/old", 1), "payload", "qos"), [("stored", 1)])
 
 
-def sparkplug(t):
+def test_sparkplug(stage):
     """Births are kept as certificates, and a death gets the time of its delivery in field 1."""
-    pub, root, began = t.client(), "spBv1.0/" + t.topic, int(time.time() * 1000)
-    births, live = [root + "/DBIRTH/node/device", root + "/NBIRTH/node"], t.client().subscribe("$sparkplug/certificates/" + root + "/#")
+    pub, root, began = stage.client(), "spBv1.0/" + stage.topic, int(time.time() * 1000)
+    births, live = [root + "/DBIRTH/node/device", root + "/NBIRTH/node"], stage.client().subscribe("$sparkplug/certificates/" + root + "/#")
     for topic in (root + "/NDATA/node", *births):
         pub.publish(topic, "birth")
     wanted = [("$sparkplug/certificates/" + topic, "birth", True) for topic in births]
     same(sorted(fields(live.messages(2), "topic", "payload", "retain")), wanted)
-    pub.publish(t.topic, "stored behind them", 1)
-    same(sorted(fields(t.client().subscribe("$sparkplug/certificates/" + root + "/#").messages(2), "topic", "payload", "retain")), wanted)
-    sub = t.client().subscribe(root + "/NDEATH/+")
-    t.client(will={"topic": root + "/NDEATH/node", "payload": b"\x08\x01\x18\x07"}).close()
+    pub.publish(stage.topic, "stored behind them", 1)
+    same(sorted(fields(stage.client().subscribe("$sparkplug/certificates/" + root + "/#").messages(2), "topic", "payload", "retain")), wanted)
+    sub = stage.client().subscribe(root + "/NDEATH/+")
+    stage.client(will={"topic": root + "/NDEATH/node", "payload": b"\x08\x01\x18\x07"}).close()
     death = Reader(sub.message().payload.encode("latin-1"))
     same(death.take(1), b"\x08")
     digits = death.take(6)
@@ -340,24 +356,24 @@ def sparkplug(t):
 
 # ---------------------------------------------------------------- transports and logins
 
-def tls(t):
-    block = peers.tls_block(t.certs, "server-ecdsa")
-    t.serve(mqtt=block, websocket=block)
-    context = natsclient.tls(t.certs + "/ca.pem")
-    sub = t.client(tls=context, websocket=True).subscribe("a", 1)
-    t.client(tls=context).publish("a", "x" * 100000, 1)
+def test_tls(stage):
+    block = peers.tls_block(stage.certs, "server-ecdsa")
+    stage.serve(mqtt=block, websocket=block)
+    context = natsclient.tls(stage.certs + "/ca.pem")
+    sub = stage.client(tls=context, websocket=True).subscribe("a", 1)
+    stage.client(tls=context).publish("a", "x" * 100000, 1)
     same(sub.payloads(1), ["x" * 100000])
-    plain = t.raw()
+    plain = stage.raw()
     plain.send(V4.connect("plain"))
     expect(not plain.receive().startswith(b"\x20"), "CONNACK without TLS")
 
 
-def split_packets(t):
+def test_split_packets(stage):
     """Neither segments nor WebSocket frames need to end where packets end."""
     for websocket in (False, True):
         for step in (1, 7, 1000):
-            client = t.raw(websocket=websocket)
-            stream = V4.connect() + V4.subscribe([(t.topic, 1)]) + V4.publish(t.topic, "x" * 200, 1, number=2)
+            client = stage.raw(websocket=websocket)
+            stream = V4.connect() + V4.subscribe([(stage.topic, 1)]) + V4.publish(stage.topic, "x" * 200, 1, number=2)
             for at in range(0, len(stream), step):
                 client.send(stream[at:at + step])
             same((client.read().kind, client.take(SUBACK).codes, client.take(PUBACK).number, client.payloads(1)), (CONNACK, (1,), 2, ["x" * 200]))
@@ -397,31 +413,31 @@ def logins(t, config, mqtt, accepted, refused):
         expect("Authorization Violation" in t.nats("tcp").said, "a user for MQTT logs in with NATS")
 
 
-def certificates(t):
-    t.serve('authorization { users: [{ user: "derek@example.org" }] }', mqtt=peers.tls_block(t.certs, "server-ecdsa", "verify_and_map: true"))
+def test_certificates(stage):
+    stage.serve('authorization { users: [{ user: "derek@example.org" }] }', mqtt=peers.tls_block(stage.certs, "server-ecdsa", "verify_and_map: true"))
     for name, accepted, refused in (("client", [NOBODY], []), ("client-multi", [], [NOBODY, ("derek@example.org", "")])):
-        expect_logins(t, accepted, refused, tls=natsclient.tls(t.certs + "/ca.pem", "%s/%s.pem" % (t.certs, name)))
-    same(t.raw(tls=natsclient.tls(t.certs + "/ca.pem")).connect("without"), None)
+        expect_logins(stage, accepted, refused, tls=natsclient.tls(stage.certs + "/ca.pem", "%s/%s.pem" % (stage.certs, name)))
+    same(stage.raw(tls=natsclient.tls(stage.certs + "/ca.pem")).connect("without"), None)
 
 
-def bearer_tokens(t):
+def test_bearer_tokens(stage):
     """MQTT has no nonce to sign, so the JWT in the password must be a bearer token."""
     operator = tokens.Operator()
     account, stranger = (tokens.Account(one, limits=tokens.JETSTREAM) for one in (operator, tokens.Operator()))
-    t.serve("operator: %s\nresolver: MEMORY\nresolver_preload { %s }" % (
+    stage.serve("operator: %s\nresolver: MEMORY\nresolver_preload { %s }" % (
         operator.jwt, ", ".join("%s: %s" % (one.public, one.jwt) for one in (operator.system, account))))
     good = [account.user(bearer_token=True), account.user(bearer_token=True, allowed_connection_types=["MQTT"])]
     bad = [account.user(), stranger.user(bearer_token=True), account.user(bearer_token=True, allowed_connection_types=["STANDARD"]),
            account.user(bearer_token=True, top={"exp": tokens.now() - 100})]
-    expect_logins(t, [("any", user.jwt) for user in good], [NOBODY, *(("any", user.jwt) for user in bad)])
+    expect_logins(stage, [("any", user.jwt) for user in good], [NOBODY, *(("any", user.jwt) for user in bad)])
 
 
-def auth_callout(t):
+def test_auth_callout(stage):
     issuer = tokens.Key("A")
-    node = t.serve(callout.config(issuer.public).replace("APP {", "APP { jetstream: on,"))
-    service = callout.Service(t.enter_context(callout.Client(node, callout.Password("auth"))), issuer)
+    node = stage.serve(callout.config(issuer.public).replace("APP {", "APP { jetstream: on,"))
+    service = callout.Service(stage.enter_context(operators.Client(node, callout.Password("auth"))), issuer)
     for code in (NOT_AUTHORIZED, 0):
-        client = t.raw()
+        client = stage.raw()
         client.send(V4.connect("device", login=("joe", "secret")), V4.publish("a", "behind CONNECT", 1, retain=True))
         request = service.take()
         same([request["connect_opts"][key] for key in ("user", "pass")] + [request["client_info"][key] for key in ("type", "mqtt_id")],
@@ -432,10 +448,10 @@ def auth_callout(t):
     same(client.subscribe("a").payloads(1), ["behind CONNECT"])
 
 
-def login_timeout(t):
+def test_login_timeout(stage):
     """An unfinished CONNECT does not keep its connection (advisory 2026-25)."""
-    t.serve(mqtt="authorization { user: m, password: m, timeout: 0.25 }")
-    began, client = time.monotonic(), t.raw()
+    stage.serve(mqtt="authorization { user: m, password: m, timeout: 0.25 }")
+    began, client = time.monotonic(), stage.raw()
     client.send(V4.connect("slow", login=("m", "m"))[:-1])
     client.end()
     expect(time.monotonic() - began >= 0.24, "closed before the timeout")
@@ -448,24 +464,24 @@ def guarded(deny="open.secret"):
       publish: { allow: ["open.>"], deny: ["open.fixed"] }, subscribe: { allow: ["open", "open.>"], deny: ["%s"] } } }] }""" % deny
 
 
-def publish_permissions(t):
+def test_publish_permissions(stage):
     """A denied message is acknowledged, but neither delivered, stored, retained nor left as a will."""
-    t.serve(guarded())
-    sub, few = t.client(**login("a")).subscribe("+/+", 2), t.client(will={"topic": "open/fixed", "retain": True}, **login("few"))
+    stage.serve(guarded())
+    sub, few = stage.client(**login("a")).subscribe("+/+", 2), stage.client(will={"topic": "open/fixed", "retain": True}, **login("few"))
     for qos in range(3):
         few.publish("closed/x", "denied", qos, retain=True)
         few.publish("open/fixed", "denied", qos, retain=True)
         same(sub.rest(few, "open/x", qos), [])
     few.send(packet(PINGRESP))
     few.end()
-    for one in (sub, t.client(**login("a")).subscribe("+/+", 2)):
+    for one in (sub, stage.client(**login("a")).subscribe("+/+", 2)):
         same(one.rest(one, "open/x", 1), [])
 
 
-def subscribe_permissions(t):
+def test_subscribe_permissions(stage):
     """A deny rule holds for live, retained and stored messages (advisory 2026-26), also one that comes while the client is away."""
-    node = t.serve(guarded())
-    pub, few = t.client(**login("a")), t.session(**login("few"))
+    node = stage.serve(guarded())
+    pub, few = stage.client(**login("a")), stage.session(**login("few"))
     pub.publish("open/secret", "retained", 1, retain=True)
     same(few.try_subscribe([("closed", 0), ("closed", 1), ("open/secret", 1), ("open/#", 1)]), [REFUSED, REFUSED, REFUSED, 1])
     for qos in (0, 1):
@@ -475,73 +491,74 @@ def subscribe_permissions(t):
     for topic in ("open/later", "open/x"):
         pub.publish(topic, "stored", 1)
     node.rewrite(node.text(guarded("open.later")))
-    same(fields(t.resume(**login("few")).rest(pub, "open/x", 1), "topic"), [("open/x",)])
+    same(fields(stage.resume(**login("few")).rest(pub, "open/x", 1), "topic"), [("open/x",)])
 
 
-def reloaded_users(t):
+def test_reloaded_users(stage):
     """A removed user is disconnected, and a message that its publisher may no longer publish is no longer retained."""
-    node = t.serve(guarded())
-    removed, few = t.client(**login("b")), t.client(**login("few"))
+    node = stage.serve(guarded())
+    removed, few = stage.client(**login("b")), stage.client(**login("few"))
     for topic in ("open/old", "open/x"):
         few.publish(topic, "x", 1, retain=True)
     node.rewrite(node.text(guarded().replace("open.fixed", "open.old").replace("{ user: b, password: b }, ", "")))
     removed.end()
-    sub = t.client(**login("a")).subscribe("open/+", 1)
+    sub = stage.client(**login("a")).subscribe("open/+", 1)
     same(fields(sub.messages(1) + sub.rest(few, "open/end", 1), "topic"), [("open/x",)])
 
 
-def internal_subjects(t):
+def test_internal_subjects(stage):
     """Nothing below $MQTT. can be read, or written past the permissions (advisories 2026-07 and 2026-21)."""
-    t.serve(guarded())
-    sub, free, few = t.client(**login("a")).subscribe("closed", 1), t.client(**login("a")), t.client(**login("few"))
+    stage.serve(guarded())
+    sub, free, few = stage.client(**login("a")).subscribe("closed", 1), stage.client(**login("a")), stage.client(**login("few"))
     filters = ["$MQTT/#", "$MQTT/msgs/#", "$MQTT/sess/+", "$MQTT/rmsgs/closed", "$MQTT/sub/+", "$MQTT/JSA/#", "$MQTT/deliver/pubrel/+"]
     for client in (free, few):
         same(client.try_subscribe([(one, qos) for one in filters for qos in (0, 1)]), [REFUSED] * 2 * len(filters))
-    for client in (few, free)[:1 + t.ringbus]:
+    for client in (few, free)[:1 + stage.ringbus]:
         client.publish("$MQTT/msgs/closed", "forged", 1)
         client.publish("$MQTT/rmsgs/closed", "forged", 1)
-    for one in (sub, t.client(**login("a")).subscribe("closed", 1)):
+    for one in (sub, stage.client(**login("a")).subscribe("closed", 1)):
         same(one.rest(free, "closed", 1), [])
 
 
-def foreign_session(t):
+def test_foreign_session(stage):
     """As MQTT demands, the client id alone names a session. Another user gets of it only what that user may subscribe to."""
-    t.serve(guarded())
-    pub, owner = t.client(**login("a")), t.session(**login("a")).subscribe("closed", 1).subscribe("open/+", 1)
+    stage.serve(guarded())
+    pub, owner = stage.client(**login("a")), stage.session(**login("a")).subscribe("closed", 1).subscribe("open/+", 1)
     owner.disconnect()
     for topic in ("closed", "open/secret", "open/x"):
         pub.publish(topic, "stored", 1)
-    other = t.resume(**login("few"))
+    other = stage.resume(**login("few"))
     pub.publish("closed", "live")
     same(fields(other.rest(pub, "open/end", 1) + other.rest(pub, "open/end"), "topic"), [("open/x",)])
 
 
 # ---------------------------------------------------------------- options, limits and the monitor
 
-def qos2_options(t):
-    t.serve(mqtt="reject_qos2_publish: true, downgrade_qos2_subscribe: true")
-    client = t.client()
+def test_qos2_options(stage):
+    stage.serve(mqtt="reject_qos2_publish: true, downgrade_qos2_subscribe: true")
+    client = stage.client()
     same(client.try_subscribe([("a", 2)]), [1])
     client.send(V4.publish("a", "x", 2))
     same((client.end(), client.held), (None, []))
-    same(t.raw().connect("w", will={"topic": "a", "qos": 2}), 0x10)
+    same(stage.raw().connect("w", will={"topic": "a", "qos": 2}), 0x10)
 
 
-def consumer_options(t):
+@pytest.mark.bounded
+def test_consumer_options(stage):
     """A session that stays away for the threshold loses the messages that waited."""
-    node = t.serve(mqtt='stream_replicas: 1, consumer_replicas: 1, consumer_memory_storage: true, consumer_inactive_threshold: "1h"')
-    pub = t.client()
-    t.session().subscribe("a", 1).disconnect()
+    node = stage.serve(mqtt='stream_replicas: 1, consumer_replicas: 1, consumer_memory_storage: true, consumer_inactive_threshold: "1h"')
+    pub = stage.client()
+    stage.session().subscribe("a", 1).disconnect()
     pub.publish("a", "kept", 1)
-    same(t.resume().payloads(1), ["kept"])
+    same(stage.resume().payloads(1), ["kept"])
     node.rewrite(node.text(mqtt='stream_replicas: 1, consumer_memory_storage: false, consumer_inactive_threshold: "100ms"'))
     if timing.GATE:
         return
-    t.session("short").subscribe("b", 1).disconnect()
+    stage.session("short").subscribe("b", 1).disconnect()
     pub.publish("b", "lost", 1)
     timing.pause(3)
-    sub = t.raw()
-    same(sub.connect(t.topic + "short", clean=False), 0)
+    sub = stage.raw()
+    same(sub.connect(stage.topic + "short", clean=False), 0)
     same(sub.subscribe("end", 1).rest(pub, "end", 1), [])
 
 
@@ -552,52 +569,52 @@ WRONG_CONFIGS = [("max_ack_pending: 65536", "jetstream {}"), ("max_ack_pending: 
                  ("", ""), ("", 'cluster { name: C, listen: "127.0.0.1:-1" }')]
 
 
-def configurations(t):
+def test_configurations(stage):
     for mqtt, rest in [("max_ack_pending: 65535", "jetstream {}"), *WRONG_CONFIGS]:
-        with open(t.folder + "/try.conf", "w", encoding="utf-8") as file:
+        with open(stage.folder + "/try.conf", "w", encoding="utf-8") as file:
             file.write('mqtt { host: "127.0.0.1", port: 1883\n%s }\n%s\n' % (mqtt, rest))
-        same(servers.try_config(t.binary, file.name)[0], int((mqtt, rest) in WRONG_CONFIGS), (mqtt, rest))
+        same(servers.try_config(stage.binary, file.name)[0], int((mqtt, rest) in WRONG_CONFIGS), (mqtt, rest))
 
 
-def refused_reload(t):
-    node, client = t.serve(), t.client()
+def test_refused_reload(stage):
+    node, client = stage.serve(), stage.client()
     expect("Failed" in node.reload(node.config.replace(":%d" % node.mqtt_port, ":%d" % free_ports(1)[0])), "a reload moves the listener")
     client.publish("a", "x", 1)
 
 
-def max_payload(t):
+def test_max_payload(stage):
     """The announced length is enough to end a connection, also before CONNECT (advisory 2026-25)."""
-    t.serve("max_payload: 2000")
-    sub = t.client().subscribe("a", 1)
-    for client, data in ((t.client(), V4.publish("a", "x" * 2001)), (t.client(), V4.publish("a", "x" * 2001, 1)),
-                         (t.client(), b"\x30\xff\xff\xff\x7f"), (t.raw(), b"\x10\xff\xff\xff\x7f"), (t.raw(), V4.connect("x" * 2001))):
+    stage.serve("max_payload: 2000")
+    sub = stage.client().subscribe("a", 1)
+    for client, data in ((stage.client(), V4.publish("a", "x" * 2001)), (stage.client(), V4.publish("a", "x" * 2001, 1)),
+                         (stage.client(), b"\x30\xff\xff\xff\x7f"), (stage.raw(), b"\x10\xff\xff\xff\x7f"), (stage.raw(), V4.connect("x" * 2001))):
         client.send(data)
         same((client.end(), client.held), (None, []))
-    t.client().publish("a", "x" * 1900, 1)
+    stage.client().publish("a", "x" * 1900, 1)
     same(fields(sub.rest(sub, "a", 1), "payload"), [("x" * 1900,)])
 
 
-def max_connections_and_subscriptions(t):
-    t.serve("max_connections: 2, max_subscriptions: 3")
-    first, second = t.client(), t.client()
-    expect(t.raw().connect("third") != 0, "a third connection is accepted")
+def test_max_connections_and_subscriptions(stage):
+    stage.serve("max_connections: 2, max_subscriptions: 3")
+    first, second = stage.client(), stage.client()
+    expect(stage.raw().connect("third") != 0, "a third connection is accepted")
     second.disconnect()
-    expect(timing.until(lambda: t.raw().connect("third") == 0), "a closed connection still counts")
+    expect(timing.until(lambda: stage.raw().connect("third") == 0), "a closed connection still counts")
     same(first.try_subscribe([(topic, 0) for topic in "abcd"]), [0, 0, 0, REFUSED])
 
 
-def monitor(t):
-    node = t.serve("""system_account: SYS
+def test_monitor(stage):
+    node = stage.serve("""system_account: SYS
       accounts { A { jetstream: on, users: [{ user: a, password: hunter2 }] }, SYS { users: [{ user: sys, password: sys }] } }""",
                    mqtt="max_ack_pending: 77, downgrade_qos2_subscribe: true")
-    admin = t.nats("sys")
+    admin = stage.nats("sys")
     came, left = (admin.subscribe("$SYS.ACCOUNT.A." + word) for word in ("CONNECT", "DISCONNECT"))
-    other, client, name = t.client(login=("a", "hunter2"), websocket=True), t.client("seen", login=("a", "hunter2")), t.topic + "seen"
+    other, client, name = stage.client(login=("a", "hunter2"), websocket=True), stage.client("seen", login=("a", "hunter2")), stage.topic + "seen"
     client.subscribe("a/+").publish("a/b", "12345")
     client.message()
     page = node.page("/connz?subs=1&auth=1&mqtt_client=" + name)
     same([(one["type"], one["mqtt_client"], one["authorized_user"], one["account"], one["subscriptions_list"], one["in_msgs"], one["out_msgs"])
-          for one in page["connections"]], [("mqtt", name, "a", "A", ["a.*"], 1, int(t.ringbus))])  # nats-server counts no deliveries
+          for one in page["connections"]], [("mqtt", name, "a", "A", ["a.*"], 1, int(stage.ringbus))])  # nats-server counts no deliveries
     block = node.page("/varz")["mqtt"]
     same([block[key] for key in ("host", "port", "ack_wait", "max_ack_pending")], ["127.0.0.1", node.mqtt_port, 3600 * 10**9, 77])
     client.disconnect()
@@ -637,11 +654,11 @@ WRONG_PACKETS = {
 }
 
 
-def malformed(t):
+def test_malformed(stage):
     """Each ends its own connection, with a line in the log that has the client's address."""
-    node, bystander = t.serve(), t.client()
+    node, bystander = stage.serve(), stage.client()
     for name, (data, code) in (WRONG_CONNECTS | {name: (data, None) for name, data in WRONG_PACKETS.items()}).items():
-        client, seen = t.raw() if name in WRONG_CONNECTS else t.client(), len(node.log())
+        client, seen = stage.raw() if name in WRONG_CONNECTS else stage.client(), len(node.log())
         address = "127.0.0.1:%d" % client.sock.getsockname()[1]
         client.send(data)
         same((client.end(), len(client.held)), (code, int(code is not None)), name)
@@ -649,12 +666,14 @@ def malformed(t):
     bystander.ping()
 
 
-CHECKS = [killed, keep_alive, pings_keep_alive, ack_wait, qos_matrix, order, duplicates, subscriptions, max_ack_pending, retained, wills, session,
-          same_client_id, client_ids, resent_on_resume, conversion, wildcards, invalid_filters, mappings, imports, sparkplug, tls, split_packets,
-          ("blanks in topics", plain_levels, "Living Room", " "), ("NATS wildcards in topics", plain_levels, "*", ">"),
-          *(("login " + name, logins, *row) for name, row in LOGINS.items()), certificates, bearer_tokens, auth_callout,
-          login_timeout, publish_permissions, subscribe_permissions, reloaded_users, internal_subjects, foreign_session, qos2_options,
-          timing.bounded(consumer_options), configurations, refused_reload, max_payload, max_connections_and_subscriptions, monitor, malformed]
+def test_blanks_in_topics(stage):
+    plain_levels(stage, "Living Room", " ")
 
-if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt311", CHECKS, 4))
+
+def test_nats_wildcards_in_topics(stage):
+    plain_levels(stage, "*", ">")
+
+
+@each("row", LOGINS)
+def test_logins(stage, row):
+    logins(stage, *row)

@@ -1,24 +1,47 @@
-#!/usr/bin/env python3
 """MQTT 5 on one server. ../mqtt5-statements.tsv names the checks for each normative statement of the specification.
 --server may be mosquitto: 2.0.11 passes, but for what stands behind `t.ringbus` or only_ringbus(), and what needs NATS.
-
-  mqtt5.py --server PATH [--only TEXT]
 """
 
 import collections
-import os
 import signal
-import sys
 import time
 
-import mqtt_servers
-import timing
-from checks import expect
-from mqtt_servers import fields, gather, hear, login
-from mqtt_wire import (AS_PUBLISHED, AUTH, CONNACK, CONNECT, DISCONNECT, NO_LOCAL, NO_RETAINED, PINGREQ, PINGRESP, PUBACK, PUBCOMP, PUBLISH, PUBREC,
-                       PUBREL, RETAINED_IF_NEW, SUBACK, SUBSCRIBE, UNSUBACK, UNSUBSCRIBE, V5, Encoder, ack, packet, same, text, u16)
+import pytest
 
-STATEMENTS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "mqtt5-statements.tsv")
+from harness import TESTS, timing
+from harness.checks import expect
+from harness.mqtt_servers import fields, gather, hear, login
+from harness.mqtt_wire import (
+    AS_PUBLISHED,
+    AUTH,
+    CONNACK,
+    CONNECT,
+    DISCONNECT,
+    NO_LOCAL,
+    NO_RETAINED,
+    PINGREQ,
+    PINGRESP,
+    PUBACK,
+    PUBCOMP,
+    PUBLISH,
+    PUBREC,
+    PUBREL,
+    RETAINED_IF_NEW,
+    SUBACK,
+    SUBSCRIBE,
+    UNSUBACK,
+    UNSUBSCRIBE,
+    V5,
+    Encoder,
+    ack,
+    packet,
+    same,
+    text,
+    u16,
+)
+
+STATEMENTS = TESTS / "interop/mqtt5-statements.tsv"
+BEYOND_THE_STANDARD = {"headers", "requests", "queue_groups", "statements"}
 STATEMENT_COUNT = 251
 # The shared server. Nobody may publish or subscribe below denied/.
 CONFIG = """max_payload: 100000, no_auth_user: any
@@ -28,6 +51,9 @@ MALFORMED, PROTOCOL_ERROR, NOT_AUTHORIZED, TAKEN_OVER = 0x81, 0x82, 0x87, 0x8E
 PROPERTIES = {"utf8": 1, "content_type": "text/plain; charset=ü", "response_topic": "answers/a.b//c", "correlation": b"\0\xff\r\n: ",
               "user": [("b", "1"), ("a", "2"), ("b", "1"), ("", ""), ("a b:", " c "), ("ü", "\ufeff€"), ("Content-Type", "other"),
                        ("Nats-Msg-Id", "same"), ("Nats-Expected-Stream", "none"), ("Nmqtt-Pub", "0"), ("z", "last")]}
+
+
+pytestmark = [pytest.mark.paired, pytest.mark.stage(5, text=CONFIG)]
 
 
 def expect_end(t, client, *codes, what=""):
@@ -46,44 +72,44 @@ def let_pass(t, seconds):
 
 # ---------------------------------------------------------------- connections
 
-def connack(t):
+def test_connack(stage):
     """What the server offers, although the client asks for more."""
-    offers = t.client(want_response_info=1, alias_max=10, keep_alive=600, user=[("a", "b")]).connack.properties
+    offers = stage.client(want_response_info=1, alias_max=10, keep_alive=600, user=[("a", "b")]).connack.properties
     expect(offers["alias_max"] > 0 and 99900 <= offers["packet_max"] <= 100000, offers)
     same([offers.get(name, 1) for name in ("has_retain", "has_wildcards", "has_sub_ids", "has_shared")], [1] * 4)
     same(offers.keys() & {"qos_max", "assigned_id", "server_keep_alive", "response_info", "server_reference", "auth_method", "auth_data"}, set())
-    expect(not t.ringbus or offers["receive_max"] == 1024, offers)
+    expect(not stage.ringbus or offers["receive_max"] == 1024, offers)
 
 
-def client_ids(t):
+def test_client_ids(stage):
     """An assigned id is new, and names a session like any other."""
-    first, second = t.raw(), t.raw()
-    same([first.connect("", session_expiry=3600), second.connect("", clean=not t.ringbus)], [0, 0])
+    first, second = stage.raw(), stage.raw()
+    same([first.connect("", session_expiry=3600), second.connect("", clean=not stage.ringbus)], [0, 0])
     names = [client.connack.properties["assigned_id"] for client in (first, second)]
     expect(all(names) and names[0] != names[1], names)
     first.disconnect()
     for name, present in ((names[0], True), ("7", False), ("0123456789abcxyzABCXYZ5", False), ("a.b *> ü", False), ("x" * 1000, False)):
-        client = t.raw()
+        client = stage.raw()
         same((client.connect(name, clean=False), client.connack.present), (0, present), name)
 
 
-def logins(t):
+def test_logins(stage):
     """A password needs no user name. Nothing behind a refused CONNECT counts."""
-    t.only_ringbus("needs users")
-    t.serve("authorization { token: secret }")
-    sub = t.client(login=(None, "secret")).subscribe("a", 1)
+    stage.only_ringbus("needs users")
+    stage.serve("authorization { token: secret }")
+    sub = stage.client(login=(None, "secret")).subscribe("a", 1)
     for pair in ((None, None), (None, "wrong"), ("secret", None), ("any", b"\xff\0")):
-        client = t.raw()
-        client.send(V5.connect(t.topic, login=pair, will={"topic": "a"}), V5.publish("a", "behind a refusal", 1))
-        expect_end(t, client, 0x86, NOT_AUTHORIZED, what=pair)
+        client = stage.raw()
+        client.send(V5.connect(stage.topic, login=pair, will={"topic": "a"}), V5.publish("a", "behind a refusal", 1))
+        expect_end(stage, client, 0x86, NOT_AUTHORIZED, what=pair)
         same(len(client.held), 1)
-    same(sub.rest(t.client(login=("any", "secret")), "a", 1), [])
+    same(sub.rest(stage.client(login=("any", "secret")), "a", 1), [])
 
 
-def early_packets(t):
+def test_early_packets(stage):
     """A client need not wait for CONNACK."""
-    client = t.raw()
-    client.send(V5.connect(t.topic), V5.subscribe([(t.topic, 1)], 65535), V5.publish(t.topic, "x", 1, number=256), packet(PINGREQ))
+    client = stage.raw()
+    client.send(V5.connect(stage.topic), V5.subscribe([(stage.topic, 1)], 65535), V5.publish(stage.topic, "x", 1, number=256), packet(PINGREQ))
     same(client.read().kind, CONNACK)
     same((client.take(SUBACK, 65535).codes, client.take(PUBACK, 256).code, client.payloads(1)), ((1,), 0, ["x"]))
     client.take(PINGRESP)
@@ -91,140 +117,140 @@ def early_packets(t):
     same(client.held, [])
 
 
-def keep_alive(t):
-    sub, began = t.client().subscribe(t.topic), time.monotonic()
-    expect_end(t, t.client(keep_alive=1, will={"topic": t.topic}), 0x8D)
-    expect(time.monotonic() - began >= (1.45 if t.ringbus else 0.95), "closed too early")
+def test_keep_alive(stage):
+    sub, began = stage.client().subscribe(stage.topic), time.monotonic()
+    expect_end(stage, stage.client(keep_alive=1, will={"topic": stage.topic}), 0x8D)
+    expect(time.monotonic() - began >= (1.45 if stage.ringbus else 0.95), "closed too early")
     same(sub.payloads(1), ["gone"])
 
 
-def taken_over(t):
+def test_taken_over(stage):
     """The old connection's will is published, unless it is delayed and the session goes on."""
-    watcher = t.client().subscribe(t.topic)
-    for name, delay, clean, wanted in (("a", 0, True, 1), ("b", 3600, False, 0), *[("c", 0, False, 1), ("d", 3600, True, 1)] * t.ringbus):
-        old = t.session(name, will={"topic": t.topic, "will_delay": delay})
-        new = t.session(name, present=not clean, clean=clean)
-        expect_end(t, old, TAKEN_OVER)
-        same(watcher.payloads(wanted) + watcher.rest(new, t.topic), ["gone"] * wanted, name)
+    watcher = stage.client().subscribe(stage.topic)
+    for name, delay, clean, wanted in (("a", 0, True, 1), ("b", 3600, False, 0), *[("c", 0, False, 1), ("d", 3600, True, 1)] * stage.ringbus):
+        old = stage.session(name, will={"topic": stage.topic, "will_delay": delay})
+        new = stage.session(name, present=not clean, clean=clean)
+        expect_end(stage, old, TAKEN_OVER)
+        same(watcher.payloads(wanted) + watcher.rest(new, stage.topic), ["gone"] * wanted, name)
 
 
-def shutdown(t):
-    node, client = t.serve(), t.client()
+def test_shutdown(stage):
+    node, client = stage.serve(), stage.client()
     node.stop(signal.SIGTERM)
-    expect_end(t, client, 0x8B)
+    expect_end(stage, client, 0x8B)
 
 
-def websocket(t):
+def test_websocket(stage):
     for step in (1, 7, 1000):
-        client, stream = t.raw(websocket=True), V5.connect() + V5.subscribe([(t.topic, 0)]) + V5.publish(t.topic, "x" * 200)
+        client, stream = stage.raw(websocket=True), V5.connect() + V5.subscribe([(stage.topic, 0)]) + V5.publish(stage.topic, "x" * 200)
         same(client.ws.headers["sec-websocket-protocol"], "mqtt")
         for at in range(0, len(stream), step):
             client.send(stream[at:at + step])
         same(client.payloads(1), ["x" * 200])
-    if t.ringbus:
+    if stage.ringbus:
         client.ws.send_text("0\x04\0\1a\0")  # a PUBLISH, but in a text frame
         client.end()
 
 
 # ---------------------------------------------------------------- sessions and wills
 
-def session(t):
+def test_session(stage):
     """Clean Start discards a session, and an expiry of 0 ends it with the connection."""
-    pub = t.client()
+    pub = stage.client()
     for clean, expiry, present in ((False, 3600, False), (False, 0xFFFFFFFF, True), (True, 3600, False), (False, 0, True), (False, 0, False)):
-        sub = t.session(present=present, clean=clean, session_expiry=expiry).subscribe(t.topic + "/end", 1)
-        same(fields(sub.messages(present) + sub.rest(pub, t.topic + "/end", 1), "payload"), [("waits",)] * present)
-        sub.subscribe(t.topic, 1).disconnect()
-        pub.publish(t.topic, "waits", 1)
+        sub = stage.session(present=present, clean=clean, session_expiry=expiry).subscribe(stage.topic + "/end", 1)
+        same(fields(sub.messages(present) + sub.rest(pub, stage.topic + "/end", 1), "payload"), [("waits",)] * present)
+        sub.subscribe(stage.topic, 1).disconnect()
+        pub.publish(stage.topic, "waits", 1)
 
 
-def session_expiry(t):
+def test_session_expiry(stage):
     """The time runs only without a connection, and DISCONNECT may change it. Retained messages outlast the session."""
-    pub, stays = t.client(), t.session("stays", session_expiry=1).subscribe(t.topic, 1)
-    short = t.session("short", session_expiry=1)
-    short.publish(t.topic + "/kept", "kept", 1, retain=True)
+    pub, stays = stage.client(), stage.session("stays", session_expiry=1).subscribe(stage.topic, 1)
+    short = stage.session("short", session_expiry=1)
+    short.publish(stage.topic + "/kept", "kept", 1, retain=True)
     short.disconnect()
-    t.session("shortened").disconnect(session_expiry=1)
-    t.session("ended").disconnect(session_expiry=0)
-    t.session("extended", session_expiry=1).disconnect(session_expiry=3600)
-    t.session("ended")
-    let_pass(t, 2)
+    stage.session("shortened").disconnect(session_expiry=1)
+    stage.session("ended").disconnect(session_expiry=0)
+    stage.session("extended", session_expiry=1).disconnect(session_expiry=3600)
+    stage.session("ended")
+    let_pass(stage, 2)
     for name, present in (("short", False), ("shortened", False), ("extended", True)):
-        t.session(name, present)
-    same(stays.rest(pub, t.topic, 1), [])
-    same(pub.subscribe(t.topic + "/kept").payloads(1), ["kept"])
+        stage.session(name, present)
+    same(stays.rest(pub, stage.topic, 1), [])
+    same(pub.subscribe(stage.topic + "/kept").payloads(1), ["kept"])
 
 
-def restart(t):
+def test_restart(stage):
     """Sessions keep their expiry, options and identifiers, and messages their properties and packet ids, across kill -9."""
-    node, pub = t.serve(), t.client()
-    sub = t.session().subscribe("a", 2 | AS_PUBLISHED | NO_LOCAL, sub_id=77)
+    node, pub = stage.serve(), stage.client()
+    sub = stage.session().subscribe("a", 2 | AS_PUBLISHED | NO_LOCAL, sub_id=77)
     pub.publish("a", "sent", 1, retain=True, **PROPERTIES)
     sent = sub.take(PUBLISH)
-    t.session("short", session_expiry=1).disconnect()
-    t.session("open", session_expiry=1)
+    stage.session("short", session_expiry=1).disconnect()
+    stage.session("open", session_expiry=1)
     node.restart()
-    sub = t.resume()
+    sub = stage.resume()
     same(fields(sub.messages(1), "number", "dup", "retain", "properties"), [(sent.number, True, True, sent.properties)])
-    same(t.client().subscribe("a").message().properties, PROPERTIES)
-    if t.ringbus:
+    same(stage.client().subscribe("a").message().properties, PROPERTIES)
+    if stage.ringbus:
         sub.publish("a", "own", 1)
-        t.client().publish("a", "later", 1, retain=True)
+        stage.client().publish("a", "later", 1, retain=True)
         same(fields(sub.messages(1), "payload", "retain", "properties"), [("later", True, {"sub_id": [77]})])
-        let_pass(t, 2)
-        t.session("short")
-        t.session("open")
+        let_pass(stage, 2)
+        stage.session("short")
+        stage.session("open")
 
 
-def wills(t):
+def test_wills(stage):
     """Every end but DISCONNECT with the code 0 publishes the will, once."""
-    sub = t.client().subscribe(t.topic, 2)
-    t.client(will={"topic": t.topic, "payload": "dropped"}).disconnect()
+    sub = stage.client().subscribe(stage.topic, 2)
+    stage.client(will={"topic": stage.topic, "payload": "dropped"}).disconnect()
     for qos, end in enumerate((lambda one: one.close(), lambda one: one.disconnect(4), lambda one: one.send(packet(0)))):
-        end(t.session(str(qos), will={"topic": t.topic, "payload": str(qos), "qos": qos, "retain": qos == 1, "will_delay": 0, **PROPERTIES}))
+        end(stage.session(str(qos), will={"topic": stage.topic, "payload": str(qos), "qos": qos, "retain": qos == 1, "will_delay": 0, **PROPERTIES}))
         same(fields(sub.messages(1), "payload", "qos", "retain", "properties"), [(str(qos), qos, False, PROPERTIES)])
-    t.resume("0").close()
-    same(sub.rest(t.client("0"), t.topic), [])
-    same(fields(t.client().subscribe(t.topic).messages(1), "payload", "retain"), [("1", True)])
+    stage.resume("0").close()
+    same(sub.rest(stage.client("0"), stage.topic), [])
+    same(fields(stage.client().subscribe(stage.topic).messages(1), "payload", "retain"), [("1", True)])
 
 
-def will_delay(t):
+def test_will_delay(stage):
     """A will waits for its delay or the end of its session, and a client that comes back in time cancels it."""
-    sub = t.client().subscribe(t.topic)
+    sub = stage.client().subscribe(stage.topic)
 
     def leave(name, delay, expiry):
-        t.session(name, session_expiry=expiry, will={"topic": t.topic, "payload": name, "will_delay": delay}).disconnect(4)
+        stage.session(name, session_expiry=expiry, will={"topic": stage.topic, "payload": name, "will_delay": delay}).disconnect(4)
 
-    if t.ringbus:
+    if stage.ringbus:
         leave("no session", 3600, 0)
         same(sub.payloads(1), ["no session"])
     leave("back", 3600, 3600)
-    t.resume("back").disconnect(session_expiry=0)
+    stage.resume("back").disconnect(session_expiry=0)
     began = time.monotonic()
     leave("delay", 1, 3600)
     leave("expiry", 3600, 1)
     first = sub.payloads(1)
-    expect(time.monotonic() - began >= 0.95 or not t.ringbus, "a will comes before its time")  # mosquitto counts whole seconds
+    expect(time.monotonic() - began >= 0.95 or not stage.ringbus, "a will comes before its time")  # mosquitto counts whole seconds
     same(sorted(first + sub.payloads(1)), ["delay", "expiry"])
 
 
 # ---------------------------------------------------------------- messages
 
-def qos_matrix(t):
-    pub, subs = t.client(), [t.client().subscribe(t.topic, qos) for qos in range(3)]
+def test_qos_matrix(stage):
+    pub, subs = stage.client(), [stage.client().subscribe(stage.topic, qos) for qos in range(3)]
     for sent in range(3):
         payloads = ["x" * size for size in (0, 127, 128, 16384, 90000)]
         for payload in payloads:
-            same(pub.publish(t.topic, payload, sent, dup=sent > 0) or 0, 0)
+            same(pub.publish(stage.topic, payload, sent, dup=sent > 0) or 0, 0)
         for granted, sub in enumerate(subs):
             same(fields(sub.messages(5), "payload", "qos", "dup", "properties"), [(one, min(sent, granted), False, {}) for one in payloads])
-    same([pub.publish(t.topic + "/nobody", "x", qos) for qos in (1, 2)], [0 if t.ringbus else 0x10, 0])
+    same([pub.publish(stage.topic + "/nobody", "x", qos) for qos in (1, 2)], [0 if stage.ringbus else 0x10, 0])
 
 
-def order(t):
-    pub, sub, numbers = t.client(), t.client().subscribe(t.topic, 2), range(1, 20)
+def test_order(stage):
+    pub, sub, numbers = stage.client(), stage.client().subscribe(stage.topic, 2), range(1, 20)
     for qos in range(3):
-        pub.send(*(V5.publish(t.topic, str(number), qos, number=number) for number in numbers))
+        pub.send(*(V5.publish(stage.topic, str(number), qos, number=number) for number in numbers))
         for number in numbers if qos else ():
             pub.take(PUBACK if qos == 1 else PUBREC, number)
         for number in numbers if qos == 2 else ():
@@ -237,162 +263,162 @@ def order(t):
             sub.send(ack(PUBCOMP, sub.take(PUBREL, one.number).number))
 
 
-def duplicates(t):
+def test_duplicates(stage):
     """A packet id is free again after PUBACK, after PUBCOMP, and after a PUBREC that refuses."""
-    pub, sub = t.session(), t.client().subscribe(t.topic, 2)
-    refused = [(2, "denied/a", "-", False)] * t.ringbus  # mosquitto closes behind a refusal
-    for qos, topic, payload, dup in ((1, t.topic, "a", False), (1, t.topic, "a", True), *refused, (2, t.topic, "b", False), (2, t.topic, "b", True)):
+    pub, sub = stage.session(), stage.client().subscribe(stage.topic, 2)
+    refused = [(2, "denied/a", "-", False)] * stage.ringbus  # mosquitto closes behind a refusal
+    for qos, topic, payload, dup in ((1, stage.topic, "a", False), (1, stage.topic, "a", True), *refused, (2, stage.topic, "b", False), (2, stage.topic, "b", True)):
         pub.send(V5.publish(topic, payload, qos, dup=dup, number=7))
-        same(pub.take(PUBACK if qos == 1 else PUBREC, 7).code, 0 if topic == t.topic else NOT_AUTHORIZED)
+        same(pub.take(PUBACK if qos == 1 else PUBREC, 7).code, 0 if topic == stage.topic else NOT_AUTHORIZED)
     pub.close()
-    pub = t.resume()
-    same([pub.release(7), pub.release(7)], [0, 0x92 if t.ringbus else 0])
-    pub.send(V5.publish(t.topic, "c", 2, number=7))
+    pub = stage.resume()
+    same([pub.release(7), pub.release(7)], [0, 0x92 if stage.ringbus else 0])
+    pub.send(V5.publish(stage.topic, "c", 2, number=7))
     pub.release(pub.take(PUBREC, 7).number)
-    same([one.payload for one in sub.rest(pub, t.topic, 2)], list("aabc"))
+    same([one.payload for one in sub.rest(pub, stage.topic, 2)], list("aabc"))
 
 
-def no_resending(t):
+def test_no_resending(stage):
     """Neither PUBLISH nor PUBREL comes again on the same connection."""
-    t.serve(mqtt='ack_wait: "100ms"')
-    pub, sub = t.client(), t.session().subscribe("a", 2)
+    stage.serve(mqtt='ack_wait: "100ms"')
+    pub, sub = stage.client(), stage.session().subscribe("a", 2)
     for qos in (1, 2, 2):
         pub.publish("a", "x", qos)
         number = sub.take(PUBLISH).number
     sub.send(ack(PUBREC, number))
     sub.take(PUBREL, number)
-    let_pass(t, 1)
+    let_pass(stage, 1)
     sub.disconnect()
     same(sub.held, [])
 
 
-def resending(t):
+def test_resending(stage):
     """On a new connection, in order and with the old ids; not what the client has refused, and PUBREL for what it has received."""
-    t.serve()
-    pub, sub = t.client(), t.session().subscribe("a", 2)
+    stage.serve()
+    pub, sub = stage.client(), stage.session().subscribe("a", 2)
     for qos in (1, 2, 2, 1, 2, 1):
         pub.publish("a", "x", qos)
     sent = [sub.take(PUBLISH) for _ in range(6)]
     sub.send(ack(PUBACK, sent[0].number, 0x80), ack(PUBREC, sent[1].number, 0x80), ack(PUBREC, sent[2].number))
     sub.take(PUBREL, sent[2].number)
     sub.disconnect()
-    sub = t.resume()
+    sub = stage.resume()
     sub.send(ack(PUBCOMP, sub.take(PUBREL, sent[2].number).number))
     same(fields(sub.rest(pub, "a", 1), "number", "qos", "dup"), [(one.number, one.qos, True) for one in sent[3:]])
     sub.disconnect()
-    sub = t.resume()
+    sub = stage.resume()
     same(sub.rest(pub, "a", 1) + sub.held, [])
 
 
-def properties(t):
+def test_properties(stage):
     """They reach live, stored and retained deliveries unchanged, and clients of 3.1.1 not at all."""
-    pub, old, subs = t.client(), t.client(version=4).subscribe(t.topic, 1), [t.client().subscribe(t.topic, qos) for qos in (0, 2)]
+    pub, old, subs = stage.client(), stage.client(version=4).subscribe(stage.topic, 1), [stage.client().subscribe(stage.topic, qos) for qos in (0, 2)]
     for qos in (0, 1, 1, 2):  # twice, because JetStream must not read Nats-Msg-Id
-        pub.publish(t.topic, "ü", qos, retain=True, **PROPERTIES)
+        pub.publish(stage.topic, "ü", qos, retain=True, **PROPERTIES)
         same([sub.message().properties for sub in subs], [PROPERTIES] * 2)
         same(old.payloads(1), ["Ã¼"])
-    same(t.client().subscribe(t.topic).message().properties, PROPERTIES)
-    old.publish(t.topic, "plain", 1)
+    same(stage.client().subscribe(stage.topic).message().properties, PROPERTIES)
+    old.publish(stage.topic, "plain", 1)
     same(fields(subs[1].messages(1), "payload", "properties"), [("plain", {})])
 
 
-def message_expiry(t):
+def test_message_expiry(stage):
     """A message that waits, queued or retained, loses its time. One that is under way stays."""
-    pub, started = t.session("pub"), t.session("started").subscribe(t.topic + "/started", 2)
-    t.session().subscribe(t.topic + "/q/+", 1).disconnect()
-    pub.publish(t.topic + "/q/short", "x", 1, retain=True, expiry=1)
-    pub.publish(t.topic + "/q/long", "x", 1, retain=True, expiry=1000)
-    pub.publish(t.topic + "/started", "x", 2, expiry=3)
-    pub.send(V5.publish(t.topic + "/held", "x", 2, number=99, expiry=1))
+    pub, started = stage.session("pub"), stage.session("started").subscribe(stage.topic + "/started", 2)
+    stage.session().subscribe(stage.topic + "/q/+", 1).disconnect()
+    pub.publish(stage.topic + "/q/short", "x", 1, retain=True, expiry=1)
+    pub.publish(stage.topic + "/q/long", "x", 1, retain=True, expiry=1000)
+    pub.publish(stage.topic + "/started", "x", 2, expiry=3)
+    pub.send(V5.publish(stage.topic + "/held", "x", 2, number=99, expiry=1))
     pub.take(PUBREC, 99)
     sent = started.take(PUBLISH)
     started.close()
-    let_pass(t, 3)
-    for sub in (t.resume(), t.client().subscribe(t.topic + "/q/+", 1)):
-        got = sub.messages(1) + sub.rest(pub, t.topic + "/q/end", 1)
-        same(fields(got, "topic"), [(t.topic + "/q/long",)])
+    let_pass(stage, 3)
+    for sub in (stage.resume(), stage.client().subscribe(stage.topic + "/q/+", 1)):
+        got = sub.messages(1) + sub.rest(pub, stage.topic + "/q/end", 1)
+        same(fields(got, "topic"), [(stage.topic + "/q/long",)])
         expect(1000 - timing.LIMIT - 3 <= got[0].properties["expiry"] <= 998, got)
     same(pub.release(99), 0)
-    if t.ringbus:
-        same(fields(t.resume("started").messages(1), "number", "dup"), [(sent.number, True)])
+    if stage.ringbus:
+        same(fields(stage.resume("started").messages(1), "number", "dup"), [(sent.number, True)])
 
 
-def topic_aliases(t):
+def test_topic_aliases(stage):
     """An alias belongs to one connection and one direction, and may be given anew."""
-    pub, sub = t.session(), t.client(alias_max=5).subscribe(t.topic + "/+", 1)
+    pub, sub = stage.session(), stage.client(alias_max=5).subscribe(stage.topic + "/+", 1)
     last = pub.connack.properties["alias_max"]
     for topic, alias, wanted in (("/a", 1, "/a"), ("/b", last, "/b"), ("", 1, "/a"), ("", last, "/b"), ("/c", 1, "/c"), ("", 1, "/c")):
-        pub.publish(topic and t.topic + topic, "x", 1, alias=alias)
-        same(fields(sub.messages(1), "topic", "properties"), [(t.topic + wanted, {})])
+        pub.publish(topic and stage.topic + topic, "x", 1, alias=alias)
+        same(fields(sub.messages(1), "topic", "properties"), [(stage.topic + wanted, {})])
     pub.disconnect()
-    for client, topic, alias in ((t.resume(), "", 1), *[(t.client(), "a", last + 1)] * (last < 65535)):
+    for client, topic, alias in ((stage.resume(), "", 1), *[(stage.client(), "a", last + 1)] * (last < 65535)):
         client.send(V5.publish(topic, alias=alias))
-        expect_end(t, client, 0x94, *[PROTOCOL_ERROR] * (alias == 1))
+        expect_end(stage, client, 0x94, *[PROTOCOL_ERROR] * (alias == 1))
 
 
-def receive_maximum(t):
+def test_receive_maximum(stage):
     """The client's window spans its subscriptions and retained messages, and holds back nothing but PUBLISH. Each connection has its own."""
-    pub, sub = t.client(), t.session(receive_max=2).subscribe(t.topic + "/a", 1).subscribe(t.topic + "/b", 1)
+    pub, sub = stage.client(), stage.session(receive_max=2).subscribe(stage.topic + "/a", 1).subscribe(stage.topic + "/b", 1)
 
     def expect_window(count):
         window = [sub.take(PUBLISH) for _ in range(count)]
-        sub.subscribe(t.topic + "/other", 1).publish(t.topic + "/nobody", "x", 2)
+        sub.subscribe(stage.topic + "/other", 1).publish(stage.topic + "/nobody", "x", 2)
         sub.ping()
         same(sub.held, [], "beyond the window")
         return window
 
-    pub.publish(t.topic + "/kept", "x", 1, retain=True)
+    pub.publish(stage.topic + "/kept", "x", 1, retain=True)
     for level in "ababab":
-        pub.publish(t.topic + "/" + level, "x", 1)
+        pub.publish(stage.topic + "/" + level, "x", 1)
     window = expect_window(2)
-    if t.ringbus:  # mosquitto sends too much after an acknowledgement
-        sub.subscribe(t.topic + "/kept", 1).finish(window[0])
+    if stage.ringbus:  # mosquitto sends too much after an acknowledgement
+        sub.subscribe(stage.topic + "/kept", 1).finish(window[0])
         expect_window(1)
         sub.close()
-        sub = t.resume(receive_max=1)
+        sub = stage.resume(receive_max=1)
         for _ in range(6):
             sub.finish(*expect_window(1))
 
 
-def receive_maximum_of_qos2(t):
+def test_receive_maximum_of_qos2(stage):
     """A message of QoS 2 fills the window until PUBCOMP, or until a PUBREC that refuses."""
-    pub, sub = t.client(), t.client(receive_max=1).subscribe(t.topic, 2)
+    pub, sub = stage.client(), stage.client(receive_max=1).subscribe(stage.topic, 2)
     for payload in "abc":
-        pub.publish(t.topic, payload, 2)
+        pub.publish(stage.topic, payload, 2)
     number = sub.take(PUBLISH).number
     sub.send(ack(PUBREC, number))
     sub.take(PUBREL, number)
-    sub.publish(t.topic + "/nobody", "x", 1)
+    sub.publish(stage.topic + "/nobody", "x", 1)
     same(sub.held, [])
     sub.send(ack(PUBCOMP, number))
     sub.send(ack(PUBREC, sub.take(PUBLISH).number, 0x80))
     same(sub.payloads(1), ["c"])
 
 
-def server_limits(t):
-    client = t.client()
+def test_server_limits(stage):
+    client = stage.client()
     offers = client.connack.properties
-    client.send(V5.publish(t.topic, "x" * offers["packet_max"])[:200])
-    expect_end(t, client, 0x95)
-    client = t.client()
-    client.send(*(V5.publish(t.topic, "x", 2, number=number + 1) for number in range(offers["receive_max"])))
+    client.send(V5.publish(stage.topic, "x" * offers["packet_max"])[:200])
+    expect_end(stage, client, 0x95)
+    client = stage.client()
+    client.send(*(V5.publish(stage.topic, "x", 2, number=number + 1) for number in range(offers["receive_max"])))
     same({client.take(PUBREC).code for _ in range(offers["receive_max"])}, {0})
-    client.send(V5.publish(t.topic, "x", 2, number=65535))
-    expect_end(t, client, 0x93)
+    client.send(V5.publish(stage.topic, "x", 2, number=65535))
+    expect_end(stage, client, 0x93)
 
 
-def maximum_packet_size(t):
+def test_maximum_packet_size(stage):
     """A message that is one byte too long counts as delivered, and others get it. Answers leave out what does not fit."""
-    pub, other = t.client(), t.client().subscribe(t.topic, 1)
+    pub, other = stage.client(), stage.client().subscribe(stage.topic, 1)
     for qos in (0, 1):
-        sub = t.client(packet_max=100, **{"receive_max": 1} if t.ringbus else {}).subscribe(t.topic, qos)
-        room = 100 - len(V5.publish(t.topic, "", qos))
-        sizes = [room + (1 if t.ringbus else 3), room]  # mosquitto does not count the fixed header
+        sub = stage.client(packet_max=100, **{"receive_max": 1} if stage.ringbus else {}).subscribe(stage.topic, qos)
+        room = 100 - len(V5.publish(stage.topic, "", qos))
+        sizes = [room + (1 if stage.ringbus else 3), room]  # mosquitto does not count the fixed header
         for size in sizes:
-            pub.publish(t.topic, "x" * size, 1)
+            pub.publish(stage.topic, "x" * size, 1)
         same([len(one) for one in other.payloads(2) + sub.payloads(1)], [*sizes, room])
-    t.only_ringbus("mosquitto closes behind a refusal")
-    client = t.client(packet_max=32)
+    stage.only_ringbus("mosquitto closes behind a refusal")
+    client = stage.client(packet_max=32)
     client.send(V5.publish("denied/a", qos=1), V5.publish("denied/a", qos=2, number=2), ack(PUBREL, 3), V5.subscribe([("denied/a", 0)], 4),
                 V5.unsubscribe(["never"], 5))
     answers = [client.connack, *(client.take(kind) for kind in (PUBACK, PUBREC, PUBCOMP, SUBACK, UNSUBACK))]
@@ -401,126 +427,126 @@ def maximum_packet_size(t):
     expect(all(one.size <= 32 for one in answers + client.held), answers + client.held)
 
 
-def refusals(t):
+def test_refusals(stage):
     """Each has its code, and no more than that for a client that wants no problem information."""
-    t.only_ringbus("mosquitto closes behind a refusal")
-    sub, client = t.client(**login("a")).subscribe("denied/" + t.topic, 1), t.client(want_problems=0)
-    client.send(*(V5.publish("denied/" + t.topic, "x", qos, number=qos) for qos in range(3)), V5.unsubscribe(["never"], 3))
+    stage.only_ringbus("mosquitto closes behind a refusal")
+    sub, client = stage.client(**login("a")).subscribe("denied/" + stage.topic, 1), stage.client(want_problems=0)
+    client.send(*(V5.publish("denied/" + stage.topic, "x", qos, number=qos) for qos in range(3)), V5.unsubscribe(["never"], 3))
     same(fields([client.take(PUBACK, 1), client.take(PUBREC, 2), client.take(UNSUBACK, 3)], "code", "codes", "properties"),
          [(NOT_AUTHORIZED, (), {}), (NOT_AUTHORIZED, (), {}), (0, (0x11,), {})])
-    same(sub.rest(sub, "denied/" + t.topic, 1), [])
+    same(sub.rest(sub, "denied/" + stage.topic, 1), [])
     invalid = ["a/#/b", "a#", "a/+b", "a\r\nb", "$share/g", "$share//a", "$share/g/", "$share/+/a", "$share/g#/a", "$share/g/a/#/b"]
-    client.send(V5.subscribe([(t.topic, 2), ("denied/a", 1), ("$share/g/denied/a", 0), *((one, 1) for one in invalid), (t.topic + "/a", 0)]))
+    client.send(V5.subscribe([(stage.topic, 2), ("denied/a", 1), ("$share/g/denied/a", 0), *((one, 1) for one in invalid), (stage.topic + "/a", 0)]))
     same(fields([client.take(SUBACK)], "codes", "properties"), [((2, NOT_AUTHORIZED, NOT_AUTHORIZED, *[0x8F] * len(invalid), 0), {})])
 
 
-def maximum_qos(t):
-    t.only_ringbus("needs reject_qos2_publish")
-    t.serve(mqtt="reject_qos2_publish: true")
-    client = t.client()
+def test_maximum_qos(stage):
+    stage.only_ringbus("needs reject_qos2_publish")
+    stage.serve(mqtt="reject_qos2_publish: true")
+    client = stage.client()
     same(client.connack.properties["qos_max"], 1)
     expect(client.try_subscribe([("a", 2)]) in ([1], [2]), "a subscription with QoS 2 is refused")
     client.send(V5.publish("a", "x", 2))
-    expect_end(t, client, 0x9B)
-    same(t.raw().connect(will={"topic": "a", "qos": 2}), 0x9B)
+    expect_end(stage, client, 0x9B)
+    same(stage.raw().connect(will={"topic": "a", "qos": 2}), 0x9B)
 
 
 # ---------------------------------------------------------------- subscriptions
 
-def matching(t):
+def test_matching(stage):
     """Byte by byte, with nothing normalized or trimmed."""
     levels = ["a", "A", "a ", " a", "\ufeffa", "é", "e\u0301", "a.b", "a/b", "a//b", "a/", "%20", "*", ">", "x" * 2000]
-    pub, sub = t.client(), t.client()
+    pub, sub = stage.client(), stage.client()
     for at, level in enumerate(levels):
-        sub.subscribe("%s/%s" % (t.topic, level), 1, sub_id=at + 1)
+        sub.subscribe("%s/%s" % (stage.topic, level), 1, sub_id=at + 1)
     for at, level in enumerate(levels):
-        pub.publish("%s/%s" % (t.topic, level), "x", 1)
-        same(fields(sub.messages(1), "topic", "properties"), [("%s/%s" % (t.topic, level), {"sub_id": [at + 1]})])
-    same(sub.rest(pub, t.topic + "/a", 1), [])
+        pub.publish("%s/%s" % (stage.topic, level), "x", 1)
+        same(fields(sub.messages(1), "topic", "properties"), [("%s/%s" % (stage.topic, level), {"sub_id": [at + 1]})])
+    same(sub.rest(pub, stage.topic + "/a", 1), [])
 
 
-def dollar_topics(t):
-    pub, own, wide = t.client(), t.client().subscribe("$own/" + t.topic, 1), t.client().subscribe("+/" + t.topic, 1)
+def test_dollar_topics(stage):
+    pub, own, wide = stage.client(), stage.client().subscribe("$own/" + stage.topic, 1), stage.client().subscribe("+/" + stage.topic, 1)
     for qos in (0, 1):
-        pub.publish("$own/" + t.topic, "x", qos, retain=True)
-        same((own.payloads(1), wide.subscribe("+/" + t.topic, 1).rest(pub, "end/" + t.topic, qos)), (["x"], []))
+        pub.publish("$own/" + stage.topic, "x", qos, retain=True)
+        same((own.payloads(1), wide.subscribe("+/" + stage.topic, 1).rest(pub, "end/" + stage.topic, qos)), (["x"], []))
 
 
-def retained(t):
-    pub, live = t.client(), t.client().subscribe(t.topic + "/+", 1)
+def test_retained(stage):
+    pub, live = stage.client(), stage.client().subscribe(stage.topic + "/+", 1)
     sent = [("a", "old", True), ("a", "new", True), ("a", "passing", False), ("b", "gone", True), ("b", "", True)]
     for level, payload, retain in sent:
-        pub.publish(t.topic + "/" + level, payload, 1, retain=retain)
+        pub.publish(stage.topic + "/" + level, payload, 1, retain=retain)
     same(fields(live.messages(5), "payload", "retain"), [(payload, False) for _, payload, _ in sent])
     for handling, counts in ((0, (1, 1)), (RETAINED_IF_NEW, (1, 0)), (NO_RETAINED, (0, 0))):
-        sub = t.client()
+        sub = stage.client()
         for count in counts:
-            sub.subscribe(t.topic + "/+", 1 | handling)
-            same(fields(sub.messages(count) + sub.rest(pub, t.topic + "/end", 1), "payload", "retain"), [("new", True)] * count)
+            sub.subscribe(stage.topic + "/+", 1 | handling)
+            same(fields(sub.messages(count) + sub.rest(pub, stage.topic + "/end", 1), "payload", "retain"), [("new", True)] * count)
 
 
-def subscription_options(t):
+def test_subscription_options(stage):
     """No Local goes by the client id, also for what was published on an earlier connection."""
-    other = t.client()
+    other = stage.client()
     for qos in range(3):
-        topic = "%s/%d" % (t.topic, qos)
-        sub = t.session(str(qos)).subscribe(topic, qos | NO_LOCAL | AS_PUBLISHED)
+        topic = "%s/%d" % (stage.topic, qos)
+        sub = stage.session(str(qos)).subscribe(topic, qos | NO_LOCAL | AS_PUBLISHED)
         sub.publish(topic, "own", qos)
         sub.disconnect()
-        sub = t.resume(str(qos))
+        sub = stage.resume(str(qos))
         sub.publish(topic, "own", qos)
         for retain in (True, False):
             other.publish(topic, "other", qos, retain=retain)
         same(fields(sub.messages(2), "payload", "retain"), [("other", True), ("other", False)])
-        if t.ringbus:  # mosquitto keeps the old options
+        if stage.ringbus:  # mosquitto keeps the old options
             sub.subscribe(topic, qos | NO_RETAINED).publish(topic, "own", qos, retain=True)
             same(fields(sub.messages(1), "payload", "retain"), [("own", False)])
 
 
-def subscription_identifiers(t):
+def test_subscription_identifiers(stage):
     """Each of overlapping subscriptions gets a copy with its own QoS and identifier."""
-    pub, sub = t.client(), t.client()
-    pub.publish(t.topic + "/a", "kept", retain=True)
-    same(sub.subscribe(t.topic + "/a", 2, sub_id=268435455).message().properties, {"sub_id": [268435455]})
-    same(sub.try_subscribe([(t.topic + "/+", 1 | NO_RETAINED), (t.topic + "/#", NO_RETAINED)], sub_id=128), [1, 0])
+    pub, sub = stage.client(), stage.client()
+    pub.publish(stage.topic + "/a", "kept", retain=True)
+    same(sub.subscribe(stage.topic + "/a", 2, sub_id=268435455).message().properties, {"sub_id": [268435455]})
+    same(sub.try_subscribe([(stage.topic + "/+", 1 | NO_RETAINED), (stage.topic + "/#", NO_RETAINED)], sub_id=128), [1, 0])
     for last in ([268435455], []):
-        pub.publish(t.topic + "/a", "x", 2)
+        pub.publish(stage.topic + "/a", "x", 2)
         same(sorted((one.qos, one.properties.get("sub_id", [])) for one in sub.messages(3)), [(0, [128]), (1, [128]), (2, last)])
-        sub.subscribe(t.topic + "/a", 2 | NO_RETAINED)
+        sub.subscribe(stage.topic + "/a", 2 | NO_RETAINED)
 
 
-def replaced_subscription(t):
+def test_replaced_subscription(stage):
     """Messages that wait for the old subscription are not lost."""
-    pub, sub = t.client(), t.client(receive_max=1).subscribe(t.topic, 1)
+    pub, sub = stage.client(), stage.client(receive_max=1).subscribe(stage.topic, 1)
     for payload in "abc":
-        pub.publish(t.topic, payload, 1)
+        pub.publish(stage.topic, payload, 1)
     first = sub.take(PUBLISH)
-    sub.subscribe(t.topic, 2, sub_id=5).finish(first)
-    same([one.payload for one in [first, *sub.rest(pub, t.topic, 2)]], list("abc"))
+    sub.subscribe(stage.topic, 2, sub_id=5).finish(first)
+    same([one.payload for one in [first, *sub.rest(pub, stage.topic, 2)]], list("abc"))
 
 
-def unsubscribe(t):
+def test_unsubscribe(stage):
     """Only the very same filter ends a subscription, and an exchange that has begun is finished."""
-    pub, sub = t.client(), t.client().subscribe(t.topic + "/+", 2).subscribe(t.topic + "/end", 2).subscribe(t.topic)
-    same(sub.unsubscribe(t.topic + "/a", t.topic + "/#"), [0x11, 0x11])
-    pub.publish(t.topic + "/a", "begun", 2)
+    pub, sub = stage.client(), stage.client().subscribe(stage.topic + "/+", 2).subscribe(stage.topic + "/end", 2).subscribe(stage.topic)
+    same(sub.unsubscribe(stage.topic + "/a", stage.topic + "/#"), [0x11, 0x11])
+    pub.publish(stage.topic + "/a", "begun", 2)
     begun = sub.take(PUBLISH)
-    same(sub.unsubscribe(t.topic + "/+", "never", t.topic, t.topic), [0, 0x11, 0, 0x11])
+    same(sub.unsubscribe(stage.topic + "/+", "never", stage.topic, stage.topic), [0, 0x11, 0, 0x11])
     sub.finish(begun)
     for qos in (0, 2):
-        pub.publish(t.topic + "/a", "x", qos)
-        pub.publish(t.topic, "x", qos)
-        same(sub.rest(pub, t.topic + "/end", qos), [])
+        pub.publish(stage.topic + "/a", "x", qos)
+        pub.publish(stage.topic, "x", qos)
+        same(sub.rest(pub, stage.topic + "/end", qos), [])
 
 
-def shared(t):
+def test_shared(stage):
     """One member of each group gets a message, and none gets retained ones. Both versions share."""
-    pub, payloads = t.client(), sorted(str(number) for number in range(60))
+    pub, payloads = stage.client(), sorted(str(number) for number in range(60))
     for qos in range(2):
-        topic = "%s/%d" % (t.topic, qos)
-        pub.publish(topic, "kept", 1, retain=t.ringbus)  # mosquitto would send it
-        members = [t.client(version=version).subscribe("$share/g/" + topic, qos) for version in (5, 4)]
-        alone = t.client().subscribe("$share/other/%s/#" % topic, qos, sub_id=9)
+        topic = "%s/%d" % (stage.topic, qos)
+        pub.publish(topic, "kept", 1, retain=stage.ringbus)  # mosquitto would send it
+        members = [stage.client(version=version).subscribe("$share/g/" + topic, qos) for version in (5, 4)]
+        alone = stage.client().subscribe("$share/other/%s/#" % topic, qos, sub_id=9)
         for payload in payloads:
             pub.publish(topic, payload, qos)
         got = gather(members, 60)
@@ -533,77 +559,77 @@ def shared(t):
         same(members[1].payloads(6), list("abcdef"))
 
 
-def shared_qos(t):
+def test_shared_qos(stage):
     """Each member gets its own QoS at most, and each message goes to one. ringbus grants no more than 1."""
-    pub, members, payloads = t.client(), [t.client(), t.client()], sorted(str(number) for number in range(60))
-    granted = [member.try_subscribe([("$share/g/" + t.topic, qos)])[0] for member, qos in zip(members, (0, 2))]
-    same(granted, [0, 1 if t.ringbus else 2])
+    pub, members, payloads = stage.client(), [stage.client(), stage.client()], sorted(str(number) for number in range(60))
+    granted = [member.try_subscribe([("$share/g/" + stage.topic, qos)])[0] for member, qos in zip(members, (0, 2))]
+    same(granted, [0, 1 if stage.ringbus else 2])
     for payload in payloads:
-        pub.publish(t.topic, payload, 2)
+        pub.publish(stage.topic, payload, 2)
     got = gather(members, 60)
     same(sorted(one.payload for own in got for one in own), payloads)
     expect(all(one.qos == qos for own, qos in zip(got, granted) for one in own), got)
     members[1].disconnect()
-    expect(timing.until(lambda: pub.publish(t.topic, "alone", 1) == 0 and not members[0].ping() and members[0].held), "the last member gets nothing")
+    expect(timing.until(lambda: pub.publish(stage.topic, "alone", 1) == 0 and not members[0].ping() and members[0].held), "the last member gets nothing")
 
 
-def shared_sessions(t):
+def test_shared_sessions(stage):
     """Messages wait while all members are away. One that a member has refused goes to no other, and one that it has left open does."""
-    pub, group = t.client(), "$share/g/" + t.topic
-    t.session().subscribe(group, 1).disconnect()
+    pub, group = stage.client(), "$share/g/" + stage.topic
+    stage.session().subscribe(group, 1).disconnect()
     for payload in ("refused", "open"):
-        pub.publish(t.topic, payload, 1)
-    first = t.resume()
+        pub.publish(stage.topic, payload, 1)
+    first = stage.resume()
     refused, _ = first.take(PUBLISH), first.take(PUBLISH)
     first.send(ack(PUBACK, refused.number, 0x80))
-    second = t.client().subscribe(group, 1)
+    second = stage.client().subscribe(group, 1)
     first.disconnect(session_expiry=0)
-    t.client("s")
-    same([one.payload for one in second.rest(pub, t.topic, 1)], ["open"] * t.ringbus)
+    stage.client("s")
+    same([one.payload for one in second.rest(pub, stage.topic, 1)], ["open"] * stage.ringbus)
 
 
 # ---------------------------------------------------------------- NATS
 
-def headers(t):
-    nats, client = t.nats(), t.client()
-    sid = nats.subscribe(t.topic + ".out")
-    client.subscribe(t.topic + "/in", 1)
+def test_headers(stage):
+    nats, client = stage.nats(), stage.client()
+    sid = nats.subscribe(stage.topic + ".out")
+    client.subscribe(stage.topic + "/in", 1)
     for qos in range(3):
-        client.publish(t.topic + "/out", "x", qos, content_type="text/plain",
+        client.publish(stage.topic + "/out", "x", qos, content_type="text/plain",
                        user=[("b", "1"), ("a", "2"), ("Nats-Msg-Id", "7"), ("Nmqtt-Pub", "9"), ("c d", "3"), ("e", "4\r\nf: 5"), ("b", "1")])
         got = hear(nats, sid)
         same([pair for pair in got.headers if not pair[0].startswith(("Nmqtt-", "Content-Type"))], [("b", "1"), ("a", "2"), ("b", "1")])
         same((got.header("Content-Type"), got.header("Nmqtt-Pub"), got.body), ("text/plain", str(qos), b"x"))
-    nats.publish(t.topic + ".in", "x", [("b", "1"), ("Content-Type", "text/plain"), ("a", "2"), ("b", "3")])
+    nats.publish(stage.topic + ".in", "x", [("b", "1"), ("Content-Type", "text/plain"), ("a", "2"), ("b", "3")])
     same(client.message().properties, {"content_type": "text/plain", "user": [("b", "1"), ("a", "2"), ("b", "3")]})
-    nats.publish(t.topic + ".in", "x", b"NATS/1.0\r\na: \xff\r\nb: \0\r\n\r\n")  # no strings of MQTT
+    nats.publish(stage.topic + ".in", "x", b"NATS/1.0\r\na: \xff\r\nb: \0\r\n\r\n")  # no strings of MQTT
     same(client.payloads(1), ["x"])
 
 
-def requests(t):
+def test_requests(stage):
     """Each side answers the other one's request in its own way."""
-    nats, client = t.nats(), t.client()
-    sid = nats.subscribe(t.topic + ".nats")
-    client.subscribe(t.topic + "/answers").subscribe(t.topic + "/mqtt", 1)
+    nats, client = stage.nats(), stage.client()
+    sid = nats.subscribe(stage.topic + ".nats")
+    client.subscribe(stage.topic + "/answers").subscribe(stage.topic + "/mqtt", 1)
     for qos in range(3):
-        client.publish(t.topic + "/nats", "question", qos, response_topic=t.topic + "/answers", correlation=b"\0\xff\r\n")
+        client.publish(stage.topic + "/nats", "question", qos, response_topic=stage.topic + "/answers", correlation=b"\0\xff\r\n")
         request = hear(nats, sid)
-        same(request.reply, t.topic + ".answers")
+        same(request.reply, stage.topic + ".answers")
         nats.publish(request.reply, "answer", request.head)
         same([(one.payload, one.properties.get("correlation")) for one in client.messages(1)], [("answer", b"\0\xff\r\n")])
-    inbox = nats.subscribe("_INBOX.%s.1" % t.topic)
-    nats.publish(t.topic + ".mqtt", "question", reply="_INBOX.%s.1" % t.topic)
+    inbox = nats.subscribe("_INBOX.%s.1" % stage.topic)
+    nats.publish(stage.topic + ".mqtt", "question", reply="_INBOX.%s.1" % stage.topic)
     client.publish(client.message().properties["response_topic"], "answer", 1)
     same(hear(nats, inbox).body, b"answer")
 
 
-def queue_groups(t):
+def test_queue_groups(stage):
     """A shared subscription of QoS 0 and NATS subscribers are one group."""
-    nats, member = t.nats(), t.client()
-    sid = nats.subscribe(t.topic, "g")
-    member.subscribe("$share/g/" + t.topic)
+    nats, member = stage.nats(), stage.client()
+    sid = nats.subscribe(stage.topic, "g")
+    member.subscribe("$share/g/" + stage.topic)
     for number in range(100):
-        nats.publish(t.topic, str(number))
+        nats.publish(stage.topic, str(number))
     nats.flush()
     theirs = []
 
@@ -671,32 +697,32 @@ MOSQUITTO_TAKES = ("authentication data alone", "SUBACK", "padded length", "DUP 
                    "PUBACK flags", "shared with No Local", "PINGREQ flags")
 
 
-def wrong_connects(t):
-    client = t.raw(version=4)  # a client of an unknown version is told so in the shortest form, or in that of version 5
+def test_wrong_connects(stage):
+    client = stage.raw(version=4)  # a client of an unknown version is told so in the shortest form, or in that of version 5
     client.send(Encoder(6).connect())
     expect(client.receive()[3:4] in (b"\x01", b"\x84"), "version 6 is not refused")
     for name, (data, *codes) in WRONG_CONNECTS.items():
-        if t.ringbus or name not in MOSQUITTO_TAKES:
-            client = t.raw()
+        if stage.ringbus or name not in MOSQUITTO_TAKES:
+            client = stage.raw()
             client.send(data)
-            expect_end(t, client, *codes, *EITHER * (not t.ringbus), what=name)
+            expect_end(stage, client, *codes, *EITHER * (not stage.ringbus), what=name)
             expect(all(one.kind == CONNACK and one.code for one in client.held), "%s: %s" % (name, client.held))
 
 
-def wrong_packets(t):
+def test_wrong_packets(stage):
     for name, (data, *codes) in WRONG_PACKETS.items():
-        if t.ringbus or name not in MOSQUITTO_TAKES:
-            client = t.client()
+        if stage.ringbus or name not in MOSQUITTO_TAKES:
+            client = stage.client()
             client.send(data)
-            expect_end(t, client, *codes, *EITHER * (not t.ringbus), what=name)
+            expect_end(stage, client, *codes, *EITHER * (not stage.ringbus), what=name)
             expect(all(one.kind == DISCONNECT for one in client.held), "%s: %s" % (name, client.held))
-    client = t.client()
+    client = stage.client()
     client.send(V5.subscribe([("", 0)]))  # either answer is right
     answer = client.read()
     expect(answer is None or answer.code in EITHER or answer.codes == (0x8F,), answer)
 
 
-def statements(t):
+def test_statements(stage):
     """The table has each statement once, with checks that exist or a reason, and names every check of the specification."""
     with open(STATEMENTS, encoding="utf-8") as file:
         rows = [line.rstrip("\n").split("\t") for line in file if not line.startswith("#")]
@@ -709,14 +735,5 @@ def statements(t):
     for section, indexes in sections.items():
         same(indexes, list(range(1 + (section == "2.2.1"), indexes[-1] + 1)), section)  # there is no 2.2.1-1
     same(len(rows), STATEMENT_COUNT)
-    same(named ^ {check.__name__ for check in SPECIFIED}, set(), "in the table or among the checks only")
-
-
-SPECIFIED = [message_expiry, restart, session_expiry, keep_alive, will_delay, resending, no_resending, connack, client_ids, logins, early_packets,
-             taken_over, shutdown, websocket, session, wills, qos_matrix, order, duplicates, properties, topic_aliases, receive_maximum,
-             receive_maximum_of_qos2, server_limits, maximum_packet_size, refusals, maximum_qos, matching, dollar_topics, retained,
-             subscription_options, subscription_identifiers, replaced_subscription, unsubscribe, shared, shared_qos, shared_sessions, wrong_connects,
-             wrong_packets]
-
-if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt5", [*SPECIFIED, headers, requests, queue_groups, statements], 5, with_certs=False, text=CONFIG))
+    tests = {name.removeprefix("test_") for name in globals() if name.startswith("test_")}
+    same(named ^ (tests - BEYOND_THE_STANDARD), set(), "in the table or among the tests only")

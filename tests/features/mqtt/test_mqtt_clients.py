@@ -1,22 +1,22 @@
-#!/usr/bin/env python3
-"""Real MQTT clients, in both versions: mosquitto_pub, mosquitto_sub, mosquitto_rr and Paho. --server may be nats-server or mosquitto.
-
-  mqtt_clients.py --server PATH [--only TEXT]
-"""
+"""Real MQTT clients, in both versions: mosquitto_pub, mosquitto_sub, mosquitto_rr and Paho. --server may be nats-server or mosquitto."""
 
 import json
 import queue
 import shutil
 import socket
 import subprocess
-import sys
 
-import mqtt_servers
-import peers
-import timing
-from checks import Failed, Skipped, expect
-from mqtt_servers import fields, hear
-from mqtt_wire import same
+import pytest
+
+from harness import peers, timing
+from harness.checks import Failed, Skipped, expect
+from harness.marks import each
+from harness.mqtt_servers import fields, hear
+from harness.mqtt_wire import same
+
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(4)]
+SECURE = {"plain": False, "TLS": True}
+
 
 try:
     from paho.mqtt import client as paho
@@ -60,9 +60,11 @@ def output_of(process, lines=""):
     return output.split()
 
 
-def tools(t, version, secure):
+@pytest.mark.parametrize("version", [4, 5])
+@each("secure", SECURE)
+def test_tools(stage, version, secure):
     """A session collects what is published while its subscriber is away."""
-    tool, topic = Tools(t, version, secure), t.topic
+    tool, topic = Tools(stage, version, secure), stage.topic
     session = "-c -i %s -q 2 -t %s/# " % (topic, topic)
     tool.run("sub", session + "-E")
     tool.run("pub", "-q 1 -t %s/a -l" % topic, "".join("%d\n" % number for number in range(15)))
@@ -71,7 +73,7 @@ def tools(t, version, secure):
     tool.run("pub", "-q 1 -r -t %s-kept -m kept" % topic)
     same(tool.run("sub", "-t %s-kept -C 1 -F %%r,%%p" % topic), ["1,kept"])
     if not secure:
-        watcher = t.client().subscribe(topic + "-will")
+        watcher = stage.client().subscribe(topic + "-will")
         dying = tool.spawn("sub", "-t %s-kept --will-topic %s-will --will-payload gone" % (topic, topic))
         same(dying.stdout.readline(), "kept\n")
         dying.kill()
@@ -81,16 +83,17 @@ def tools(t, version, secure):
         same(tool.run("sub", "-t %s-five -C 1 -D subscribe subscription-identifier 7 -F %%C,%%P,%%R,%%S" % topic), ["a/b,k:v,r,7"])
 
 
-def request_tool(t, version):
+@pytest.mark.parametrize("version", [4, 5])
+def test_request_tool(stage, version):
     """In 3.1.1 the responder must know the topic for the answer. In 5 it may be a NATS service."""
-    tool, topic = Tools(t, version, False), t.topic
-    responder = t.client(version=version).subscribe(topic + "/ask")
+    tool, topic = Tools(stage, version, False), stage.topic
+    responder = stage.client(version=version).subscribe(topic + "/ask")
     asking = tool.spawn("rr", "-t %s/ask -e %s/answer -m question" % (topic, topic))
     request = responder.message()
     responder.publish(request.properties["response_topic"] if version == 5 else topic + "/answer", request.payload.upper())
     same(output_of(asking), ["QUESTION"])
-    if version == 5 and t.ringbus:
-        nats = t.nats()
+    if version == 5 and stage.ringbus:
+        nats = stage.nats()
         sid = nats.subscribe(topic + ".service")
         asking = tool.spawn("rr", "-t %s/service -e %s/answer -m question" % (topic, topic))
         nats.publish(hear(nats, sid).reply, "served")
@@ -155,34 +158,37 @@ class Paho:
         self.next("disconnect")
 
 
-def library(t, version, transport, secure):
-    start(t, version, secure)
-    pub, sub = Paho(t, "pub", version, transport, secure), Paho(t, "sub", version, transport, secure, clean=False)
-    sub.subscribe([t.topic + "/+"], 2)
+@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize("transport", ["tcp", "websockets"])
+@each("secure", SECURE)
+def test_library(stage, version, transport, secure):
+    start(stage, version, secure)
+    pub, sub = Paho(stage, "pub", version, transport, secure), Paho(stage, "sub", version, transport, secure, clean=False)
+    sub.subscribe([stage.topic + "/+"], 2)
     for qos in range(3):
-        sent = [("%s/%d" % (t.topic, number), b"x" * number * 300) for number in range(100)]
+        sent = [("%s/%d" % (stage.topic, number), b"x" * number * 300) for number in range(100)]
         pub.publish(sent, qos)
         same(fields(sub.messages(100), "topic", "payload", "qos"), [(*one, qos) for one in sent])
     sub.leave()
     values = {"ContentType": "a/b", "CorrelationData": b"\0", "ResponseTopic": "r", "UserProperty": [("k", "1"), ("k", "2")]} if version == 5 else {}
-    pub.publish([(t.topic + "/later", "later")], 1, **values)
-    sub = Paho(t, "sub", version, transport, secure, clean=False)
+    pub.publish([(stage.topic + "/later", "later")], 1, **values)
+    sub = Paho(stage, "sub", version, transport, secure, clean=False)
     message, = sub.messages(1)
     same((sub.present, message.payload, {name: getattr(message.properties, name, None) for name in values}), (True, b"later", values))
 
 
-def home_automation(t):
+def test_home_automation(stage):
     """As Home Assistant beside zigbee2mqtt: birth and will, retained discovery, then all state topics in one SUBSCRIBE."""
-    start(t, 5)
-    t.serve()
+    start(stage, 5)
+    stage.serve()
     states = ["zigbee2mqtt/Living Room %d.1" % number for number in range(DEVICES)]
-    bridge = Paho(t, "bridge", 5)
+    bridge = Paho(stage, "bridge", 5)
     bridge.subscribe(["homeassistant/status", "zigbee2mqtt/+/set"], 1)
     bridge.publish([("homeassistant/sensor/%d/config" % at, json.dumps({"state_topic": topic, "more": "x" * 800}))
                     for at, topic in enumerate(states)], 1, retain=True)
     bridge.publish([(topic, "off") for topic in states], 1, retain=True)
     for _ in range(2):  # it restarts
-        home = Paho(t, "home", 5, will=("homeassistant/status", "offline", 1))
+        home = Paho(stage, "home", 5, will=("homeassistant/status", "offline", 1))
         home.subscribe(["homeassistant/#"], 0, SubscriptionIdentifier=1)
         found = home.messages(DEVICES)
         same(sorted(json.loads(one.payload)["state_topic"] for one in found), sorted(states))
@@ -198,18 +204,3 @@ def home_automation(t):
         same(fields(home.messages(1), "topic", "payload", "retain"), [(states[7], b"on", False)])
         home.client.socket().shutdown(socket.SHUT_RDWR)
         same(fields(bridge.messages(1), "payload"), [(b"offline",)])
-
-
-def checks():
-    for version in (4, 5):
-        name = "3.1.1" if version == 4 else "5"
-        yield "mosquitto_rr, %s" % name, request_tool, version
-        for secure in (False, True):
-            yield "mosquitto_pub and mosquitto_sub, %s%s" % (name, ", TLS" * secure), tools, version, secure
-            for transport in ("tcp", "websockets"):
-                yield "Paho, %s, %s%s" % (name, transport, ", TLS" * secure), library, version, transport, secure
-    yield home_automation
-
-
-if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt_clients", checks(), 4))

@@ -1,25 +1,22 @@
-#!/usr/bin/env python3
-"""MQTT on ringbus while $OLD_SERVER, a nats-server or release 0.3.0, leads the streams and ignores the numbers of writes.
-
-  mqtt_old_leader.py --server PATH [--only TEXT]
-"""
+"""MQTT on ringbus while $OLD_SERVER, a nats-server or release 0.3.0, leads the streams and ignores the numbers of writes."""
 
 import concurrent.futures
 import functools
 import os
-import sys
 
-import leaves
-import mqtt_servers
-import server as servers
-import timing
-from checks import Failed, Skipped, expect
-from mqtt_cluster import ACCOUNT, again, wait_ready
-from mqtt_faults import consumers, spy
-from mqtt_servers import fields, hear
-from mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack, same
-from ports import free_ports
-from relay import Relay
+import pytest
+
+from harness import leaves, timing
+from harness import server as servers
+from harness.checks import Failed, Skipped, expect
+from harness.mqtt_cluster import ACCOUNT, again, wait_ready
+from harness.mqtt_faults import consumers, spy
+from harness.mqtt_servers import fields, hear
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBREC, PUBREL, SUBACK, V5, ack, same
+from harness.ports import free_ports
+from harness.relay import Relay
+
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(5)]
 
 
 def old_server():
@@ -66,36 +63,36 @@ def expect_no_harm(t, node, sub):
     same((t.client(node=node).subscribe("state").message().payload, fields(sub.rest(client, "exact", 2), "payload")), ("new", [("late",), ("new",)]))
 
 
-def stalled_link(t):
+def test_stalled_link(stage):
     """The writes of the server that the client has left come after those of the next one."""
-    hub, port = hub_of(t, 1)
-    link = t.enter_context(Relay(port))
-    first, second, nats = edge_of(t, link.port, "first"), edge_of(t, port, "second"), t.nats(node=hub)
-    client, near = t.session(node=first), t.client(node=first).subscribe("state")
+    hub, port = hub_of(stage, 1)
+    link = stage.enter_context(Relay(port))
+    first, second, nats = edge_of(stage, link.port, "first"), edge_of(stage, port, "second"), stage.nats(node=hub)
+    client, near = stage.session(node=first), stage.client(node=first).subscribe("state")
     client.publish("exact", "early", 2, retain=True)
-    sub = t.client(node=second).subscribe("exact", 2 | 0x20)
+    sub = stage.client(node=second).subscribe("exact", 2 | 0x20)
     link.stall()
     client.send(V5.publish("exact", "late", 2, number=900), V5.publish("state", "late", 1, retain=True))
     same(near.payloads(1), ["late"])
-    go_on(t, second)
+    go_on(stage, second)
     writes, answers = spy(nats, "$MQTT.rmsgs.state"), spy(nats, "$MQTT.JSA.>")
     link.mend()
     reply = hear(nats, writes).reply
     while hear(nats, answers).subject != reply:
         pass
     client.end()
-    expect_no_harm(t, second, sub)
+    expect_no_harm(stage, second, sub)
 
 
-def join_during_a_delete(t):
+def test_join_during_a_delete(stage):
     """The last member's server has found the group empty, and its request to delete the consumer is late."""
-    hub, port = hub_of(t, 1)
-    link = t.enter_context(Relay(port))
-    first, second, nats = edge_of(t, link.port, "first"), edge_of(t, port, "second"), t.nats(node=hub)
+    hub, port = hub_of(stage, 1)
+    link = stage.enter_context(Relay(port))
+    first, second, nats = edge_of(stage, link.port, "first"), edge_of(stage, port, "second"), stage.nats(node=hub)
     link.stall_at = b".CONSUMER.DELETE."
-    t.client(node=first).subscribe("$share/g/jobs", 1).disconnect()
+    stage.client(node=first).subscribe("$share/g/jobs", 1).disconnect()
     expect(timing.until(lambda: link.stall_at is None), "the consumer is not deleted")
-    joiner, requests = t.session(node=second), spy(nats, "$JS.API.*.*.*.>")
+    joiner, requests = stage.session(node=second), spy(nats, "$JS.API.*.*.*.>")
     joiner.send(V5.subscribe([("$share/g/jobs", 1)], 1))
     for _ in range(2):
         same(hear(nats, requests).subject, "$JS.API.STREAM.MSG.GET.$MQTT_sess", "it does not wait")
@@ -103,8 +100,8 @@ def join_during_a_delete(t):
     joiner.take(SUBACK)
     joiner.disconnect()
     expect(timing.until(lambda: not consumers(nats)[0].get("push_bound")), "the member stays")
-    t.client(node=second).publish("jobs", "waits", 1)
-    same(t.resume(node=second).payloads(1), ["waits"])
+    stage.client(node=second).publish("jobs", "waits", 1)
+    same(stage.resume(node=second).payloads(1), ["waits"])
 
 
 def with_a_lagging_follower(nats, stream, work):
@@ -121,22 +118,22 @@ def with_a_lagging_follower(nats, stream, work):
         return done.result()
 
 
-def follower_lacks_a_held_copy(t):
-    hub, port = hub_of(t, 1)
-    edge = edge_of(t, port, "edge")
-    sub, client = t.client(node=edge).subscribe("exact", 2), t.session(node=edge)
+def test_follower_lacks_a_held_copy(stage):
+    hub, port = hub_of(stage, 1)
+    edge = edge_of(stage, port, "edge")
+    sub, client = stage.client(node=edge).subscribe("exact", 2), stage.session(node=edge)
     hold(client, "held")
     client.disconnect()
-    client = with_a_lagging_follower(t.nats(node=hub), "$MQTT_qos2in", lambda: t.resume(node=edge))
+    client = with_a_lagging_follower(stage.nats(node=hub), "$MQTT_qos2in", lambda: stage.resume(node=edge))
     client.release(900)
     same(fields(sub.rest(client, "exact", 2), "payload"), [("held",)])
 
 
-def follower_lacks_the_record(t):
+def test_follower_lacks_the_record(stage):
     """The owner reads its record, because a write has expected another sequence."""
-    hub, port = hub_of(t, 1)
-    edge, nats = edge_of(t, port, "edge"), t.nats(node=hub)
-    pub, sub, records = t.client(node=edge), t.session(node=edge), spy(nats, "$MQTT.sess.hub.*")
+    hub, port = hub_of(stage, 1)
+    edge, nats = edge_of(stage, port, "edge"), stage.nats(node=hub)
+    pub, sub, records = stage.client(node=edge), stage.session(node=edge), spy(nats, "$MQTT.sess.hub.*")
     sub.subscribe("jobs", 1)
     while b"jobs" not in (record := hear(nats, records)).body:
         pass
@@ -153,55 +150,55 @@ def move_lead(nats, stream, name):
         raise Failed("%s does not lead %s" % (name, stream))
 
 
-def rolling_upgrade(t):
+def test_rolling_upgrade(stage):
     """A NATS client repeats the first owner's writes. Then the new release leads, and the old one follows and leads again."""
     if not servers.is_ringbus(old_server()):
         raise Skipped("a nats-server has no replicas of a ringbus")
     ports = free_ports(3)
-    old, first, second = (t.serve(leaves.cluster("C", ports, at), binary, mqtt="stream_replicas: 3", name="n%d" % at, shards=2)
+    old, first, second = (stage.serve(leaves.cluster("C", ports, at), binary, mqtt="stream_replicas: 3", name="n%d" % at, shards=2)
                           for at, binary in enumerate((old_server(), None, None)))
-    wait_ready(t, [first, second])
-    nats = t.nats(node=first)
+    wait_ready(stage, [first, second])
+    nats = stage.nats(node=first)
 
     def lead(node):
         for stream in ("$MQTT_sess", "$MQTT_msgs", "$MQTT_qos2in", "$MQTT_rmsgs"):
             again(functools.partial(move_lead, nats, stream, node.name))
 
     lead(old)
-    sub, client = t.client(node=second).subscribe("exact", 2), t.session(node=first)
+    sub, client = stage.client(node=second).subscribe("exact", 2), stage.session(node=first)
     sids = [spy(nats, "$MQTT.rmsgs.state"), spy(nats, "$MQTT.qos2.in.*.900")]
     client.publish("state", "late", 1, retain=True)
     hold(client, "late")
     late = [hear(nats, sid) for sid in sids]
-    go_on(t, second)
+    go_on(stage, second)
     for one in late:  # as if it came for the first time
         nats.store(one.subject, one.body, [header for header in one.headers if header[0] != "Nats-Msg-Id"])
-    expect_no_harm(t, second, sub)
+    expect_no_harm(stage, second, sub)
     lead(first)
-    t.session("w", node=first, will={"topic": "exact", "qos": 2}).publish("exact", "kept", 2)
-    t.client("w", node=second)
+    stage.session("w", node=first, will={"topic": "exact", "qos": 2}).publish("exact", "kept", 2)
+    stage.client("w", node=second)
     same(sub.payloads(2), ["kept", "gone"])
     lead(old)
-    same(sub.rest(t.session("after", node=first), "exact", 2), [])
-    same(t.client(node=old).subscribe("state").message().properties, {})
+    same(sub.rest(stage.session("after", node=first), "exact", 2), [])
+    same(stage.client(node=old).subscribe("state").message().properties, {})
 
 
-def lost_marks(t):
+def test_lost_marks(stage):
     """The session stores a new one, and a stream that refuses that refuses the message."""
-    hub, port = hub_of(t, 1)
-    client, nats = t.client(node=edge_of(t, port, "edge")), t.nats(node=hub)
+    hub, port = hub_of(stage, 1)
+    client, nats = stage.client(node=edge_of(stage, port, "edge")), stage.nats(node=hub)
     config = nats.raw("STREAM.INFO.$MQTT_rmsgs")["config"]
     for size_max, code in ((-1, 0), (-1, 0), (1, 0x97), (-1, 0)):
         nats.raw("STREAM.PURGE.$MQTT_rmsgs")
         nats.raw("STREAM.UPDATE.$MQTT_rmsgs", config | {"max_msg_size": size_max})
         same(client.publish("state", "x", 1, retain=True), code)
-    same(fields(t.client().subscribe("#").rest(client, "end"), "topic", "properties"), [("state", {})])
+    same(fields(stage.client().subscribe("#").rest(client, "end"), "topic", "properties"), [("state", {})])
 
 
-def bursts(t):
+def test_bursts(stage):
     """A replicated stream of nats-server takes one write at a time that expects a sequence."""
-    edge = edge_of(t, hub_of(t, 3)[1], "edge", 3)
-    sub, client, nats, numbers = t.client().subscribe("exact", 2), t.session(), t.nats(node=edge), range(1, 201)
+    edge = edge_of(stage, hub_of(stage, 3)[1], "edge", 3)
+    sub, client, nats, numbers = stage.client().subscribe("exact", 2), stage.session(), stage.nats(node=edge), range(1, 201)
     sid = spy(nats, "$MQTT.rmsgs.state")
     for kind, qos, topic in ((PUBACK, 1, "state"), (PUBREC, 2, "exact")):
         client.send(*(V5.publish(topic, str(number), qos, retain=qos == 1, number=number) for number in numbers))
@@ -209,11 +206,6 @@ def bursts(t):
     client.send(*(ack(PUBREL, number) for number in numbers))
     same({client.take(PUBCOMP, number).code for number in numbers}, {0})
     same([one.payload for one in sub.rest(client, "exact", 2)], list(map(str, numbers)))
-    again(lambda: same(t.client().subscribe("state").payloads(1), ["200"]))  # a follower may answer
+    again(lambda: same(stage.client().subscribe("state").payloads(1), ["200"]))  # a follower may answer
     nats.sync()
     expect(len(nats.came(sid)) < 4 * len(numbers), "the session repeats all writes for each one")
-
-
-if __name__ == "__main__":
-    sys.exit(mqtt_servers.run("mqtt_old_leader", [stalled_link, join_during_a_delete, follower_lacks_a_held_copy, follower_lacks_the_record,
-                                                  rolling_upgrade, lost_marks, bursts], 5, with_certs=False))

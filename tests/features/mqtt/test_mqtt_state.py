@@ -1,22 +1,18 @@
-#!/usr/bin/env python3
-"""What ringbus keeps for MQTT: large backlogs, limits, what is left of sessions that end, and streams that fail. Only ringbus passes.
-
-  mqtt_state.py --server PATH [--only TEXT]
-"""
+"""What ringbus keeps for MQTT: large backlogs, limits, what is left of sessions that end, and streams that fail. Only ringbus passes."""
 
 import json
 import signal
-import sys
 import time
 
-import leaves
-import mqtt_cluster
-import mqtt_servers
-import timing
-from checks import expect
-from mqtt_servers import contents, expect_empty, fields, hear, login
-from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack, same
-from ports import free_ports
+import pytest
+
+from harness import leaves, mqtt_cluster, timing
+from harness.checks import expect
+from harness.mqtt_servers import contents, expect_empty, fields, hear, login
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, V5, ack, same
+from harness.ports import free_ports
+
+pytestmark = [pytest.mark.paired, pytest.mark.stage(5)]
 
 SMALL = "max_payload: 128KB\nmax_pending: 512KB\n"
 LARGE = "x" * 40000
@@ -35,23 +31,24 @@ def publish_all(client, messages, **options):
     same({client.take(PUBACK).code for _ in messages}, {0}, "PUBACK")
 
 
-def backlog(t, qos):
+@pytest.mark.parametrize("qos", [1, 2])
+def test_backlog(stage, qos):
     """Several times max_pending reach a subscriber that does not read, and one that was away, whole and in order."""
-    t.serve(SMALL)
-    pub, slow = t.client(), t.session("slow", receive_max=2).subscribe("a", qos)
-    t.session().subscribe("a", qos).disconnect()
+    stage.serve(SMALL)
+    pub, slow = stage.client(), stage.session("slow", receive_max=2).subscribe("a", qos)
+    stage.session().subscribe("a", qos).disconnect()
     payloads = [str(number) + LARGE for number in range(50)]
     for payload in payloads:
         pub.publish("a", payload, qos)
-    for sub in (slow, t.resume()):
+    for sub in (slow, stage.resume()):
         expect(sub.payloads(len(payloads)) == payloads, "the messages differ")
         same(sub.rest(pub, "a", qos), [])
 
 
-def many_retained(t):
+def test_many_retained(stage):
     """They are loaded as the client takes them. Values that change meanwhile end as the last one."""
-    t.serve()
-    pub, sub, topics = t.client(), t.client(receive_max=1), ["r/%d" % number for number in range(120)]
+    stage.serve()
+    pub, sub, topics = stage.client(), stage.client(receive_max=1), ["r/%d" % number for number in range(120)]
     publish_all(pub, [(topic, LARGE) for topic in topics], retain=True)
     sub.subscribe("r/#", 1)
     publish_all(pub, [(topic, "new") for topic in topics[::7]], retain=True)
@@ -59,21 +56,21 @@ def many_retained(t):
     same(last, dict.fromkeys(topics, "xxx") | dict.fromkeys(topics[::7], "new"))
 
 
-@timing.bounded
-def retained_on_disk(t):
+@pytest.mark.bounded
+def test_retained_on_disk(stage):
     """A shard starts the read for a SUBSCRIBE before it sleeps."""
-    node, topics = t.serve(shards=1), ["r/%d" % number for number in range(40)]
-    publish_all(t.client(), [(topic, LARGE) for topic in topics], retain=True)
+    node, topics = stage.serve(shards=1), ["r/%d" % number for number in range(40)]
+    publish_all(stage.client(), [(topic, LARGE) for topic in topics], retain=True)
     node.restart(signal.SIGTERM)
-    sub, start = t.client(), time.monotonic()
+    sub, start = stage.client(), time.monotonic()
     for topic in topics[::-2]:
         same(sub.subscribe(topic).message().topic, topic)
     expect(time.monotonic() - start < timing.bound(1), "the reads wait for a timer")
 
 
-def many_subscriptions(t):
+def test_many_subscriptions(stage):
     """JetStream's default limit of 1,000 consumers is not for them."""
-    node, sub = t.serve(), t.client()
+    node, sub = stage.serve(), stage.client()
     same(sub.try_subscribe([("a/%d" % number, 1) for number in range(1010)]), [1] * 1010)
     sub.publish("a/1009", "x", 1)
     same(fields(sub.messages(1), "topic", "qos"), [("a/1009", 1)])
@@ -81,17 +78,17 @@ def many_subscriptions(t):
     expect_empty(node)
 
 
-def record_limit(t):
+def test_record_limit(stage):
     """It holds for new filters, and for those whose QoS is raised."""
-    node, filters = t.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(80)]
-    raised = t.client()
+    node, filters = stage.serve(), ["%d/%s" % (number, "x" * 3000) for number in range(80)]
+    raised = stage.client()
     same(raised.try_subscribe([(one, 0) for one in filters]), [0] * 80)
-    for client in (raised, t.session()):
+    for client in (raised, stage.session()):
         codes = client.try_subscribe([(one, 1) for one in filters])
         same((codes[0], codes[-1]), (1, QUOTA))
     node.wait_log("the session's record would exceed")
-    t.client().publish(filters[0], "x", 1)
-    same(t.resume().payloads(1), ["x"])
+    stage.client().publish(filters[0], "x", 1)
+    same(stage.resume().payloads(1), ["x"])
 
 
 def leave_traces(t, name, **options):
@@ -103,63 +100,63 @@ def leave_traces(t, name, **options):
     return client
 
 
-def ended_sessions(t):
-    node = t.serve()
-    leave_traces(t, "clean").close()
-    leave_traces(t, "expires", session_expiry=1).close()
-    leave_traces(t, "shortened", session_expiry=3600).disconnect(session_expiry=0)
-    leave_traces(t, "replaced", session_expiry=3600)
-    t.client("replaced").disconnect()
+def test_ended_sessions(stage):
+    node = stage.serve()
+    leave_traces(stage, "clean").close()
+    leave_traces(stage, "expires", session_expiry=1).close()
+    leave_traces(stage, "shortened", session_expiry=3600).disconnect(session_expiry=0)
+    leave_traces(stage, "replaced", session_expiry=3600)
+    stage.client("replaced").disconnect()
     expect_empty(node)
 
 
-def ended_sessions_after_a_kill(t):
+def test_ended_sessions_after_a_kill(stage):
     """The account's first client starts the search for them."""
-    node = t.serve()
-    leave_traces(t, "clean")
-    leave_traces(t, "expires", session_expiry=1)
-    leave_traces(t, "left", session_expiry=1).disconnect()
+    node = stage.serve()
+    leave_traces(stage, "clean")
+    leave_traces(stage, "expires", session_expiry=1)
+    leave_traces(stage, "left", session_expiry=1).disconnect()
     node.restart()
-    t.client().disconnect()
+    stage.client().disconnect()
     expect_empty(node)
 
 
-def wills_at_the_end(t):
+def test_wills_at_the_end(stage):
     """SIGTERM stores them. A delayed one comes after the restart."""
-    node = t.serve()
-    t.session().subscribe("will/+", 1).disconnect()
-    t.client(will={"topic": "will/plain", "qos": 1})
-    t.client(will={"topic": "kept", "retain": True})
-    t.session("late", will={"topic": "will/late", "qos": 1, "will_delay": 1})
+    node = stage.serve()
+    stage.session().subscribe("will/+", 1).disconnect()
+    stage.client(will={"topic": "will/plain", "qos": 1})
+    stage.client(will={"topic": "kept", "retain": True})
+    stage.session("late", will={"topic": "will/late", "qos": 1, "will_delay": 1})
     node.restart(signal.SIGTERM)
-    sub = t.resume()
+    sub = stage.resume()
     same(fields(sub.messages(2), "topic"), [("will/plain",), ("will/late",)])
     same(fields(sub.subscribe("kept").messages(1), "payload", "retain"), [("gone", True)])
     same(sub.rest(sub, "will/end", 1), [])
 
 
-def last_member(t):
+def test_last_member(stage):
     """A group's consumer stays for a member that is away."""
-    node, group = t.serve(), "$share/g/jobs"
-    t.session().subscribe(group, 1).disconnect()
-    other = t.client().subscribe(group, 1)
+    node, group = stage.serve(), "$share/g/jobs"
+    stage.session().subscribe(group, 1).disconnect()
+    other = stage.client().subscribe(group, 1)
     other.unsubscribe(group)
     other.publish("jobs", "x", 1)
-    last = t.resume()
+    last = stage.resume()
     same(last.payloads(1), ["x"])
     last.unsubscribe(group)
     same(contents(node)[MESSAGES][1], 0, "consumers")
 
 
-def limits_of_accounts(t):
-    node = t.serve(accounts(none="", few="jetstream { max_consumers: 1 }", full="jetstream { max_file: 200KB }"))
-    same(t.client(**login("few")).try_subscribe([("a", 1), ("b", 1), ("c", 0)]), [1, QUOTA, 0])
+def test_limits_of_accounts(stage):
+    node = stage.serve(accounts(none="", few="jetstream { max_consumers: 1 }", full="jetstream { max_file: 200KB }"))
+    same(stage.client(**login("few")).try_subscribe([("a", 1), ("b", 1), ("c", 0)]), [1, QUOTA, 0])
     node.wait_log("MQTT subscription refused: stream $MQTT_msgs: maximum consumers")
-    same(t.raw().connect("a", **login("none")), UNAVAILABLE)
+    same(stage.raw().connect("a", **login("none")), UNAVAILABLE)
     node.wait_log("JetStream not enabled for account")
 
-    t.session(**login("full")).subscribe("a", 1).disconnect()
-    pub, old = t.client(**login("full")), t.client(version=4, **login("full"))
+    stage.session(**login("full")).subscribe("a", 1).disconnect()
+    pub, old = stage.client(**login("full")), stage.client(version=4, **login("full"))
     same({pub.publish("a", LARGE, 1) for _ in range(8)}, {0, QUOTA})
     node.wait_log("MQTT message not stored: stream $MQTT_msgs: resource limits exceeded")
     old.send(old.encode.publish("a", LARGE, 1))
@@ -167,71 +164,71 @@ def limits_of_accounts(t):
     for size in (4000, 400, 1):
         while pub.publish("a", "x" * size, 1) == 0:
             pass
-    same(t.resume(**login("full")).payloads(1), [LARGE], "the backlog of a full account")
+    same(stage.resume(**login("full")).payloads(1), [LARGE], "the backlog of a full account")
 
 
-def deleted_streams(t):
+def test_deleted_streams(stage):
     """Subscribers have lost their consumers, so they must connect again. That makes the streams anew."""
-    node = t.serve()
-    sub, nats = t.session().subscribe("a", 1), t.nats()
+    node = stage.serve()
+    sub, nats = stage.session().subscribe("a", 1), stage.nats()
     expect(nats.raw("STREAM.DELETE." + MESSAGES)["success"], "not deleted")
     same(sub.end(), BUSY)
     node.wait_log("its stream was deleted")
-    sub = t.resume()
+    sub = stage.resume()
     same(sub.rest(sub, "a", 1), [])
     for name in sorted(contents(node), reverse=True):
         expect(nats.raw("STREAM.DELETE." + name)["success"], "not deleted")
     sub.end()
-    sub = t.session().subscribe("a", 2)
+    sub = stage.session().subscribe("a", 2)
     same(sub.rest(sub, "a", 2), [])
 
 
-def removed_account(t):
-    node = t.serve(accounts(a="jetstream: on", b="jetstream: on"))
-    gone, stays = leave_traces(t, "s", session_expiry=3600, will={"topic": "will", "qos": 1}, **login("a")), t.client(**login("b"))
-    t.session("sleeps", session_expiry=60, **login("a")).disconnect()
+def test_removed_account(stage):
+    node = stage.serve(accounts(a="jetstream: on", b="jetstream: on"))
+    gone, stays = leave_traces(stage, "s", session_expiry=3600, will={"topic": "will", "qos": 1}, **login("a")), stage.client(**login("b"))
+    stage.session("sleeps", session_expiry=60, **login("a")).disconnect()
     node.rewrite(node.text(accounts(b="jetstream: on")))
     same(gone.end(), 0x87)
     same(stays.subscribe("a", 1).rest(stays, "a", 1), [])
-    same(t.raw().connect("s", **login("a")), 0x87)
+    same(stage.raw().connect("s", **login("a")), 0x87)
     node.rewrite(node.text(accounts(a="jetstream: on", b="jetstream: on")))
-    t.resume("sleeps", **login("a"))
+    stage.resume("sleeps", **login("a"))
 
 
-def lowered_qos(t):
+def test_lowered_qos(stage):
     """A delivery ends although its consumer is gone, and the backlog does not block later ones."""
-    t.serve(SMALL)
-    pub, sub = t.client(), t.session(receive_max=1).subscribe("a", 2)
+    stage.serve(SMALL)
+    pub, sub = stage.client(), stage.session(receive_max=1).subscribe("a", 2)
     for _ in range(10):
         pub.publish("a", LARGE, 2)
     first = sub.take(PUBLISH)
     sub.subscribe("a", 0).finish(first)
     sub.subscribe("a", 1).rest(pub, "a", 1)
     sub.disconnect()
-    same(t.resume().rest(pub, "a", 1), [])
+    same(stage.resume().rest(pub, "a", 1), [])
 
 
-def delivery_without_subscription(t):
+def test_delivery_without_subscription(stage):
     """The client keeps the id of a QoS 2 message until a PUBREL, and would take the next message with it for a duplicate."""
-    sub = t.session().subscribe(t.topic, 2)
-    t.client().publish(t.topic, "x", 2)
+    sub = stage.session().subscribe(stage.topic, 2)
+    stage.client().publish(stage.topic, "x", 2)
     number = sub.take(PUBLISH).number
-    sub.unsubscribe(t.topic)
+    sub.unsubscribe(stage.topic)
     sub.disconnect()
-    sub = t.resume()
+    sub = stage.resume()
     sub.ping()
     same(fields(sub.held, "kind", "number"), [(PUBREL, number)])
 
 
-def waiting_deliveries(t):
+def test_waiting_deliveries(stage):
     """The record keeps the ids that the client holds, also while Receive Maximum lets their messages wait."""
-    t.serve()
-    sub, nats = t.session().subscribe("a", 2), t.nats()
+    stage.serve()
+    sub, nats = stage.session().subscribe("a", 2), stage.nats()
     for _ in range(3):
         sub.publish("a", "x", 2)
     numbers = [sub.take(PUBLISH).number for _ in range(3)]
     sub.disconnect()
-    sub = t.resume(receive_max=1)
+    sub = stage.resume(receive_max=1)
     sub.take(PUBLISH, numbers[0])
     sid = nats.subscribe("$MQTT.sess.*")
     nats.sync()
@@ -239,24 +236,24 @@ def waiting_deliveries(t):
     same(sorted(flight[0] for flight in json.loads(hear(nats, sid).body)["flights"]), sorted(numbers))
 
 
-def retained_on_their_way(t):
+def test_retained_on_their_way(stage):
     """After a kill, one of QoS 2 comes again, or its PUBREL if it is not retained any more."""
-    node, topics = t.serve(), ("r/stays", "r/goes")
+    node, topics = stage.serve(), ("r/stays", "r/goes")
     for topic in topics:
-        t.client().publish(topic, "x", 2, retain=True)
-    sub = t.session().subscribe("r/+", 2)
+        stage.client().publish(topic, "x", 2, retain=True)
+    sub = stage.session().subscribe("r/+", 2)
     stays, goes = (sub.take(PUBLISH).number for _ in topics)
-    t.client().publish("r/goes", "", retain=True)
+    stage.client().publish("r/goes", "", retain=True)
     node.restart()
-    sub = t.resume()
+    sub = stage.resume()
     sub.take(PUBLISH, stays)
     sub.take(PUBREL, goes)
 
 
-def deleted_consumer(t):
+def test_deleted_consumer(stage):
     """A session whose last ack has nobody to confirm it still writes its record."""
-    t.serve()
-    sub, nats = t.session().subscribe("a", 2), t.nats()
+    stage.serve()
+    sub, nats = stage.session().subscribe("a", 2), stage.nats()
     sub.publish("a", "x", 2)
     number = sub.take(PUBLISH).number
     nats.raw("CONSUMER.DELETE.%s.%s" % (MESSAGES, nats.raw("CONSUMER.NAMES." + MESSAGES)["consumers"][0]))
@@ -268,26 +265,18 @@ def deleted_consumer(t):
         pass
 
 
-def gateways(t):
+def test_gateways(stage):
     """Two clusters have one set of streams."""
     ports = free_ports(6)
     remotes = ", ".join('{ name: G%d, url: "nats://127.0.0.1:%d" }' % (at, ports[3 + at]) for at in (0, 2))
-    nodes = [t.serve('gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at & 2, ports[3 + at], remotes)
+    nodes = [stage.serve('gateway { name: G%d, listen: "127.0.0.1:%d", gateways: [%s] }\n' % (at & 2, ports[3 + at], remotes)
                      + (leaves.cluster("G0", ports[:2], at) if at < 2 else "") + mqtt_cluster.ACCOUNT % ("jetstream: on," * (at < 2)),
                      mqtt=mqtt_cluster.TIMEOUT, js="" if at < 2 else None, name="n%d" % at, shards=2) for at in range(3)]
-    mqtt_cluster.wait_ready(t, nodes)
-    t.version = 4
+    mqtt_cluster.wait_ready(stage, nodes)
+    stage.version = 4
     here, there = nodes[0], nodes[2]
-    mqtt_cluster.expect_messages(t, here, there, "plain")
-    mqtt_cluster.expect_retained(t, there, [here], "kept")
-    mqtt_cluster.expect_move(t, here, there, "moves")
-    mqtt_cluster.expect_take_over(t, there, here)
-    mqtt_cluster.expect_version_5(t, here, there)
-
-
-if __name__ == "__main__":
-    CHECKS = [gateways, many_subscriptions, ended_sessions, ended_sessions_after_a_kill, wills_at_the_end, deleted_consumer,
-              ("backlog of QoS 1", backlog, 1), ("backlog of QoS 2", backlog, 2), many_retained, record_limit, last_member,
-              limits_of_accounts, deleted_streams, removed_account, lowered_qos, delivery_without_subscription,
-              waiting_deliveries, retained_on_their_way, retained_on_disk]
-    sys.exit(mqtt_servers.run("mqtt_state", CHECKS, 5, with_certs=False))
+    mqtt_cluster.expect_messages(stage, here, there, "plain")
+    mqtt_cluster.expect_retained(stage, there, [here], "kept")
+    mqtt_cluster.expect_move(stage, here, there, "moves")
+    mqtt_cluster.expect_take_over(stage, there, here)
+    mqtt_cluster.expect_version_5(stage, here, there)

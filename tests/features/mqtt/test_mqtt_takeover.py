@@ -1,18 +1,16 @@
-#!/usr/bin/env python3
-"""MQTT clients go on after ringbus has taken over the store that $NATS_SERVER wrote for them. --server may be that nats-server.
-
-  mqtt_takeover.py --server PATH [--only TEXT]
-"""
+"""MQTT clients go on after ringbus has taken over the store that $NATS_SERVER wrote for them. --server may be that nats-server."""
 
 import signal
-import sys
 
-import mqtt_servers
-import server as servers
-import timing
-from checks import Skipped
-from mqtt_servers import fields, login
-from mqtt_wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, V4, ack, same
+import pytest
+
+from harness import server as servers
+from harness import timing
+from harness.checks import Skipped
+from harness.mqtt_servers import fields, login
+from harness.mqtt_wire import PUBCOMP, PUBLISH, PUBREC, PUBREL, V4, ack, same
+
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired, pytest.mark.stage(4)]
 
 ACCOUNTS = "accounts { A { jetstream: on, users: [{ user: a, password: a }] }, B { jetstream: on, users: [{ user: b, password: b }] } }"
 A = login("a")
@@ -55,38 +53,34 @@ def expect_retained(t, pub):
     same(sorted(fields(sub.messages(3) + sub.rest(pub, "kept/end", 2), "topic", "payload", "qos", "retain")), [(*one, True) for one in RETAINED])
 
 
-def taken_over(t, sig, version):
+@pytest.mark.parametrize("sig, version", [(signal.SIGTERM, 5), (signal.SIGKILL, 4)])
+def test_taken_over(stage, sig, version):
     """`version`: of the clients that come back."""
     nats = servers.find_oracle()
     if nats is None:
         raise Skipped("needs nats-server")
-    old = t.serve(ACCOUNTS, nats, mqtt="" if t.ringbus else 'ack_wait: "4s"')  # nats-server sends nothing again before that
-    number = write_store(t, sig)
+    old = stage.serve(ACCOUNTS, nats, mqtt="" if stage.ringbus else 'ack_wait: "4s"')  # nats-server sends nothing again before that
+    number = write_store(stage, sig)
     old.stop(sig)
-    node = t.serve(ACCOUNTS)
-    t.version = version if t.ringbus else 4
-    pub, away = t.resume("pub", **A), t.resume("away", **A)
+    node = stage.serve(ACCOUNTS)
+    stage.version = version if stage.ringbus else 4
+    pub, away = stage.resume("pub", **A), stage.resume("away", **A)
     same(sorted(fields(away.messages(len(QUEUED)), "topic", "payload", "qos")), sorted((topic, topic, qos) for topic, qos in QUEUED))
     pub.send(pub.encode.publish("queue/half", "half", 2, dup=True, number=900))
     same(pub.release(pub.take(PUBREC, 900).number), 0)
     pub.publish("left", "x", 1)
     same(fields(away.rest(pub, "queue/end", 2), "topic", "payload"), [("queue/half", "half")])
     same(away.rest(pub, "live"), [])
-    same(t.resume("unacked", **A).payloads(1), ["unacked"])
-    released = t.resume("released", **A)
+    same(stage.resume("unacked", **A).payloads(1), ["unacked"])
+    released = stage.resume("released", **A)
     released.send(ack(PUBCOMP, released.take(PUBREL, number).number))
     same(released.rest(pub, "released", 2), [])
-    t.session("clean", **A)
-    other = t.resume("away", **login("b"))
+    stage.session("clean", **A)
+    other = stage.resume("away", **login("b"))
     same((other.rest(other, "queue/end", 1), other.subscribe("mine").payloads(1)), ([], ["of B"]))
-    expect_retained(t, pub)
+    expect_retained(stage, pub)
     away.disconnect()
     pub.publish("/other/y", "after the take-over", 1)
     node.restart()
-    same(t.resume("away", **A).payloads(1), ["after the take-over"])
-    expect_retained(t, t.client(**A))
-
-
-if __name__ == "__main__":
-    CHECKS = [("%s, version %d" % (sig.name, version), taken_over, sig, version) for sig, version in ((signal.SIGTERM, 5), (signal.SIGKILL, 4))]
-    sys.exit(mqtt_servers.run("mqtt_takeover", CHECKS, 4, with_certs=False))
+    same(stage.resume("away", **A).payloads(1), ["after the take-over"])
+    expect_retained(stage, stage.client(**A))

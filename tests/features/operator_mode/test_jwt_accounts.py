@@ -1,22 +1,18 @@
-#!/usr/bin/env python3
-"""Operator mode: what an account's JWT gives, and what a new one does to running connections. nats-server passes these checks, too.
-
-  jwt_accounts.py --server PATH [--only TEXT]
-
-The last line printed is "jwt_accounts: N passed, N failed, N skipped".
-"""
+"""Operator mode: what an account's JWT gives, and what a new one does to running connections. nats-server passes these checks, too."""
 
 import json
 import signal
-import sys
 
-import peers
-import timing
-from checks import expect, given
-from leaves import cluster
-from operators import VIOLATION, Site, comes_to_reach, reaches, same
-from server import is_ringbus
-from tokens import JETSTREAM, Key, now, scope
+import pytest
+
+from harness import timing
+from harness.checks import expect
+from harness.leaves import cluster
+from harness.operators import VIOLATION, Site, comes_to_reach, reaches, same
+from harness.server import is_ringbus
+from harness.tokens import JETSTREAM, Key, now, scope
+
+pytestmark = pytest.mark.paired
 
 EXPIRED = ["-ERR 'Account Authentication Expired'"]
 
@@ -25,7 +21,7 @@ def imported(exporter, subject, kind="stream", **more):
     return {"account": exporter.public, "subject": subject, "type": kind, **more}
 
 
-def check_revocations(binary):
+def test_revocations(binary):
     """Also CVE-2020-26892: a revocation was compared with the present time, not with that of the token."""
     with Site() as site:
         account = site.account()
@@ -41,7 +37,7 @@ def check_revocations(binary):
         expect(young.answers(), "a later JWT is revoked")
 
 
-def check_signing_keys(binary):
+def test_signing_keys(binary):
     with Site() as site:
         plain, scoped, kept = Key("A"), Key("A"), Key("A")
         account = site.account(signing_keys=[plain.public, scope(scoped), scope(kept)])
@@ -55,7 +51,7 @@ def check_signing_keys(binary):
         site.client(node, users[1])
 
 
-def check_limits(binary):
+def test_limits(binary):
     with Site() as site:
         account = site.account()
         node = site.serve(binary, account)
@@ -71,7 +67,7 @@ def check_limits(binary):
         same(calm.end(), ["-ERR 'Maximum Payload Violation'"])
 
 
-def check_default_permissions_and_mappings(binary):
+def test_default_permissions_and_mappings(binary):
     with Site() as site:
         account = site.account(mappings={"old.*": [{"subject": "new.{{wildcard(1)}}"}]})
         node = site.serve(binary, account)
@@ -85,7 +81,7 @@ def check_default_permissions_and_mappings(binary):
         expect(reaches(plain, own, "secret") and not plain.bodies("secret") and reaches(own, plain, "old.a"), "the new JWT does not hold")
 
 
-def check_imports(binary):
+def test_imports(binary):
     """The exporter has no client until the importer has subscribed, and comes after the importer."""
     with Site(shards=4) as site:
         exporter = site.account(exports=[
@@ -122,7 +118,7 @@ def check_imports(binary):
         expect(not reaches(giver, taker, "news.a.x", "got.x") and not reaches(taker, giver, "ask.me", "help.me"), "the exports stay")
 
 
-def check_activations(binary):
+def test_activations(binary):
     """CVE-2021-3127: a token for one account let every account import."""
     with Site() as site:
         signer = Key("A")
@@ -147,7 +143,7 @@ def check_activations(binary):
         expect(not reaches(giver, taker, "paid.a"), "a revoked token counts")
 
 
-def check_import_cycles(binary):
+def test_import_cycles(binary):
     """CVE-2020-28466 and CVE-2022-42709: accounts that import each other, or themselves, ended the server."""
     with Site() as site:
         accounts = [site.account(exports=[{"type": "service", "subject": "ask.>"}, {"type": "stream", "subject": ">"}]) for _ in range(12)]
@@ -169,8 +165,8 @@ def check_import_cycles(binary):
         expect(0 < len(clients[0].bodies("all")) < 20000, "%d copies" % len(clients[0].bodies("all")))
 
 
-@timing.timed
-def check_activation_expiry(binary):
+@pytest.mark.timed
+def test_activation_expiry(binary):
     with Site() as site:
         exporter, importer = site.account(exports=[{"type": "stream", "subject": "paid", "token_req": True}]), site.account()
         importer.change(imports=[imported(exporter, "paid", token=exporter.activation(importer, "paid", "stream", exp=now() + 3))])
@@ -191,7 +187,7 @@ def stored(client, name):
     return client.ask("$JS.API.STREAM.INFO." + name, seconds=5).get("state", {}).get("messages")
 
 
-def check_jetstream_limits(binary):
+def test_jetstream_limits(binary):
     with Site() as site:
         account = site.account()
         node = site.serve(binary, account, text=site.jetstream("one"))
@@ -204,7 +200,7 @@ def check_jetstream_limits(binary):
         same([client.ask("S", bytes(5000))["seq"], create(client, "T"), create(client, "T", max_bytes=1000)], [2, 10113, 0])
 
 
-def check_data_stays(binary):
+def test_data_stays(binary):
     """Through expiry, deletion and a JWT without JetStream, with a restart in each state."""
     with Site(shards=4) as site:
         account = site.account(limits=JETSTREAM)
@@ -231,7 +227,7 @@ def check_data_stays(binary):
             expect(timing.until(lambda: stored(client, "S") == count), "%s messages, not %d" % (stored(client, "S"), count))
 
 
-def check_streams_work_without_logins(binary):
+def test_streams_work_without_logins(binary):
     """After a restart a stream takes the messages that its account imports, though none of its users has come."""
     with Site() as site:
         exporter = site.account(exports=[{"type": "stream", "subject": "S"}])
@@ -265,11 +261,11 @@ def check_purge_after_deletion(binary, count=1):
         expect(timing.until(lambda: not any(node.page("/jsz")["streams"] for node in nodes)), "the streams stay")
 
 
-def check_purge_in_a_cluster(binary):
+def test_purge_in_a_cluster(binary):
     check_purge_after_deletion(binary, 3)
 
 
-def check_tiers(binary):
+def test_tiers(binary):
     with Site(3) as site:
         tiers = {"R1": JETSTREAM | {"streams": 1}, "R3": JETSTREAM | {"disk_storage": 10000, "mem_storage": 0}}
         account = site.account(limits={"tiered_limits": tiers})
@@ -286,8 +282,8 @@ def check_tiers(binary):
         expect(timing.until(lambda: usage() == {"R1": (1, 0, 0, -1), "R3": (2, 3, 10000, 10000)}), "the usage is %r" % usage())
 
 
-@timing.timed
-def check_first_request_in_a_cluster(binary):
+@pytest.mark.timed
+def test_first_request_in_a_cluster(binary):
     """No server but the client's has loaded the account."""
     with Site(3) as site:
         accounts = [site.account(limits=JETSTREAM) for _ in range(9)]
@@ -298,9 +294,5 @@ def check_first_request_in_a_cluster(binary):
             same((create(client, "S", num_replicas=1 + at // 3), client.ask("S", "m").get("seq")), (0, 1))
 
 
-def cases(binary, oracle, certs):
-    return [(name[6:], given(check, binary)) for name, check in globals().items() if name.startswith("check_")]
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("jwt_accounts", cases, with_certs=False))
+def test_purge_after_deletion(binary):
+    check_purge_after_deletion(binary)

@@ -1,19 +1,15 @@
-#!/usr/bin/env python3
-"""Operator mode: rightly signed JWTs with invalid or odd claims. nats-server 2.15.3 gives the answers of "accounts" and "users", too.
-
-  jwt_claims.py --server PATH [--only TEXT]
-
-The last line printed is "jwt_claims: N passed, N failed, N skipped".
-"""
+"""Operator mode: rightly signed JWTs with invalid or odd claims. nats-server 2.15.3 gives the answers of "accounts" and "users", too."""
 
 import pathlib
-import sys
 
-import peers
-import server as servers
-from checks import expect, given
-from operators import Site, reaches, same
-from tokens import JETSTREAM, Account, Key, key_text, scope
+import pytest
+
+from harness import server as servers
+from harness.checks import expect
+from harness.operators import Site, reaches, same
+from harness.tokens import JETSTREAM, Account, Key, key_text, scope
+
+pytestmark = pytest.mark.paired
 
 
 def works(site, node, user, subject="a"):
@@ -31,7 +27,7 @@ def store(site, *accounts):
         (folder / (account.public + ".jwt")).write_text(account.jwt)
 
 
-def check_accounts(binary):
+def test_accounts(binary):
     with Site() as site:
         first, second = (site.account(exports=[{"subject": ">", "type": kind} for kind in ("service", "stream")]) for _ in range(2))
 
@@ -73,7 +69,7 @@ def check_accounts(binary):
         same([repr(claims)[:200] for claims, account in accounts if works(site, node, account.user()) != (claims in served)], [])
 
 
-def check_users(binary):
+def test_users(binary):
     with Site() as site:
         roles = {"free": {}, "team": {"pub": {"allow": ["{{tag(Team)}}"]}}, "capital": {"pub": {"allow": ["{{Tag(team)}}"]}}, "maskless": {"src": ["127.0.0.1"]},
                  "noon": {"times": [{"start": "noon", "end": "23:59:59"}]}, "mars": {"times_location": "Mars/Base"}, "none": {"subs": -2},
@@ -96,7 +92,7 @@ def check_users(binary):
         expect("error" in site.client(node, lower).ask("$JS.API.STREAM.CREATE.S", {"name": "S"}), "the tier r1 counts as R1")
 
 
-def check_strict_account(binary):
+def test_strict_account(binary):
     with Site() as site:
         signer, taker = Key("A"), site.account()
         exports = [{"subject": subject, "type": "stream", "token_req": True} for subject in ("own", "signed")]
@@ -115,7 +111,7 @@ def check_strict_account(binary):
         expect("identity key" in site.admin(node).request("$SYS.REQ.CLAIMS.UPDATE", listed.change().jwt), "a push may list the identity key")
 
 
-def check_operator_lists_itself(binary):
+def test_operator_lists_itself(binary):
     with Site() as site:
         operator, signing, signer = site.operator, Key("O"), Key("A")
         operator.change(strict_signing_key_usage=True, signing_keys=[operator.public, signing.public])
@@ -125,7 +121,7 @@ def check_operator_lists_itself(binary):
         site.refuses(node, listed.user(), "User JWT issuer is not known")
 
 
-def check_other_algorithms(binary):
+def test_other_algorithms(binary):
     with Site() as site:
         account, words = site.account(), "not ML-DSA or X-Wing"
         signing, curve = key_text(bytes(1 + 1952)), key_text(b"\xb8" + bytes(1216))  # their sizes
@@ -139,11 +135,3 @@ def check_other_algorithms(binary):
             path.write_text(text % signing + "\n")
             code, said = servers.try_config(binary, str(path), site.folder)
             expect(code == 1 and words in said, said)
-
-
-def cases(binary, oracle, certs):
-    return [(name[6:], given(check, binary)) for name, check in globals().items() if name.startswith("check_")]
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("jwt_claims", cases, with_certs=False))

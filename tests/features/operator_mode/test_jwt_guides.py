@@ -1,8 +1,4 @@
-#!/usr/bin/env python3
-"""Runs the commands and programs of docs/operator.md and docs/auth-callout.md, and pushes and pulls with `nsc` and `nats auth`.
-
-  jwt_guides.py --server PATH [--only TEXT]
-"""
+"""Runs the commands and programs of docs/operator.md and docs/auth-callout.md, and pushes and pulls with `nsc` and `nats auth`."""
 
 import contextlib
 import os
@@ -14,12 +10,14 @@ import subprocess
 import sys
 import tempfile
 
-import server as servers
-import timing
-from checks import Skipped, expect, given, run_checks
-from ports import free_ports
+import pytest
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+from harness import ROOT, timing
+from harness import server as servers
+from harness.checks import Skipped, expect
+from harness.ports import free_ports
+
+pytestmark = pytest.mark.part("clients")
 
 
 class Reader(contextlib.ExitStack):
@@ -69,7 +67,7 @@ class Reader(contextlib.ExitStack):
         expect(timing.until(lambda: self.log().count(text) >= count), "the logs lack %r:\n%s" % (text, self.log()))
 
 
-def check_operator(binary):
+def test_operator(binary):
     with Reader(binary, "operator.md", "nsc", "nats", "go", "node") as reader:
         make, start, push, revoke = reader.blocks("sh")
         reader.run(make)
@@ -88,7 +86,7 @@ def check_operator(binary):
         expect(not servers.CRASH.search(reader.log()), reader.log())
 
 
-def check_nats_auth(binary):
+def test_nats_auth(binary):
     with Reader(binary, "operator.md", "nats", "nsc") as reader:
         reader.run("""nats auth operator add op
             nats auth user add admin SYSTEM --defaults --credential admin.creds
@@ -104,7 +102,7 @@ def check_nats_auth(binary):
         expect(not reader.attempt("nats -s 127.0.0.1:4222 --creds joe.creds pub a b")[0], "a user of a deleted account is admitted")
 
 
-def check_callout(binary):
+def test_callout(binary):
     with Reader(binary, "auth-callout.md", "nats", "callout") as reader:
         make, start, publish = reader.blocks("sh")
         reader.run(make)
@@ -112,11 +110,3 @@ def check_callout(binary):
         expect(timing.until(lambda: reader.attempt(publish)[0]), "the user is refused:\n" + reader.log())
         expect("Authorization Violation" in reader.attempt(publish.replace("sesame", "barley"))[1], "a wrong password is taken")
         reader.wait_log("Auth callout service returned an error: unknown user or wrong password")
-
-
-def cases(binary):
-    return [(check.__name__[6:], given(check, binary)) for check in (check_operator, check_nats_auth, check_callout)]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("jwt_guides", __doc__, cases))

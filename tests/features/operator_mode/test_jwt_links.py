@@ -1,23 +1,21 @@
-#!/usr/bin/env python3
 """Operator mode with routes, leaf nodes, gateways, WebSocket and the monitor.
 
-  jwt_links.py --server PATH [--only TEXT]
-
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "jwt_links: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import json
 import pathlib
-import sys
 
-import peers
-import timing
-import wsclient
-from checks import expect, given
-from leaves import block, cluster, remote, url
-from operators import Site, comes_to_reach, same
-from peers import mixtures
-from tokens import JETSTREAM, User, now
+import pytest
+
+from harness import peers, timing, wsclient
+from harness.checks import expect
+from harness.leaves import block, cluster, remote, url
+from harness.marks import mixtures
+from harness.operators import Site, comes_to_reach, same
+from harness.tokens import JETSTREAM, User, now
+
+pytestmark = pytest.mark.paired
 
 
 def sharing(site, **options):
@@ -45,7 +43,8 @@ def expect_shared(site, accounts, nodes):
     expect(timing.until(answered), "the service does not answer")
 
 
-def check_routes(binaries):
+@mixtures("rr rn nr")
+def test_routes(binaries):
     with Site(2) as site:
         accounts, limited, pinned = sharing(site), site.account(limits={"conn": 1}), site.account()
         nodes = [site.serve(binary, *accounts, limited, pinned, name="n%d" % at,
@@ -62,7 +61,8 @@ def check_routes(binaries):
         expect(not nodes[1].ringbus or timing.until(is_full), "the limit does not count the other server")
 
 
-def check_gateways(binaries):
+@mixtures("rr rn nr")
+def test_gateways(binaries):
     """The servers also listen for leaf nodes, which needs a system account: only the operator's JWT names it."""
     with Site(4) as site:
         accounts, late = sharing(site), site.account()
@@ -85,7 +85,8 @@ def dial(site, binary, name, creds, account="A", text=None):
     return site.node(binary, name, links) if text is None else site.node(binary, name, text + links, "")
 
 
-def check_leafs(binaries):
+@mixtures("rr rn nr")
+def test_leafs(binaries):
     """One leaf node has plain accounts, the other the hub's operator."""
     with Site(1) as site:
         account, local = site.account(limits=JETSTREAM), site.account()
@@ -109,7 +110,7 @@ def check_leafs(binaries):
         hub.wait_leafs(0 if hub.ringbus else 1)
 
 
-def check_creds_as_saved(binary):
+def test_creds_as_saved(binary):
     with Site(1) as site:
         account = site.account()
         hub = site.serve(binary, account, name="hub", text=block(site.ports[0]))
@@ -128,7 +129,7 @@ def check_creds_as_saved(binary):
         hub.wait_log("Signature not verified")
 
 
-def check_websocket(binary):
+def test_websocket(binary):
     with Site(1) as site:
         account = site.account()
         node = site.serve(binary, account, text='websocket { listen: "127.0.0.1:%d", no_tls: true, jwt_cookie: auth }\n' % site.ports[0])
@@ -144,7 +145,7 @@ def check_websocket(binary):
         expect(not admitted() and node.process.poll() is None, "a client without a JWT is admitted")
 
 
-def check_monitor(binary):
+def test_monitor(binary):
     with Site() as site:
         exporter, importer = sharing(site, tags=["a:b"], limits=JETSTREAM, revocations={"*": 1000})
         node = site.serve(binary, exporter, importer, text=site.jetstream("one"))
@@ -169,14 +170,3 @@ def check_monitor(binary):
         same([(one["id"], one["name"]) for one in node.page("/jsz?accounts=1")["account_details"]], [(exporter.public, "app")])
         same(admin.ask("$SYS.REQ.ACCOUNT.%s.CONNZ" % importer.public)["data"]["num_connections"], 2)
         same(node.page("/healthz"), {"status": "ok"})
-
-
-def cases(ringbus, oracle, certs):
-    for check in (check_routes, check_gateways, check_leafs):
-        yield from mixtures(check.__name__[6:] + " %s", check, ringbus, oracle, "rr rn nr")
-    for check in (check_creds_as_saved, check_websocket, check_monitor):
-        yield check.__name__[6:], given(check, ringbus)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("jwt_links", cases, with_certs=False))

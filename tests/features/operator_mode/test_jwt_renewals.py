@@ -1,26 +1,25 @@
-#!/usr/bin/env python3
 """Operator mode: what a newer JWT or a deletion has ended stays ended, also on servers that were away.
 
-  jwt_renewals.py --server PATH [--only TEXT]
-
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "jwt_renewals: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import copy
 import os
 import pathlib
-import sys
 import urllib.error
 
-import peers
-import timing
-from checks import expect, given
-from leaves import block, cluster, remote, url
-from operators import Site, comes_to_reach, same
-from peers import mixtures
-from relay import Relay
-from resolvers import EXPIRED, files, member, outcome, wait_files
-from tokens import JETSTREAM, Account, Key, now
+import pytest
+
+from harness import timing
+from harness.checks import expect
+from harness.leaves import block, cluster, remote, url
+from harness.marks import mixtures
+from harness.operators import Site, comes_to_reach, same
+from harness.relay import Relay
+from harness.resolvers import EXPIRED, files, member, outcome, wait_files
+from harness.tokens import JETSTREAM, Account, Key, now
+
+pytestmark = pytest.mark.paired
 
 REVOKED = ["-ERR 'User Authentication Revoked'"]
 OFTEN = 'allow_delete: true, interval: "300ms"'
@@ -41,7 +40,8 @@ def both_ways(site, *nodes):
 
 # Older JWTs
 
-def check_older(binary, kind):
+@pytest.mark.parametrize("kind", ["full", "cache", "MEMORY"])
+def test_older(binary, kind):
     """`twin` has both JWTs from one second, and `idle` is not loaded when they come."""
     with Site() as site:
         account, twin, idle, second = site.account(), site.account(), site.account(), {"iat": now()}
@@ -70,7 +70,7 @@ def check_older(binary, kind):
         site.client(node, users[1])
 
 
-def check_older_after_the_end(binary):
+def test_older_after_the_end(binary):
     """The newer JWT has expired or was deleted, so its file is gone. The second server was away."""
     with Site(2) as site:
         expired, deleted = site.account(), site.account()
@@ -88,7 +88,7 @@ def check_older_after_the_end(binary):
         site.refuses(node, expired.user(), "Account JWT has expired")
 
 
-def check_older_lookup(binary):
+def test_older_lookup(binary):
     """A cache has dropped the file of an account in use."""
     with Site() as site:
         account, other = site.account(), site.account()
@@ -110,7 +110,7 @@ def check_older_lookup(binary):
 
 # Servers that were away
 
-def check_deletions(binary):
+def test_deletions(binary):
     with Site(2) as site:
         account = earlier(site.account())
         nodes = [member(site, binary, at, options=OFTEN) for at in range(2)]
@@ -136,7 +136,8 @@ def hub_link(site, port):
     return block(remotes=[remote(url(port, ""), account=site.operator.system.public, more='credentials: "%s", ignore_discovered_servers: true' % path)])
 
 
-def check_edge_cluster(binaries):
+@mixtures("rr nr")
+def test_edge_cluster(binaries):
     with Site(3) as site, Relay(site.ports[2]) as line:
         account, link = earlier(site.account()), hub_link(site, line.port)
         hub = site.serve(binaries[0], account, name="hub", text=block(site.ports[2]))
@@ -149,7 +150,7 @@ def check_edge_cluster(binaries):
         same([client.end() for client in clients], [REVOKED] * 2)
 
 
-def check_far_cluster(binary):
+def test_far_cluster(binary):
     """A server's PACK goes to its leaf node, and never through its gateway."""
     with Site(3) as site:
         account = earlier(site.account())
@@ -164,7 +165,8 @@ def check_far_cluster(binary):
         same([client.end() for client in clients], [REVOKED] * 2)
 
 
-def check_cache(binaries):
+@mixtures("rr nr")
+def test_cache(binaries):
     with Site(1) as site, Relay(site.ports[0]) as line:
         revoked, deleted, kept = accounts = [earlier(site.account()) for _ in range(3)]
         hub = site.serve(binaries[0], *accounts, name="hub", text=block(site.ports[0]))
@@ -194,7 +196,7 @@ def health(node, query):
             return error.code
 
 
-def check_operator_expires(binary):
+def test_operator_expires(binary):
     with Site() as site:
         account, idle = site.account(), site.account()
         node = site.serve(binary, account, idle, system=False)
@@ -211,7 +213,8 @@ def check_operator_expires(binary):
         same(health(node, "?operators-valid=true"), "ok")
 
 
-def check_operator_keys(binary, kind):
+@pytest.mark.parametrize("kind", ["full", "MEMORY"])
+def test_operator_keys(binary, kind):
     old, new, signer = Key("O"), Key("O"), Key("A")
     with Site(signing_keys=[old.public]) as site:
         stays, ends, moves, comes = site.account(), Account(old), Account(old), Account(new, signing_keys=[signer.public])
@@ -240,7 +243,7 @@ def check_operator_keys(binary, kind):
         expect(kept.answers(), "the user of a signing key is closed")
 
 
-def check_feature_flags(binary):
+def test_feature_flags(binary):
     """A reload changes them as well. An acknowledgement of the earlier form still counts."""
     with Site() as site:
         account = site.account(limits=JETSTREAM)
@@ -260,18 +263,3 @@ def check_feature_flags(binary):
         for reply in replies:
             client.request(reply, "+ACK")
         same(client.ask("$JS.API.CONSUMER.INFO.S.c")["num_ack_pending"], 0)
-
-
-def cases(ringbus, oracle, certs):
-    for kind in ("full", "cache", "MEMORY"):
-        yield "older, " + kind, given(check_older, ringbus, kind)
-    for kind in ("full", "MEMORY"):
-        yield "operator_keys, " + kind, given(check_operator_keys, ringbus, kind)
-    for check in (check_older_after_the_end, check_older_lookup, check_deletions, check_far_cluster, check_operator_expires, check_feature_flags):
-        yield check.__name__[6:], given(check, ringbus)
-    yield from mixtures("edge cluster %s", check_edge_cluster, ringbus, oracle, "rr nr")
-    yield from mixtures("cache %s", check_cache, ringbus, oracle, "rr nr")
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("jwt_renewals", cases, with_certs=False))

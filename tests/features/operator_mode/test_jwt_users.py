@@ -1,23 +1,18 @@
-#!/usr/bin/env python3
-"""Operator mode: which users' JWTs are admitted, and what they may do. nats-server passes these checks, too, but for the log.
-
-  jwt_users.py --server PATH [--only TEXT]
-
-The last line printed is "jwt_users: N passed, N failed, N skipped".
-"""
+"""Operator mode: which users' JWTs are admitted, and what they may do. nats-server passes these checks, too, but for the log."""
 
 import base64
 import datetime
 import json
-import sys
 import zoneinfo
 
-import peers
-import timing
-import tokens
-from checks import expect, given
-from operators import Site, reaches, same
-from tokens import Account, Key, Operator, User, base64url, now, scope
+import pytest
+
+from harness import peers, timing, tokens
+from harness.checks import expect
+from harness.operators import Site, reaches, same
+from harness.tokens import Account, Key, Operator, User, base64url, now, scope
+
+pytestmark = pytest.mark.paired
 
 
 def refused_publish(client, subject):
@@ -30,7 +25,7 @@ def refused_subscription(client, subject, queue=""):
     return any("Permissions Violation for Subscription" in error for error in client.errors())
 
 
-def check_admitted(binary):
+def test_admitted(binary):
     with Site() as site:
         signer = Key("A")
         account, other = site.account(signing_keys=[signer.public]), site.account()
@@ -51,7 +46,7 @@ def check_admitted(binary):
         expect(0 < about["expires"] <= 1000e9, "it expires in %r" % about["expires"])
 
 
-def check_damaged_tokens(binary):
+def test_damaged_tokens(binary):
     """Also advisory 2026-23, and CVE-2020-26521: keys of a wrong length, and null where an object belongs."""
     with Site() as site:
         account = site.account()
@@ -85,7 +80,7 @@ def check_damaged_tokens(binary):
         expect(signature not in node.log(), "the log has a bearer's token")
 
 
-def check_foreign_tokens(binary):
+def test_foreign_tokens(binary):
     with Site() as site:
         account, other, foreign = site.account(), site.account(limits={"disallow_bearer": True}), Account(Operator())
         past = site.account().change(top={"exp": now() - 10})
@@ -111,7 +106,7 @@ def check_foreign_tokens(binary):
         site.client(node, account.user(allowed_connection_types=["TELEPATHY", "STANDARD"]))
 
 
-def check_networks_and_hours(binary):
+def test_networks_and_hours(binary):
     def hours(zone, begin, end):
         at = datetime.datetime.now(zoneinfo.ZoneInfo(zone))
         clock = [(at + datetime.timedelta(hours=offset)).strftime("%H:%M:%S") for offset in (begin, end)]
@@ -129,7 +124,7 @@ def check_networks_and_hours(binary):
         site.refuses(node, account.user(**hours("UTC", -1, 1) | {"times_location": "Mars/Olympus"}), "is no time zone")
 
 
-def check_permissions(binary):
+def test_permissions(binary):
     with Site() as site:
         account = site.account(default_permissions={"pub": {"deny": ["fallback"]}})
         node = site.serve(binary, account)
@@ -146,7 +141,7 @@ def check_permissions(binary):
         same([refused_publish(service, subject) for subject in ("other", "answer", "answer")], [True, False, True])
 
 
-def check_limits(binary):
+def test_limits(binary):
     with Site() as site:
         account, single = site.account(limits={"subs": 2, "payload": 100}), site.account(limits={"conn": 1})
         node = site.serve(binary, account, single)
@@ -164,7 +159,7 @@ def check_limits(binary):
         same(site.try_login(node, single.user()).end(), ["-ERR 'maximum account active connections exceeded'"])
 
 
-def check_scopes(binary):
+def test_scopes(binary):
     with Site() as site:
         team, guarded, bearer = Key("A"), Key("A"), Key("A")
         allowed = ["own.{{name()}}.{{subject()}}", "{{account-name()}}.{{tag(team)}}.{{account-tag(site)}}", "all.{{account-subject()}}"]
@@ -186,7 +181,7 @@ def check_scopes(binary):
         site.client(node, jwt=account.user(bearer, scoped=True).jwt)
 
 
-def check_strict_operator(binary):
+def test_strict_operator(binary):
     signing, user_key = Key("O"), Key("A")
     with Site(signing_keys=[signing.public], strict_signing_key_usage=True) as site:
         site.operator.system.issuer = signing
@@ -198,7 +193,7 @@ def check_strict_operator(binary):
         site.refuses(node, direct.user(user_key), "operator requires issuer to be a signing key")
 
 
-def check_several_operators(binary):
+def test_several_operators(binary):
     with Site() as site:
         second = Operator(system_account="")
         accounts, rest = [site.account(), Account(second)], "system_account: %s\n" % site.operator.system.public
@@ -209,7 +204,7 @@ def check_several_operators(binary):
                 site.client(node, account)
 
 
-def check_pinned_accounts_and_sentinel(binary):
+def test_pinned_accounts_and_sentinel(binary):
     with Site() as site:
         account, other = site.account(), site.account()
         sentinel = "default_sentinel: %s\n" % account.user(bearer_token=True, pub={"deny": ["no"]}).jwt
@@ -223,7 +218,7 @@ def check_pinned_accounts_and_sentinel(binary):
         site.client(node, account)
 
 
-def check_services_come_back(binary):
+def test_services_come_back(binary):
     """An account has them only while it has a connection."""
     with Site(shards=1) as site:
         account = site.account()
@@ -236,7 +231,7 @@ def check_services_come_back(binary):
                    "an idle account keeps subscriptions")
 
 
-def check_many_at_once(binary):
+def test_many_at_once(binary):
     """Each login of an account that is not loaded yet gets what it has sent behind CONNECT carried out, in order."""
     with Site(shards=4) as site:
         accounts = [site.account() for _ in range(8)]
@@ -249,8 +244,8 @@ def check_many_at_once(binary):
             expect(client.receive_until(lambda stream: b"MSG own.%d 1 2\r\nhi" % at in stream), "client %d got %r" % (at, client.stream))
 
 
-@timing.timed
-def check_expiry(binary):
+@pytest.mark.timed
+def test_expiry(binary):
     with Site() as site:
         account, ending = site.account(), site.account().change(top={"exp": now() + 3})
         node = site.serve(binary, account, ending)
@@ -262,11 +257,3 @@ def check_expiry(binary):
         expect(abs(now() - end.timestamp()) < 2 and stays.answers(), "the connections end at another time")
         site.push(node, ending.change())
         site.client(node, ending)
-
-
-def cases(binary, oracle, certs):
-    return [(name[6:], given(check, binary)) for name, check in globals().items() if name.startswith("check_")]
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("jwt_users", cases, with_certs=False))

@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """Operator mode: where servers get the JWTs of accounts, how they store them, and that the servers of a cluster agree.
 
-  resolvers.py --server PATH [--only TEXT]
-
-Mixtures with nats-server ("n") need $NATS_SERVER. The last line printed is "resolvers: N passed, N failed, N skipped".
+Mixtures with nats-server ("n") need $NATS_SERVER.
 """
 
 import base64
@@ -14,37 +11,25 @@ import os
 import pathlib
 import signal
 import ssl
-import sys
 import threading
 
-import peers
-import server as servers
-import timing
-from checks import expect, given
-from leaves import cluster
-from operators import Site, comes_to_reach, same
-from peers import mixtures
-from tokens import Account, Key, Operator, now
+import pytest
+
+from harness import server as servers
+from harness import timing
+from harness.checks import expect
+from harness.leaves import cluster
+from harness.marks import mixtures
+from harness.operators import Site, comes_to_reach, same
+from harness.resolvers import EXPIRED, files, member, outcome, tokens_of, wait_files
+from harness.tokens import Account, Key, Operator, now
+
+pytestmark = pytest.mark.paired
 
 UPDATE = "$SYS.REQ.CLAIMS.UPDATE"
-EXPIRED = ["-ERR 'Account Authentication Expired'"]
 
 
-def files(site, name="one"):
-    """The JWTs in a server's directory, by account."""
-    found = {path.stem: servers.text_of(path) for path in pathlib.Path(site.directory(name)).glob("*.jwt")}
-    return {account: token for account, token in found.items() if token is not None}
-
-
-def tokens_of(site, *accounts):
-    return {account.public: account.jwt for account in (site.operator.system, *accounts)}
-
-
-def outcome(answer):
-    return answer["data"]["message"] if "data" in answer else answer["error"]["description"]
-
-
-def check_requests(binary):
+def test_requests(binary):
     with Site() as site:
         first, second = site.account(), site.account()
         node = site.serve(binary)
@@ -65,7 +50,7 @@ def check_requests(binary):
         expect("data" not in tenant.ask(UPDATE, site.account().jwt) and files(site) == wanted, "a tenant has pushed")
 
 
-def check_refused_pushes(binary):
+def test_refused_pushes(binary):
     with Site() as site:
         account = site.account()
         node = site.serve(binary, account, options="limit: 2")
@@ -88,7 +73,7 @@ def check_refused_pushes(binary):
         expect(client.answers() and files(site) == tokens_of(site, account) and "\n[1] [INF]" not in node.log(), "a refused JWT has had an effect")
 
 
-def check_names_are_no_paths(binary):
+def test_names_are_no_paths(binary):
     """CVE-2022-28357: an answer to PACK could name any file."""
     with Site() as site:
         node = site.serve(binary, options='interval: "100ms"')
@@ -103,7 +88,7 @@ def check_names_are_no_paths(binary):
         same(sorted(path.stem for path in pathlib.Path(site.folder).rglob("*") if path.is_file()), sorted(tokens_of(site, account)))
 
 
-def check_deletion(binary):
+def test_deletion(binary):
     with Site() as site:
         account = site.account()
         node = site.serve(binary, options="")
@@ -121,7 +106,7 @@ def check_deletion(binary):
             same(os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), account.public)), kept)
 
 
-def check_bootstrap(binary):
+def test_bootstrap(binary):
     """Without a preload, the system account's own user may push its JWT."""
     with Site() as site:
         node = site.serve(binary, system=False)
@@ -131,7 +116,7 @@ def check_bootstrap(binary):
         site.admin(node)
 
 
-def check_memory_reload(binary):
+def test_memory_reload(binary):
     with Site() as site:
         stays, goes, comes = site.account(), site.account(), site.account()
         node = site.serve(binary, stays, goes, kind="MEMORY")
@@ -146,7 +131,7 @@ def check_memory_reload(binary):
         expect("TrustedOperators" in node.reload("server_name: one\n" + servers.patient(node.own + other)), "the operator can change")
 
 
-def check_files_as_saved(binary):
+def test_files_as_saved(binary):
     with Site() as site:
         accounts = [site.account() for _ in range(5)]
         folder = pathlib.Path(site.directory("one"))
@@ -189,7 +174,8 @@ def check_kills(binary, rounds):
         same(len(os.listdir(site.directory("one"))), len(accounts) + 1)
 
 
-def check_swapped_binary(binaries):
+@mixtures("rr nr rn")
+def test_swapped_binary(binaries):
     with Site() as site:
         kept, deleted = site.account(), site.account()
         node = site.serve(binaries[0])
@@ -202,17 +188,8 @@ def check_swapped_binary(binaries):
         same(sorted(site.admin(node).ask("$SYS.REQ.CLAIMS.LIST")["data"]), sorted(tokens_of(site, kept)))
 
 
-# Clusters
-
-def member(site, binary, at, **resolver):
-    return site.serve(binary, name="n%d" % at, text=cluster("C", site.ports, at), **resolver)
-
-
-def wait_files(site, at, *accounts):
-    expect(timing.until(lambda: files(site, "n%d" % at) == tokens_of(site, *accounts)), "n%d has other files" % at)
-
-
-def check_agreement(binaries):
+@mixtures("rrr nnr rrn")
+def test_agreement(binaries):
     """The third server misses a new account and a new JWT."""
     with Site(3) as site:
         options = 'interval: "1s"' if not all(map(servers.is_ringbus, binaries)) else ""
@@ -233,7 +210,7 @@ def check_agreement(binaries):
         comes_to_reach(site.client(nodes[0], late), site.client(nodes[2], late), "a")
 
 
-def check_missed_deletion(binary):
+def test_missed_deletion(binary):
     with Site(2) as site:
         account = site.account()
         nodes = [member(site, binary, at) for at in range(2)]
@@ -269,7 +246,8 @@ def check_paused(binary, kind, loses_routes):
         expect(not site.try_login(paused, user).admitted, "the revoked user logs in")
 
 
-def check_cache(binaries):
+@mixtures("rr nr rn")
+def test_cache(binaries):
     with Site(2) as site:
         accounts = [site.account() for _ in range(4)]
         full = site.serve(binaries[0], *accounts, name="n0", text=cluster("C", site.ports, 0))
@@ -326,7 +304,7 @@ def refused_start(site, binary, **resolver):
     return ""
 
 
-@timing.timed  # a URL has 1.9 s
+@pytest.mark.timed  # a URL has 1.9 s
 def check_url(binary, certs):
     with Site() as site:
         account, second, slow, swapped, release = site.account(), site.account(), site.account(), site.account(), threading.Event()
@@ -353,7 +331,7 @@ def check_url(binary, certs):
         expect("could not fetch" in refused_start(site, binary, **resolver), "it starts without its resolver")
 
 
-def check_wrong_configurations(binary):
+def test_wrong_configurations(binary):
     with Site() as site:
         operator, system = "operator: %s\n" % site.operator.jwt, site.operator.system
         good, path = site.config("one"), os.path.join(site.folder, "wrong.conf")
@@ -385,21 +363,31 @@ def check_wrong_configurations(binary):
         expect("no trusted key has signed it" in site.serve(binary, foreign).log(), "no warning of a foreign preload")
 
 
-def cases(ringbus, oracle, certs):
-    for check in (check_requests, check_refused_pushes, check_names_are_no_paths, check_deletion, check_bootstrap, check_memory_reload,
-                  check_files_as_saved, check_missed_deletion, check_wrong_configurations):
-        yield check.__name__[6:], given(check, ringbus)
-    yield "kills", given(check_kills, ringbus, 2)
-    yield "many kills", timing.timed(given(check_kills, ringbus, 40))
-    for kind in ("full", "cache"):
-        yield "paused %s" % kind, given(check_paused, ringbus, kind, False)
-        yield "paused %s without routes" % kind, timing.timed(given(check_paused, ringbus, kind, True))
-    yield "url", given(check_url, ringbus, None)
-    yield "url with TLS", given(check_url, ringbus, certs)
-    yield from mixtures("swapped binary %s", check_swapped_binary, ringbus, oracle, "rr nr rn")
-    yield from mixtures("agreement %s", check_agreement, ringbus, oracle, "rrr nnr rrn")
-    yield from mixtures("cache %s", check_cache, ringbus, oracle, "rr nr rn")
+def test_kills(binary):
+    check_kills(binary, 2)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("resolvers", cases))
+@pytest.mark.timed
+def test_many_kills(binary):
+    check_kills(binary, 40)
+
+
+@pytest.mark.parametrize("kind", ["full", "cache"])
+def test_paused(binary, kind):
+    check_paused(binary, kind, False)
+
+
+@pytest.mark.parametrize("kind", ["full", "cache"])
+@pytest.mark.timed
+def test_paused_without_routes(binary, kind):
+    check_paused(binary, kind, True)
+
+
+@pytest.mark.timed
+def test_url(binary):
+    check_url(binary, None)
+
+
+@pytest.mark.timed
+def test_url_with_tls(binary, certs):
+    check_url(binary, certs)

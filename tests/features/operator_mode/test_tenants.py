@@ -1,17 +1,14 @@
-#!/usr/bin/env python3
-"""Accounts that reloads add and remove in a cluster with JetStream: a server gives their slots to later accounts.
-
-  tenants.py --server PATH [--only TEXT]
-
-The last line printed is "tenants: N passed, N failed, N skipped".
-"""
+"""Accounts that reloads add and remove in a cluster with JetStream: a server gives their slots to later accounts."""
 
 import json
-import sys
 
-import timing
-from checks import expect, run_checks
-from js_servers import Servers, error_of, until
+import pytest
+
+from harness import timing
+from harness.checks import expect
+from harness.js_servers import Servers, error_of, until
+
+pytestmark = pytest.mark.part("clients")
 
 SLOTS = 65536  # RB_ACCOUNTS_MAX
 LAST = "SYS { users"  # new accounts go before this one
@@ -46,7 +43,7 @@ def expect_stored(cluster, user, seq):
     expect(until("an acknowledgement for " + user, stored) == seq, "the stream of %s has lost or gained a message" % user)
 
 
-def check_successors(binary):
+def test_successors(binary):
     """An account sees no stream and no subscription of one that was removed, and that one finds its stream again."""
     names = ["t%d" % number for number in range(6)]
     with Servers(binary, 3) as cluster:
@@ -67,7 +64,7 @@ def check_successors(binary):
             expect("Router parser ERROR" not in node.log(), "a reload has broken a route:\n" + node.log())
 
 
-def check_many(binary):
+def test_many(binary):
     """More accounts come and go than a server has slots."""
     count = 8000
     with Servers(binary, 2) as cluster:
@@ -76,11 +73,3 @@ def check_many(binary):
             configure(cluster, names, "jetstream: disabled")
             with expect_exchange(cluster, names[-1]):
                 pass
-
-
-def cases(binary):
-    return [("successors", lambda: check_successors(binary)), ("more than the slots", lambda: check_many(binary))]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("tenants", __doc__, cases))

@@ -1,25 +1,22 @@
-#!/usr/bin/env python3
 """Lame duck mode: what clients are told, when they are closed, and which signals count meanwhile.
 
-  lameduck.py --server PATH [--only TEXT]
-
-Each check runs against the server named and, with $NATS_SERVER, against the real nats-server, which must do the same. The
-last line printed is "lameduck: N passed, N failed, N skipped".
+Each check runs against the server named and, with $NATS_SERVER, against the real nats-server, which must do the same.
 """
 
 import contextlib
 import json
 import signal
 import subprocess
-import sys
 import time
 
-import server as servers
-import timing
-from checkclient import Client
-from checks import Failed, expect, given, run_checks
-from ports import free_ports
-from server import Server, connect
+import pytest
+
+from harness import timing
+from harness.checkclient import Client
+from harness.checks import Failed, expect
+from harness.marks import on_both
+from harness.ports import free_ports
+from harness.server import Server, connect
 
 # 30 s is the least that nats-server takes; clients are at most a second apart.
 SHORT = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "1s"\n'
@@ -63,7 +60,8 @@ LINES = ('Trapped "user defined signal 2" signal', "Entering lame duck mode, sto
          "Closing existing clients", "Initiating Shutdown...", "Server Exiting..")
 
 
-def check_grace(binary):
+@on_both
+def test_grace(binary):
     port, = free_ports(1)  # no other program can listen there afterwards
     with Server(binary, config=LONG, base_args=("-a", "127.0.0.1", "-p", str(port))) as server:
         told = [ready(server.address) for _ in range(3)]
@@ -81,8 +79,9 @@ def check_grace(binary):
         interrupt(server)
 
 
-@timing.bounded
-def check_all_of_it(binary):
+@on_both
+@pytest.mark.bounded
+def test_all_of_it(binary):
     with Server(binary, config=SHORT) as server:
         told, plain = [ready(server.address) for _ in range(3)], ready(server.address, '{"verbose":false}')
         times, begin = [], time.monotonic()
@@ -96,8 +95,9 @@ def check_all_of_it(binary):
         expect(texts(server, *LINES) == list(LINES), "the log is\n" + server.log())
 
 
-@timing.bounded
-def check_nobody(binary):
+@on_both
+@pytest.mark.bounded
+def test_nobody(binary):
     with Server(binary, config=LONG) as server:
         begin = time.monotonic()
         server.process.send_signal(signal.SIGUSR2)
@@ -106,7 +106,8 @@ def check_nobody(binary):
         expect("Closing existing clients" not in server.log(), server.log())
 
 
-def check_sigterm(binary):
+@on_both
+def test_sigterm(binary):
     with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
@@ -119,8 +120,9 @@ def check_sigterm(binary):
         expect(texts(server, *order) == order, "SIGTERM ended it:\n" + server.log())
 
 
-@timing.bounded
-def check_sigint(binary):
+@on_both
+@pytest.mark.bounded
+def test_sigint(binary):
     with Server(binary, config=LONG) as server:
         client = ready(server.address)
         server.process.send_signal(signal.SIGUSR2)
@@ -130,7 +132,8 @@ def check_sigint(binary):
         expect(time.monotonic() - begin < timing.bound(4), "SIGINT waited")
 
 
-def check_signal_flag(binary):
+@on_both
+def test_signal_flag(binary):
     with Server(binary, config=LONG) as server:
         client = ready(server.address)
         done = subprocess.run([binary, "--signal", "ldm=%d" % server.pid], capture_output=True,
@@ -142,7 +145,8 @@ def check_signal_flag(binary):
         expect(done.returncode == 0 and server.wait_exit() == 0, repr(done))
 
 
-def check_websocket(binary):
+@on_both
+def test_websocket(binary):
     port, = free_ports(1)
     with Server(binary, config=LONG + 'websocket { listen: "127.0.0.1:%d", no_tls: true }\n' % port) as server:
         connect(("127.0.0.1", port)).close()
@@ -151,26 +155,3 @@ def check_websocket(binary):
         expect(b'"ldm":true' in client.control(), "no INFO")
         expect_refused(port, "the websocket listener is still there")
         interrupt(server)
-
-
-CHECKS = (
-    ("clients are told, and messages go on", check_grace),
-    ("from SIGUSR2 to the end", check_all_of_it),
-    ("without clients it ends at once", check_nobody),
-    ("SIGTERM is ignored", check_sigterm),
-    ("SIGINT is not", check_sigint),
-    ("--signal ldm", check_signal_flag),
-    ("the websocket listener", check_websocket),
-)
-
-
-def cases(binary):
-    oracle = servers.find_oracle()
-    for name, check in CHECKS:
-        yield name + " (ringbus)", given(check, binary)
-        if oracle is not None:
-            yield name + " (nats-server)", given(check, oracle)
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("lameduck", __doc__, cases))

@@ -1,11 +1,7 @@
-#!/usr/bin/env python3
 """The server as a process: start-up lines, flags, signals and exit codes.
 
-  process.py --server PATH [--only TEXT]
-
 Every check starts its own server on a loopback port and ends it by pid. Checks of what ringbus alone
-does (an option it refuses) are skipped for other servers. The last line printed is
-"process: N passed, N failed, N skipped".
+does (an option it refuses) are skipped for other servers.
 """
 
 import json
@@ -14,16 +10,17 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 
-import server as servers
-import timing
-from checkclient import Client, round_trip
-from checks import Skipped, expect, given, run_checks
-from ports import free_ports
-from server import Server, text_of, wait_for
+import pytest
+
+from harness import server as servers
+from harness import timing
+from harness.checkclient import Client, round_trip
+from harness.checks import Skipped, expect
+from harness.ports import free_ports
+from harness.server import Server, text_of, wait_for
 
 LOG_LINE = r"\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[%s\] "
 RECOVERY_TRIES = 10  # a recovery takes milliseconds: on a busy machine a signal can come after its end
@@ -39,7 +36,7 @@ def command(binary, *args):
 
 # --- start-up ------------------------------------------------------------------------------------
 
-def check_start_lines(binary):
+def test_start_lines(binary):
     with Server(binary) as server:
         log = server.log()
         at = -1
@@ -52,7 +49,7 @@ def check_start_lines(binary):
         expect("[%d]" % server.pid in log, "the pid is not in the log lines")
 
 
-def check_port_flags(binary):
+def test_port_flags(binary):
     for args in (["-p", "-1"], ["-p=-1"], ["--p", "-1"], ["--port=-1"], ["-port", "-1"],
                  ["--port", "-1"], ["-port=-1"]):
         with Server(binary, base_args=["-a", "127.0.0.1"] + args) as server:
@@ -61,40 +58,40 @@ def check_port_flags(binary):
                 expect(client.info["port"] == server.port, "%s: INFO has another port" % args)
 
 
-def check_fixed_port(binary):
+def test_fixed_port(binary):
     port, = free_ports(1)
     with Server(binary, base_args=["--addr", "127.0.0.1", "--port", str(port)]) as server:
         expect(server.port == port, "port %s instead of %s" % (server.port, port))
         round_trip(server.address)
 
 
-def check_version(binary):
+def test_version(binary):
     for flag in ("-v", "--version", "-version", "--v"):
         code, out, err = command(binary, flag)
         expect(code == 0, "%s: exit code %d" % (flag, code))
         expect(re.search(r"\bv?\d+\.\d+\.\d+", out + err), "%s prints no version" % flag)
 
 
-def check_help(binary):
+def test_help(binary):
     for flag in ("-h", "--help", "-help"):
         code, out, err = command(binary, flag)
         expect(code == 0, "%s: exit code %d" % (flag, code))
         expect("Usage" in out + err and "--port" in out + err, "%s prints no usage" % flag)
 
 
-def check_unknown_flag(binary):
+def test_unknown_flag(binary):
     code, _, err = command(binary, "--no-such-flag")
     expect("flag provided but not defined: -no-such-flag" in err, "stderr is %r" % err[:200])
     expect(code == 0, "exit code %d" % code)
 
 
-def check_unknown_word(binary):
+def test_unknown_word(binary):
     code, out, err = command(binary, "frobnicate")
     expect('unrecognized command: "frobnicate"' in out + err, "it prints %r" % (out + err)[:200])
     expect(code == 1, "exit code %d" % code)
 
 
-def check_flags_refused(binary):
+def test_flags_refused(binary):
     if not servers.is_ringbus(binary):
         raise Skipped("only ringbus refuses them")
     for args in (["-profile", "1"], ["--profile=1"]):
@@ -103,7 +100,7 @@ def check_flags_refused(binary):
         expect("not supported" in out + err, "%s prints %r" % (args, (out + err)[:200]))
 
 
-def check_option_refused(binary):
+def test_option_refused(binary):
     if not servers.is_ringbus(binary):
         raise Skipped("only ringbus refuses prof_port")
     server = Server(binary, config="prof_port: 1\n").spawn()
@@ -114,7 +111,7 @@ def check_option_refused(binary):
     expect('"prof_port"' in log, "the option is not named in %r" % log[:300])
 
 
-def check_log_file(binary):
+def test_log_file(binary):
     for flag in ("-l", "--log"):
         with tempfile.TemporaryDirectory() as directory:
             path = os.path.join(directory, "server.log")
@@ -134,14 +131,14 @@ def check_log_file(binary):
             expect(servers.READY not in server.log(), "%s: lines go to stderr too" % flag)
 
 
-def check_no_log_time(binary):
+def test_no_log_time(binary):
     for flag in ("-T=false", "--logtime=false"):
         with Server(binary, [flag]) as server:
             expect(re.search(r"(?m)^\[\d+\] \[INF\] Server is ready$", server.log()),
                    "%s: %r" % (flag, server.log()[:200]))
 
 
-def check_log_reopen(binary):
+def test_log_reopen(binary):
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "server.log")
         server = Server(binary, ["-l", path]).spawn()
@@ -163,7 +160,7 @@ def text_of_all(directory):
     return "".join(text_of(os.path.join(directory, name)) or "" for name in sorted(os.listdir(directory)))
 
 
-def check_log_rotation(binary):
+def test_log_rotation(binary):
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "server.log")
         server = Server(binary, ["-l", path, "-log_size_limit", "300"]).spawn()
@@ -180,7 +177,7 @@ def check_log_rotation(binary):
             expect(text in lines, "%r is lost" % text)
 
 
-def check_ports_file(binary):
+def test_ports_file(binary):
     with tempfile.TemporaryDirectory() as directory:
         with Server(binary, ["--ports_file_dir", directory]) as server:
             name = "%s_%d.ports" % (os.path.basename(binary), server.pid)
@@ -190,14 +187,14 @@ def check_ports_file(binary):
         expect(os.listdir(directory) == [], "it stays: %r" % os.listdir(directory))
 
 
-def check_route_port(binary):
+def test_route_port(binary):
     with tempfile.TemporaryDirectory() as directory, Server(binary, ["--ports_file_dir", directory, "--cluster", "nats://127.0.0.1:-1"]) as server:
         text = wait_for(os.path.join(directory, "%s_%d.ports" % (os.path.basename(binary), server.pid)), lambda text: text.endswith("}"))
         address = re.findall(r"Listening for route connections on (\S+)", server.log())[0]
         expect(json.loads(text).get("cluster") == ["nats://" + address], "the file holds %r" % text)
 
 
-def check_monitor_waits(binary):
+def test_monitor_waits(binary):
     """Who has an answer from the monitor can connect, unless the start has taken more than two seconds."""
     port, monitor = free_ports(2)
     with tempfile.TemporaryDirectory() as directory:
@@ -214,7 +211,7 @@ def check_monitor_waits(binary):
             server.stop()
 
 
-def check_tuning(binary):
+def test_tuning(binary):
     """Options that only tune nats-server, busy_poll, and a scheme that does not encrypt, get a line each."""
     config = """connect_error_reports: 10, prof_block_rate: 0, jetstream { enabled: false, max_outstanding_catchup: "64M" }
 busy_poll: false
@@ -226,7 +223,7 @@ cluster { listen: "127.0.0.1:-1", routes: ["tls://a:hidden@127.0.0.1:%d"] }""" %
         expect("is not encrypted" in server.log() and "hidden" not in server.log(), server.log())
 
 
-def check_connect_line(binary):
+def test_connect_line(binary):
     """max_connect_line holds for CONNECT, and for nothing else."""
     with Server(binary, config=servers.patient("max_control_line: 100, max_connect_line: 200")) as server:
         for lines, wanted in ((b'CONNECT {"verbose":false,"name":"%s"}' % (b"n" * 150), b"PONG"), (b'CONNECT {"name":"%s"}' % (b"n" * 200), b"-ERR"),
@@ -246,8 +243,8 @@ class Behind(Server):
         return super().run(self.prefix + argv)
 
 
-@timing.timed
-def check_young_machine(binary):
+@pytest.mark.timed
+def test_young_machine(binary):
     """The first PING comes also when the machine has just been started."""
     server = Behind(binary)
     server.prefix = ["unshare", "--map-root-user", "--time", "--monotonic=%d" % (60 - time.monotonic())]
@@ -259,7 +256,7 @@ def check_young_machine(binary):
         expect(answers.readline() == b"PING\r\n", "no PING")
 
 
-def check_signal_flag(binary):
+def test_signal_flag(binary):
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "server.pid")
         with Server(binary, ["-P", path]) as server:
@@ -279,7 +276,7 @@ def check_signal_flag(binary):
         expect(code == 1 and wanted in err, "%s: exit code %d, %r" % (args, code, err))
 
 
-def check_pid_file(binary):
+def test_pid_file(binary):
     for flag in ("-P", "--pid"):
         with tempfile.TemporaryDirectory() as directory:
             path = os.path.join(directory, "server.pid")
@@ -289,7 +286,7 @@ def check_pid_file(binary):
                 expect(text == str(server.pid), "%s: the file holds %r" % (flag, text))
 
 
-def check_config_file(binary):
+def test_config_file(binary):
     config = 'max_payload: 2048 # comment\nserver_name = "from-file"\nwrite_deadline: "5s"\n'
     with Server(binary, config=config) as server:
         log = server.log()
@@ -300,20 +297,20 @@ def check_config_file(binary):
             expect(client.info["server_name"] == "from-file", "server_name is not from the file")
 
 
-def check_flags_over_file(binary):
+def test_flags_over_file(binary):
     with Server(binary, ["--name", "from-flag"], config='server_name: "from-file"\n') as server:
         with Client(server.address) as client:
             expect(client.info["server_name"] == "from-flag", "the file wins over the flag")
 
 
-def check_port_in_file(binary):
+def test_port_in_file(binary):
     config = 'listen: "127.0.0.1:-1"\n'
     with Server(binary, config=config, base_args=()) as server:
         expect(server.host == "127.0.0.1", "listens on %s" % server.host)
         round_trip(server.address)
 
 
-def check_missing_file(binary):
+def test_missing_file(binary):
     code, out, err = command(binary, "-c", "/no/such/file.conf")
     expect(code == 1, "exit code %d" % code)
     expect("open /no/such/file.conf: no such file or directory" in out + err,
@@ -329,14 +326,14 @@ def refused_config(binary, text, wanted):
     expect(re.search(wanted, log), "%r: it prints %r" % (text, log[:300]))
 
 
-def check_bad_config(binary):
+def test_bad_config(binary):
     refused_config(binary, "port: -1\nno_such_option: 1\n",
                    r'server\.conf:2:\d+: unknown field "no_such_option"')
     refused_config(binary, "port: {\n", r"(?i)invalid|parse error")
     refused_config(binary, "max_payload: 2048\nmax_pending: 1024\n", r"max_pending")
 
 
-def check_user_flags(binary):
+def test_user_flags(binary):
     with Server(binary, ["--user", "ann", "--pass", "pw"], servers.patient("")) as server:
         with Client(server.address, '{"verbose":false,"user":"ann","pass":"pw"}') as client:
             expect(client.info.get("auth_required") is True, "INFO does not ask for credentials")
@@ -372,17 +369,17 @@ def end_by(binary, sig, name):
         server.stop(signal.SIGKILL)
 
 
-@timing.bounded
-def check_sigint(binary):
+@pytest.mark.bounded
+def test_sigint(binary):
     end_by(binary, signal.SIGINT, "interrupt")
 
 
-@timing.bounded
-def check_sigterm(binary):
+@pytest.mark.bounded
+def test_sigterm(binary):
     end_by(binary, signal.SIGTERM, "terminated")
 
 
-def check_port_in_use(binary):
+def test_port_in_use(binary):
     with Server(binary) as first:
         second = Server(binary, base_args=["-a", "127.0.0.1", "-p", str(first.port)]).spawn()
         code = second.wait_exit()
@@ -395,7 +392,7 @@ def check_port_in_use(binary):
         round_trip(first.address)
 
 
-def check_restart_at_once(binary):
+def test_restart_at_once(binary):
     """The port can be taken again while old connections linger."""
     port, = free_ports(1)
     with Server(binary, base_args=["-a", "127.0.0.1", "-p", str(port)]) as first:
@@ -435,8 +432,8 @@ def ended_while_recovering(binary, number):
         return servers.READY not in server.log()
 
 
-@timing.timed
-def check_end_while_recovering(binary):
+@pytest.mark.timed
+def test_end_while_recovering(binary):
     for number in (signal.SIGTERM, signal.SIGINT):
         expect(any(ended_while_recovering(binary, number) for _ in range(RECOVERY_TRIES)), "it started to the end each time")
 
@@ -456,12 +453,12 @@ def reopened_while_recovering(binary):
             server.stop()
 
 
-@timing.timed
-def check_signals_while_recovering(binary):
+@pytest.mark.timed
+def test_signals_while_recovering(binary):
     expect(any(reopened_while_recovering(binary) for _ in range(RECOVERY_TRIES)), "the signals waited for the start each time")
 
 
-def check_killed(binary):
+def test_killed(binary):
     """Nobody is accepted by a server that was killed, not even while the kernel takes it apart."""
     for port in free_ports(5):  # no other program can listen there afterwards
         with Server(binary, base_args=["-a", "127.0.0.1", "-p", str(port)]) as server:
@@ -475,8 +472,8 @@ def check_killed(binary):
                     pass
 
 
-@timing.timed
-def check_idle_cpu(binary):
+@pytest.mark.timed
+def test_idle_cpu(binary):
     with Server(binary) as server, Client(server.address) as client:
         client.send(b"SUB a 1\r\n")
         client.flush()
@@ -485,50 +482,3 @@ def check_idle_cpu(binary):
         timing.pause(3)
         used = server.cpu_seconds() - before
         expect(used < 0.020, "%.0f ms of CPU in 3 idle seconds" % (used * 1000))
-
-
-CHECKS = (
-    ("start-up lines", check_start_lines),
-    ("-p -1 in all spellings", check_port_flags),
-    ("a fixed port", check_fixed_port),
-    ("-v", check_version),
-    ("-h", check_help),
-    ("unknown flag", check_unknown_flag),
-    ("unknown word", check_unknown_word),
-    ("flags for what is missing are refused", check_flags_refused),
-    ("an unsupported option is refused", check_option_refused),
-    ("-l FILE", check_log_file),
-    ("-T=false", check_no_log_time),
-    ("-P FILE", check_pid_file),
-    ("SIGUSR1 opens the log again", check_log_reopen),
-    ("--log_size_limit", check_log_rotation),
-    ("--ports_file_dir", check_ports_file),
-    ("--signal", check_signal_flag),
-    ("configuration file", check_config_file),
-    ("flags over the file", check_flags_over_file),
-    ("the port in the file", check_port_in_file),
-    ("missing configuration file", check_missing_file),
-    ("bad configuration", check_bad_config),
-    ("--user, --pass, --auth", check_user_flags),
-    ("SIGINT", check_sigint),
-    ("SIGTERM", check_sigterm),
-    ("the route port in the ports file", check_route_port),
-    ("the monitor waits for a quick start", check_monitor_waits),
-    ("options without effect", check_tuning),
-    ("max_connect_line", check_connect_line),
-    ("first PING on a young machine", check_young_machine),
-    ("port in use", check_port_in_use),
-    ("restart at once", check_restart_at_once),
-    ("SIGTERM and SIGINT while recovering", check_end_while_recovering),
-    ("SIGUSR1 and SIGHUP while recovering", check_signals_while_recovering),
-    ("a killed server accepts nobody", check_killed),
-    ("idle server uses no CPU", check_idle_cpu),
-)
-
-
-def cases(binary):
-    return [(name, given(check, binary)) for name, check in CHECKS]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("process", __doc__, cases))

@@ -1,10 +1,6 @@
-#!/usr/bin/env python3
 """Clients that do not read, die or come in crowds: the server keeps its memory and serves the others.
 
-  hard_clients.py --server PATH [--only TEXT]
-
-Every check starts its own server on a loopback port and ends it by pid. The last line printed is
-"hard_clients: N passed, N failed, N skipped".
+Every check starts its own server on a loopback port and ends it by pid.
 """
 
 import contextlib
@@ -14,26 +10,23 @@ import random
 import resource
 import socket
 import struct
-import sys
 import tempfile
 import threading
 import time
 import urllib.request
 
-import clusters
-import jetstream
-import probes
-import timing
-import wsclient
-from checkclient import Client, round_trip
-from checks import Skipped, expect, given, run_checks
-from server import Server, connect
+import pytest
+
+from harness import clusters, jetstream, probes, timing, wsclient
+from harness.checkclient import Client, round_trip
+from harness.checks import Skipped, expect
+from harness.server import Server, connect
 
 MIB = 1024 * 1024
 NO_DEADLINE = 'write_deadline: "10m"\n'
 
 
-def check_slow_consumer(binary):
+def test_slow_consumer(binary):
     """A client that never reads is dropped; memory stays bounded; nobody else notices."""
     config = 'max_pending: 4194304\nmax_payload: 262144\n' + NO_DEADLINE
     payload = bytes(range(256)) * 256  # 64 KiB
@@ -71,7 +64,7 @@ def check_slow_consumer(binary):
         round_trip(server.address)
 
 
-def check_write_deadline(binary):
+def test_write_deadline(binary):
     """The same client is dropped by time when its queue stays below max_pending."""
     config = 'write_deadline: "1s"\n'
     payload = b"x" * 65536
@@ -87,8 +80,8 @@ def check_write_deadline(binary):
         round_trip(server.address)
 
 
-@timing.bounded
-def check_crawler(binary):
+@pytest.mark.bounded
+def test_crawler(binary):
     """A client that reads a byte at a time keeps its messages and disturbs nobody."""
     with Server(binary, config=NO_DEADLINE) as server, Client(server.address, receive_bytes=4096) as crawler, \
             Client(server.address) as sender:
@@ -113,7 +106,7 @@ def check_crawler(binary):
         expect(got.replace(b"PING\r\n", b"") == wanted, "the crawler's bytes are damaged")
 
 
-def check_death_in_payload(binary):
+def test_death_in_payload(binary):
     """Clients that die half-way through a message leave nothing behind."""
     with Server(binary) as server, Client(server.address) as receiver:
         receiver.send(b"SUB half 1\r\n")
@@ -135,8 +128,8 @@ def check_death_in_payload(binary):
         round_trip(server.address)
 
 
-@timing.bounded
-def check_silent_connections(binary):
+@pytest.mark.bounded
+def test_silent_connections(binary):
     """1000 connections that say nothing cost little and are all served with INFO."""
     count = 1000
     with Server(binary) as server:
@@ -168,7 +161,7 @@ def descriptors(server):
     return len(os.listdir("/proc/%d/fd" % server.pid))
 
 
-def check_descriptors_for_streams(binary):
+def test_descriptors_for_streams(binary):
     """Clients do not get the descriptors that streams need."""
     class Short(Server):
         client = clusters.Node.client
@@ -196,7 +189,7 @@ def check_descriptors_for_streams(binary):
         expect(json.loads(js.request("S", "x").body).get("seq") == 1, "no message can be stored")
 
 
-def check_connection_churn(binary):
+def test_connection_churn(binary):
     """Connections that come and go leave no memory and no descriptor behind."""
     with Server(binary) as server:
         before = descriptors(server)
@@ -207,7 +200,7 @@ def check_connection_churn(binary):
         expect(timing.until(lambda: descriptors(server) <= before + 2), "%d descriptors, %d before" % (descriptors(server), before))
 
 
-def check_many_senders(binary):
+def test_many_senders(binary):
     """Eight connections publish at once; each receiver gets each sender's messages in order."""
     count, senders = 2000, 8
     with Server(binary) as server, Client(server.address) as receiver:
@@ -235,7 +228,7 @@ def check_many_senders(binary):
             thread.join()
 
 
-def check_large_payloads(binary):
+def test_large_payloads(binary):
     """Payloads stay in the buffers that received them until the last subscriber, on any shard, has read them."""
     chance = random.Random(1)
     payloads = []
@@ -256,8 +249,8 @@ def check_large_payloads(binary):
         thread.join()
 
 
-@timing.timed
-def check_burst_to_websocket(binary):
+@pytest.mark.timed
+def test_burst_to_websocket(binary):
     """A burst of several times max_pending reaches a subscriber that reads 30 MB/s, and the monitor names who held it up."""
     config = 'max_pending: 16MB, shards: 4, http: "127.0.0.1:-1", websocket { listen: "127.0.0.1:-1", no_tls: true }\n'
     count, one = 1000, b"PUB feed 65536\r\n%s#\r\n" % (b"x" * 65535)
@@ -275,31 +268,9 @@ def check_burst_to_websocket(binary):
         expect(stalled == ["websocket"], "/connz has stalls for %s" % stalled)
 
 
-CHECKS = (
-    ("slow consumer", check_slow_consumer),
-    ("a burst to a WebSocket", check_burst_to_websocket),
-    ("write deadline", check_write_deadline),
-    ("a byte at a time", check_crawler),
-    ("death in the middle of a payload", check_death_in_payload),
-    ("1000 silent connections", check_silent_connections),
-    ("descriptors are kept for streams", check_descriptors_for_streams),
-    ("connections that come and go", check_connection_churn),
-    ("eight senders", check_many_senders),
-    ("large payloads for late readers", check_large_payloads),
-)
-
-
+@pytest.fixture(autouse=True)
 def raise_limits():
     """Descriptors for the checks with many connections."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = 8192 if hard == resource.RLIM_INFINITY else min(hard, 8192)
     resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-
-
-def cases(binary):
-    raise_limits()
-    return [(name, given(check, binary)) for name, check in CHECKS]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("hard_clients", __doc__, cases))

@@ -1,20 +1,14 @@
-#!/usr/bin/env python3
-"""TLS on the client port, compared with nats-server.
-
-  tls.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""TLS on the client port, compared with nats-server."""
 
 import socket
 import ssl
 import subprocess
-import sys
 import time
 
-import compare
-import natsclient
-import timing
-import wire
-from compare import scenario
+import pytest
+
+from harness import natsclient, timing, wire
+from harness.compare import scenario
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 SERVER = 'cert_file: "CERTS/server-ecdsa.pem", key_file: "CERTS/server-ecdsa-key.pem"'
@@ -61,7 +55,7 @@ def echo(s, c, size):
 
 
 @scenario("tls { %s }" % SERVER)
-def required(s):
+def test_required(s):
     result = {"default": outcome(s, tls=context(s), connect={"protocol": 1})}
     for name, version in (("1.2", V12), ("1.3", V13)):
         with s.client(tls=context(s, low=version, high=version)) as c:
@@ -75,7 +69,7 @@ def required(s):
 
 
 @scenario("tls { %s }" % SERVER, args=["-D"])
-def plain_client(s):
+def test_plain_client(s):
     with s.client() as c:
         c.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
         # nats-server's alert shows as bytes of no protocol
@@ -86,7 +80,7 @@ def plain_client(s):
 
 
 @scenario()
-def tls_client_on_a_plain_port(s):
+def test_tls_client_on_a_plain_port(s):
     hello = ssl.MemoryBIO()
     tls = natsclient.tls().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="x")
     try:
@@ -100,53 +94,53 @@ def tls_client_on_a_plain_port(s):
 
 
 @scenario("tls { %s }\nallow_non_tls: true" % SERVER)
-def allow_non_tls(s):
+def test_allow_non_tls(s):
     return {"plain": outcome(s, connect={"protocol": 1}),
             "tls": outcome(s, tls=context(s), connect={"protocol": 1}),
             "1.2": outcome(s, tls=context(s, high=V12))}
 
 
 @scenario("tls { %s, timeout: 0.5 }\nallow_non_tls: true" % SERVER)
-@timing.timed
-def allow_non_tls_silence(s):
+@pytest.mark.timed
+def test_allow_non_tls_silence(s):
     with s.client() as c:
         early = c.rest(0.8)
         return [early, c.connect()]
 
 
 @scenario("tls { %s, handshake_first: true }" % SERVER)
-def handshake_first(s):
+def test_handshake_first(s):
     return {"first": outcome(s, tls=context(s), first=True, connect={"protocol": 1}),
             "1.2": outcome(s, tls=context(s, high=V12), first=True)}
 
 
 @scenario("tls { %s, handshake_first: true, timeout: 0.5 }" % SERVER)
-def handshake_first_and_a_classic_client(s):
+def test_handshake_first_and_a_classic_client(s):
     with s.client() as c:
         return [c.info, c.rest()]
 
 
 @scenario('tls { %s, handshake_first: "10m" }\nallow_non_tls: true' % SERVER)
-def handshake_first_before_the_fallback(s):
+def test_handshake_first_before_the_fallback(s):
     return outcome(s, tls=context(s), first=True, connect={"protocol": 1})
 
 
 @scenario('tls { %s, handshake_first: "300ms" }\nallow_non_tls: true' % SERVER)
-def handshake_first_falls_back(s):
+def test_handshake_first_falls_back(s):
     begin = time.monotonic()
     return {"plain": outcome(s), "not earlier": time.monotonic() - begin > 0.25, "classic": outcome(s, tls=context(s))}
 
 
 @scenario("tls { %s, handshake_first: auto }" % SERVER)
-@timing.timed
-def handshake_first_auto(s):
+@pytest.mark.timed
+def test_handshake_first_auto(s):
     return {"first": outcome(s, tls=context(s), first=True, connect={"protocol": 1}),
             "classic": outcome(s, tls=context(s), connect={"protocol": 1})}
 
 
 @scenario('tls { %s, handshake_first: "300ms" }' % SERVER)
-@timing.timed
-def handshake_first_after_a_while(s):
+@pytest.mark.timed
+def test_handshake_first_after_a_while(s):
     begin = time.monotonic()
     classic = outcome(s, tls=context(s))
     return {"classic": classic, "late": 0.25 < time.monotonic() - begin < 1.5,
@@ -154,19 +148,19 @@ def handshake_first_after_a_while(s):
 
 
 @scenario('tls { %s, handshake_first: "200ms" }\nallow_non_tls: true' % SERVER)
-@timing.timed
-def handshake_first_and_plain(s):
+@pytest.mark.timed
+def test_handshake_first_and_plain(s):
     return {"plain": outcome(s), "classic": outcome(s, tls=context(s)),
             "first": outcome(s, tls=context(s), first=True, connect={"protocol": 1})}
 
 
 @scenario("tls { }\nallow_non_tls: true")
-def no_certificate(s):
+def test_no_certificate(s):
     return {"plain": outcome(s, connect={"protocol": 1})}
 
 
 @scenario("tls { %s }" % VERIFY.replace("verify: true", "verify: optional"))
-def verify_optional(s):
+def test_verify_optional(s):
     result = {"none": outcome(s, tls=context(s), connect={"protocol": 1})}
     for name in ("client", "other-client"):
         tls = context(s, cert=name + ".pem", key=s.file(name + "-key.pem"), high=V12)
@@ -179,7 +173,7 @@ CLIENTS = ("client", "client-multi", "client-inter", "client-inter-chain", "clie
 
 
 @scenario("tls { %s }" % VERIFY)
-def verify(s):
+def test_verify(s):
     result = {}
     for version in (V12, V13):
         result["none " + version.name] = outcome(s, tls=context(s, high=version, low=version))
@@ -200,42 +194,42 @@ def verify(s):
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "derek@example.org", permissions: { publish: "email" } }] }' % VERIFY.replace(
               ", verify: true", ""))
-def map_email(s):
+def test_map_email(s):
     return mapped(s, "client")
 
 
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "client.example.org", permissions: { publish: "dns" } }] }' % VERIFY.replace(
               ", verify: true", ""))
-def map_dns(s):
+def test_map_dns(s):
     return mapped(s, "client")
 
 
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "spiffe://example.org/client", permissions: { publish: "uri" } }] }' %
           VERIFY.replace(", verify: true", ""))
-def map_uri(s):
+def test_map_uri(s):
     return mapped(s, "client")
 
 
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "CN=derek,OU=ops,OU=people,O=Example\\\\, Inc.,DC=example,DC=org", permissions: '
           '{ publish: "dn" } }] }' % VERIFY.replace(", verify: true", ""))
-def map_dn(s):
+def test_map_dn(s):
     return mapped(s, "client")
 
 
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "DC=org,DC=example,O=Example\\\\, Inc.,OU=people,OU=ops,CN=derek", permissions: '
           '{ publish: "dn2" } }] }' % VERIFY.replace(", verify: true", ""))
-def map_dn_the_other_way(s):
+def test_map_dn_the_other_way(s):
     return mapped(s, "client")
 
 
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "CN=multi+UID=4711,O=Example,C=US", permissions: { publish: "multi" } }, '
           '{ user: "CN=inter", password: pw } ] }' % VERIFY.replace(", verify: true", ""))
-def map_several(s):
+def test_map_several(s):
     return {"multi": mapped(s, "client-multi"), "unknown": mapped(s, "client"),
             "no password": mapped(s, "client-inter-chain", "client-inter"),
             "password": mapped(s, "client-inter-chain", "client-inter", **{"pass": "pw"}),
@@ -255,7 +249,7 @@ def mapped(s, cert, key=None, **connect):
 @scenario("tls { %s, verify_and_map: true }\nauthorization { users: ["
           '{ user: "derek@example.org" }, { user: plain, password: p }] }\n'
           "allow_non_tls: true" % VERIFY.replace(", verify: true", ""))
-def map_and_plain(s):
+def test_map_and_plain(s):
     return {"plain": outcome(s, connect={"user": "plain", "pass": "p"}),
             "plain as the mapped": outcome(s, connect={"user": "derek@example.org"}),
             "mapped": outcome(s, tls=context(s, cert="client.pem"))}
@@ -268,12 +262,12 @@ def pin(certs):
     return out.split()[0].decode()
 
 
-def pinned_config(shared):
-    return '"%s"' % pin(shared["certs"])
+def pinned_config(certs):
+    return '"%s"' % pin(certs)
 
 
 @scenario("tls { %s, pinned_certs: [PIN] }" % VERIFY)
-def pinned(s):
+def test_pinned(s):
     result = {}
     for name in ("client", "client-multi"):
         result[name] = outcome(s, tls=context(s, cert=name + ".pem", high=V12))
@@ -288,7 +282,7 @@ CERTS = ("tls { certs: [ { %s }, { cert_file: \"CERTS/server-name.pem\", key_fil
 
 
 @scenario(CERTS)
-def several_certificates(s):
+def test_several_certificates(s):
     result = {}
     for name in ("localhost", "name.example.org", "any.example.org", "a.b.example.org", "127.0.0.1",
                  "else.org"):
@@ -303,12 +297,12 @@ def several_certificates(s):
 
 
 @scenario('tls { %s, min_version: "1.3" }' % SERVER)
-def min_version(s):
+def test_min_version(s):
     return {"1.2": outcome(s, tls=context(s, high=V12)), "1.3": outcome(s, tls=context(s))}
 
 
 @scenario('tls { %s, cipher_suites: ["TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"] }' % RSA)
-def cipher_suites(s):
+def test_cipher_suites(s):
     result = {}
     for name in ("ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES256-GCM-SHA384",
                  "ECDHE-RSA-CHACHA20-POLY1305", "AES128-GCM-SHA256"):
@@ -319,7 +313,7 @@ def cipher_suites(s):
 
 
 @scenario("tls { %s }" % RSA)
-def default_suites(s):
+def test_default_suites(s):
     result = {}
     for name in ("ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES256-GCM-SHA384",
                  "ECDHE-RSA-CHACHA20-POLY1305", "AES128-GCM-SHA256", "AES256-SHA"):
@@ -331,7 +325,7 @@ def default_suites(s):
 
 
 @scenario("tls { %s, curve_preferences: [CurveP384] }" % SERVER)
-def curves(s):
+def test_curves(s):
     result = {}
     for curve in ("prime256v1", "secp384r1"):
         tls = context(s)
@@ -344,7 +338,7 @@ UNFINISHED = (b"", b"\x16", b"\x16\x03\x01\x40\x00", b"\x16\x03\x01\x02\x00" + b
 
 
 @scenario("tls { %s, timeout: 0.3 }" % SERVER, args=["-D"])
-def handshakes_are_cut_off(s):
+def test_handshakes_are_cut_off(s):
     ends = []
     for data in UNFINISHED:
         begin = time.monotonic()
@@ -356,8 +350,8 @@ def handshakes_are_cut_off(s):
 
 
 @scenario("tls { %s, timeout: 0.7 }" % SERVER, args=["-D"])
-@timing.timed
-def a_handshake_that_never_ends(s):
+@pytest.mark.timed
+def test_a_handshake_that_never_ends(s):
     """Others do not notice, and it is cut off in time."""
     begin = time.monotonic()
     stuck = []
@@ -383,8 +377,8 @@ def a_handshake_that_never_ends(s):
 
 
 @scenario("tls { %s, connection_rate_limit: 2 }" % SERVER)
-@timing.timed
-def connection_rate_limit(s):
+@pytest.mark.timed
+def test_connection_rate_limit(s):
     result = []
     for _ in range(8):
         with s.client() as c:
@@ -399,7 +393,7 @@ def connection_rate_limit(s):
 
 
 @scenario('tls { %s }\nwrite_deadline: "500ms"\nmax_pending: 2000000' % SERVER)
-def slow_consumer(s):
+def test_slow_consumer(s):
     """It is closed; the one who sends does not notice."""
     with s.client(tls=context(s), receive_bytes=8192) as slow, s.client(tls=context(s)) as fast:
         begun = [slow.connect(), fast.connect()]
@@ -415,7 +409,7 @@ def slow_consumer(s):
 
 
 @scenario("tls { %s }" % SERVER)
-def both_ways_at_once(s):
+def test_both_ways_at_once(s):
     """Megabytes in both directions over one connection, in small and large writes."""
     result = []
     for version in (V12, V13):
@@ -435,21 +429,21 @@ def both_ways_at_once(s):
 
 
 @scenario("tls { %s }\nauthorization { user: a, password: b }" % SERVER)
-def login_over_tls(s):
+def test_login_over_tls(s):
     return {"right": outcome(s, tls=context(s), connect={"user": "a", "pass": "b"}),
             "wrong": outcome(s, tls=context(s), connect={"user": "a", "pass": "c"})}
 
 
 @scenario("tls { %s }\nauthorization { user: a, password: b, timeout: 0.6 }" % SERVER)
-@timing.timed
-def no_login_over_tls(s):
+@pytest.mark.timed
+def test_no_login_over_tls(s):
     with s.client(tls=context(s)) as c:
         begin = time.monotonic()
         return {"silent": c.rest(), "in time": 0.4 < time.monotonic() - begin < 1.6}
 
 
 @scenario("tls { %s }" % SERVER)
-def ends(s):
+def test_ends(s):
     """A client that says goodbye, one that does not, and one that sends rubbish inside a record."""
     result = {}
     with s.client(tls=context(s)) as c:
@@ -496,17 +490,17 @@ def behind_proxy(s, **options):
 
 
 @scenario("tls { %s }\nproxy_protocol: true" % SERVER)
-def proxy(s):
+def test_proxy(s):
     return behind_proxy(s)
 
 
 @scenario("tls { %s, handshake_first: true }\nproxy_protocol: true" % SERVER)
-def proxy_and_handshake_first(s):
+def test_proxy_and_handshake_first(s):
     return behind_proxy(s, first=True)
 
 
 @scenario("tls { %s }\nallow_non_tls: true\nproxy_protocol: true" % SERVER)
-def proxy_and_plain(s):
+def test_proxy_and_plain(s):
     result = behind_proxy(s)
     with s.client(before=V1) as c:
         result["plain"] = c.connect(protocol=1)
@@ -515,11 +509,9 @@ def proxy_and_plain(s):
 
 @scenario("tls { %s, verify_and_map: true }\nproxy_protocol: true\nauthorization { users: ["
           '{ user: "derek@example.org" }] }' % VERIFY.replace(", verify: true", ""))
-def proxy_and_certificate(s):
+def test_proxy_and_certificate(s):
     with s.client(tls=context(s, cert="client.pem"), before=V2) as c:
         return c.error or c.connect(protocol=1)
 
 
-if __name__ == "__main__":
-    compare.CONFIG_WORDS["PIN"] = pinned_config
-    sys.exit(compare.main("tls", __doc__))
+CONFIG_WORDS = {"PIN": pinned_config}

@@ -1,169 +1,19 @@
-#!/usr/bin/env python3
 """Message tracing: the events of a message, compared with nats-server's (expected/trace.json).
-
-  trace.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 
 What differs by nature is blanked: times, the server, client numbers, sizes of documents, and the random part of "_R_."
 subjects. Events about receivers have no order in either server and are sorted.
 """
 
-import gzip
-import json
 import re
-import socket
-import sys
 
-import compare
-import natsclient
-import timing
-import wire
-from checks import expect
+from harness import compare
+from harness.trace import ACCOUNTS, ONLY, Peer, dest
 
-RESPONSE = re.compile(r"_R_\.[0-9A-Za-z]+(\.[0-9A-Za-z]+)*")
-TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[-+]\d\d:\d\d)")
 SHARDS = "shards: 4"
-ACCOUNTS = """
-accounts {
-  A { users: [{ user: a, password: a }]
-      exports: [{ service: "open.>", allow_trace: true }, { service: "shut.>" }, { stream: "news.>" }] }
-  B { users: [{ user: b, password: b }]
-      imports: [{ service: { account: A, subject: "open.*.req" }, to: "my.*.req" }
-                { service: { account: A, subject: "shut.req" } }
-                { stream: { account: A, subject: "news.>" }, prefix: "far", allow_trace: true } ]
-      exports: [{ service: "my.*.req", allow_trace: true }] }
-  C { users: [{ user: c, password: c }]
-      imports: [{ service: { account: B, subject: "my.x.req" }, to: "chain" }
-                { stream: { account: A, subject: "news.>" } }] }
-}
-"""
-
-
-class Peers(list):
-    """The clients of a server or of a cluster; `between` is for natsclient.settle."""
-
-    def __init__(self, between=lambda: None):
-        super().__init__()
-        self.between = between
-
-
-PEERS: dict[object, Peers] = {}  # by server
-
-
-class Peer(natsclient.Client):
-    """A client whose messages are kept as documents."""
-
-    def __init__(self, s, name, user=None, **fields):
-        super().__init__(s.address)
-        login = {"user": user, "pass": user} if user else {}
-        self.seen = []
-        self.others = PEERS.setdefault(s, Peers())
-        self.others.append(self)
-        self.connect(name=name, headers=True, no_responders=True, **login, **fields)
-
-    def __exit__(self, *about):
-        """Once the server has closed its end too it has forgotten the subscriptions, which the next trace would show."""
-        try:
-            self.sock.shutdown(socket.SHUT_WR)
-            while self.sock.recv(65536):
-                pass
-        except OSError:
-            pass  # it was closed already
-        super().__exit__(*about)
-
-    def subscribe(self, *subjects):
-        for sid, subject in enumerate(subjects, 1):
-            self.send(b"SUB %s %d\r\n" % (subject.encode(), sid))
-        self.seen += self.settle()
-        return self
-
-    def settle(self):
-        """Messages up to a PONG."""
-        self.send(b"PING\r\n")
-        self.receive_until(lambda stream: b"PONG\r\n" in wire.split(stream))
-        stream, self.stream = self.stream, b""
-        return [plain(m) for m in wire.split(stream) if m and m not in (b"PONG\r\n", b"PING\r\n")]
-
-    def publish(self, subject, headers, reply="", body=b"hello"):
-        block = b"NATS/1.0\r\n" + b"".join(h + b"\r\n" for h in headers) + b"\r\n"
-        words = [subject, reply, str(len(block)), str(len(block) + len(body))]
-        self.send(b"HPUB " + " ".join(w for w in words if w).encode() + b"\r\n" + block + body +
-                  b"\r\n")
-        return self.settle()
-
-    def documents(self, count):
-        """All that comes until there are `count` messages, and all else that the clients of this server have caused."""
-        def enough():
-            self.seen += self.settle()
-            return len(self.seen) >= count or self.error
-
-        timing.until(enough)
-        natsclient.settle(self.others, self.others.between)
-        self.seen += self.settle()
-        seen, self.seen = self.seen, []
-        return seen
-
-
-def mask(text):
-    return RESPONSE.sub("_R_.*", text)
-
-
-def trace_document(body):
-    """A trace with its varying values blanked; keys stay in their order. What happened to the receivers has no order of its
-    own, but what happened in another account comes after the step into it."""
-    document = json.loads(body)
-    server = document["server"]
-    for key in ("name", "host", "id", "ver", "seq", "time", "feature_flags", "flags", "jetstream"):
-        expect(key in server, "no %s in %r" % (key, server))
-    document["server"] = "*"
-    entered = set()
-    for event in document["events"]:
-        expect(TIME.fullmatch(event["ts"]), "no time: %r" % event)
-        event["ts"] = "*"
-        if "cid" in event:
-            expect(event["cid"] > 0, "no client: %r" % event)
-            event["cid"] = "*"
-        if event["type"] in ("si", "se"):
-            entered.add(event["acc"])
-        elif event["type"] == "eg" and "acc" in event:
-            expect(event["acc"] in entered, "an account before the step into it: %r" % document)
-    begin = [event for event in document["events"] if event["type"] in ("in", "sm")]
-    rest = document["events"][len(begin):]
-    document["events"] = begin + sorted(rest, key=json.dumps)
-    expect(begin[0]["type"] == "in" and all(event["type"] in ("si", "se", "eg") for event in rest),
-           "events of another kind or order: %r" % document)
-    return mask(json.dumps(document))
-
-
-def plain(message):
-    """A message as text, sizes left out; -ERR as it is."""
-    match = wire.HMSG.match(message) or wire.MSG.match(message)
-    if not match:
-        return message.decode("latin-1")
-    verb, subject, sid, reply = (part.decode() if part else "" for part in match.groups()[:4])
-    payload = message[match.end():-2]
-    header_len = int(match.group(5)) if verb == "HMSG" else 0
-    header, body = payload[:header_len], payload[header_len:]
-    lines = header.decode("latin-1").split("\r\n")
-    lines = ["Nats-Request-Info: *" if line.startswith("Nats-Request-Info:") else line
-             for line in lines if line]
-    if "Content-Encoding: gzip" in lines:
-        body = gzip.decompress(body)
-    if body.startswith(b'{"server":'):
-        body = trace_document(body).encode()
-    text = body.decode("latin-1")
-    return mask(" ".join([verb, subject, sid, reply]) + " " + json.dumps(sorted(lines)) + " " +
-                text)
-
-
-def dest(*more):
-    return [b"Nats-Trace-Dest: trace", *more]
-
-
-ONLY = b"Nats-Trace-Only: true"
 
 
 @compare.scenario(own=SHARDS)
-def plain_subscribers(s):
+def test_plain_subscribers(s):
     with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "two") as two, \
             Peer(s, "pub") as pub:
         watch.subscribe("trace")
@@ -174,7 +24,7 @@ def plain_subscribers(s):
 
 
 @compare.scenario(own=SHARDS)
-def queue_group(s):
+def test_queue_group(s):
     peers = [Peer(s, "member") for _ in range(6)]
     with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
         watch.subscribe("trace")
@@ -190,7 +40,7 @@ def queue_group(s):
 
 
 @compare.scenario(own=SHARDS)
-def many_receivers(s):
+def test_many_receivers(s):
     peers = [Peer(s, "receiver") for _ in range(16)]
     with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
         watch.subscribe("trace")
@@ -208,7 +58,7 @@ def many_receivers(s):
 
 
 @compare.scenario(own=SHARDS)
-def no_interest(s):
+def test_no_interest(s):
     with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
         watch.subscribe("trace")
         pub.subscribe("answer")
@@ -220,7 +70,7 @@ def no_interest(s):
 
 
 @compare.scenario(own=SHARDS)
-def only(s):
+def test_only(s):
     with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
         watch.subscribe("trace")
         one.subscribe("foo")
@@ -236,7 +86,7 @@ def only(s):
 
 
 @compare.scenario()
-def receivers_that_do_not_get_it(s):
+def test_receivers_that_do_not_get_it(s):
     with Peer(s, "watch") as watch, Peer(s, "quiet", echo=False) as quiet, Peer(s, "pub") as pub:
         watch.subscribe("trace")
         quiet.subscribe("foo")
@@ -248,7 +98,7 @@ def receivers_that_do_not_get_it(s):
 
 
 @compare.scenario("""mappings: { foo: bar, "w.*": "x.{{wildcard(1)}}.y" }""", own=SHARDS)
-def mapping(s):
+def test_mapping(s):
     with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
         watch.subscribe("trace")
         one.subscribe("bar", "x.>")
@@ -265,7 +115,7 @@ def mapping(s):
 @compare.scenario("""authorization { users: [
   { user: all, password: all }
   { user: u, password: u, permissions: { publish: { deny: ["no.>", "secret.>"] }, subscribe: { deny: "foo.no" } } } ] }""")
-def permissions(s):
+def test_permissions(s):
     with Peer(s, "watch", "all") as watch, Peer(s, "user", "u") as user, \
             Peer(s, "pub", "all") as pub:
         watch.subscribe("trace", "secret.>", "ok", "no.>")
@@ -289,7 +139,7 @@ def permissions(s):
 
 
 @compare.scenario(own=SHARDS)
-def disabled(s):
+def test_disabled(s):
     with Peer(s, "watch") as watch, Peer(s, "one") as one, Peer(s, "pub") as pub:
         watch.subscribe("trace", "trace.>")
         one.subscribe("foo")
@@ -318,7 +168,7 @@ def disabled(s):
 
 
 @compare.scenario(own=SHARDS)
-def headers_in_the_document(s):
+def test_headers_in_the_document(s):
     with Peer(s, "watch") as watch, Peer(s, "pub \u00fc<&>") as pub:
         watch.subscribe("trace")
         pub.publish("foo", dest(b"b: 2", b"B: 1", b"a: 1", b"a:2", b"a: ", b"a:  3  ", b"ab: x",
@@ -331,7 +181,7 @@ def headers_in_the_document(s):
 
 
 @compare.scenario(own=SHARDS)
-def encodings(s):
+def test_encodings(s):
     with Peer(s, "watch") as watch, Peer(s, "pub") as pub:
         watch.subscribe("trace")
         result = {}
@@ -342,7 +192,7 @@ def encodings(s):
 
 
 @compare.scenario("max_payload: 1000")
-def too_big(s):
+def test_too_big(s):
     with Peer(s, "watch") as watch, Peer(s, "one") as one:
         watch.subscribe("trace")
         one.subscribe("foo")
@@ -362,7 +212,7 @@ PARENT = b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-"
 @compare.scenario("""accounts {
   A { users: [{ user: a, password: a }], msg_trace: { dest: trace, sampling: "100%" } }
   B { users: [{ user: b, password: b }] } }""", own=SHARDS)
-def traceparent(s):
+def test_traceparent(s):
     with Peer(s, "watch", "a") as watch, Peer(s, "pub", "a") as pub, Peer(s, "pub", "b") as other, \
             Peer(s, "one", "b") as one:
         watch.subscribe("trace", "foo")
@@ -387,7 +237,7 @@ def traceparent(s):
 
 @compare.scenario("""accounts { A { users: [{ user: a, password: a }], msg_trace: { dest: trace, sampling: 30 } } }""",
                   own=SHARDS)
-def sampling(s):
+def test_sampling(s):
     """About a third is traced; the others say that they are not."""
     with Peer(s, "watch", "a") as watch, Peer(s, "one", "a") as one, Peer(s, "pub", "a") as pub:
         watch.subscribe("trace")
@@ -415,14 +265,14 @@ def crossing(s, user, subject, *headers, reply=""):
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def service_import(s):
+def test_service_import(s):
     return {"deliver": crossing(s, "b", "my.x.req", *dest()),
             "request": crossing(s, "b", "my.x.req", *dest(), reply="answer"),
             "only": crossing(s, "b", "my.x.req", *dest(ONLY), reply="answer")}
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def service_import_without_allow_trace(s):
+def test_service_import_without_allow_trace(s):
     return {"deliver": crossing(s, "b", "shut.req", *dest()),
             "request": crossing(s, "b", "shut.req", *dest(), reply="answer"),
             "only": crossing(s, "b", "shut.req", *dest(ONLY), reply="answer"),
@@ -430,13 +280,13 @@ def service_import_without_allow_trace(s):
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def service_import_chain(s):
+def test_service_import_chain(s):
     return {"request": crossing(s, "c", "chain", *dest(), reply="answer"),
             "only": crossing(s, "c", "chain", *dest(ONLY), reply="answer")}
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def service_import_without_responder(s):
+def test_service_import_without_responder(s):
     with Peer(s, "watch", "b") as watch, Peer(s, "pub", "b") as pub:
         watch.subscribe("trace")
         pub.subscribe("answer")
@@ -447,13 +297,13 @@ def service_import_without_responder(s):
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def stream_import(s):
+def test_stream_import(s):
     return {"deliver": crossing(s, "a", "news.x", *dest()),
             "only": crossing(s, "a", "news.x", *dest(ONLY))}
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def stream_import_alone(s):
+def test_stream_import_alone(s):
     """Nobody but an importer, whose import does not allow it."""
     result = {}
     for name, headers in (("deliver", dest()), ("only", dest(ONLY))):
@@ -468,7 +318,7 @@ def stream_import_alone(s):
 
 
 @compare.scenario(ACCOUNTS, own=SHARDS)
-def traced_answer(s):
+def test_traced_answer(s):
     """The responder asks for a trace of its answer."""
     result = {}
     for name, headers in (("deliver", dest()), ("only", dest(ONLY))):
@@ -485,7 +335,3 @@ def traced_answer(s):
             far.publish(reply, headers)
             result[name] = [watch.documents(1), pub.documents(0)]
     return result
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("trace", __doc__))

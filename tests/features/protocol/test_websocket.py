@@ -1,24 +1,17 @@
-#!/usr/bin/env python3
-"""WebSocket, compared with nats-server.
-
-  websocket.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
-"""
+"""WebSocket, compared with nats-server."""
 
 import contextlib
 import json
 import socket
 import struct
-import sys
 import time
 
-import compare
-import natsclient
-import server as servers
-import timing
-import wire
-import wsclient
-from compare import scenario
-from wsclient import BINARY, CLOSE, CONTINUE, PING, PONG, frame
+import pytest
+
+from harness import natsclient, timing, wire, wsclient
+from harness import server as servers
+from harness.compare import scenario
+from harness.wsclient import BINARY, CLOSE, CONTINUE, PING, PONG, frame
 
 PLAIN = "websocket { listen: \"127.0.0.1:-1\", no_tls: true%s }\n"
 HELLO = b'CONNECT {"verbose":false,"pedantic":false%s}\r\nPING\r\n'
@@ -92,7 +85,7 @@ def refused(s, raw=None, **request):
 
 
 @scenario(PLAIN % "")
-def upgrade(s):
+def test_upgrade(s):
     """What is asked of a request."""
     changes = {
         "plain": {}, "other path": {"path": "/any/thing?x=1"}, "POST": {"method": "POST"},
@@ -121,7 +114,7 @@ def upgrade(s):
 
 
 @scenario(PLAIN % "")
-def session(s):
+def test_session(s):
     with connect(s) as ws:
         result = {"info": ws.first, "connect": login(ws, ',"protocol":1')}
         ws.send(b"SUB a 1\r\nPUB a 5\r\nhello\r\nPING\r\n")
@@ -142,7 +135,7 @@ def session(s):
 
 
 @scenario(PLAIN % "")
-def frames(s):
+def test_frames(s):
     """Commands cut anyhow into frames."""
     result = {}
     with connect(s) as ws:
@@ -175,7 +168,7 @@ def frames(s):
 
 
 @scenario(PLAIN % "")
-def no_masking(s):
+def test_no_masking(s):
     with connect(s, no_masking=True) as ws:
         return [ws.headers.get("nats-no-masking"), ws.mask, login(ws), big(ws, 70000)]
 
@@ -187,7 +180,7 @@ def big(ws, size):
 
 
 @scenario(PLAIN % ", compression: true")
-def compression(s):
+def test_compression(s):
     result = {}
     with connect(s, deflate=True) as ws:
         result["extension"] = ws.headers.get("sec-websocket-extensions")
@@ -219,7 +212,7 @@ def compression(s):
 
 
 @scenario(PLAIN % ", compression: true")
-def compressed_rubbish(s):
+def test_compressed_rubbish(s):
     result = {}
     for name, data in (("no deflate", b"\xff" * 40), ("cut", wsclient.deflate(b"PING\r\n" * 50)[:20])):
         with connect(s, deflate=True) as ws:
@@ -243,7 +236,7 @@ def closes(s, data):
 
 
 @scenario(PLAIN % "", differs=True)
-def broken_frames(s):
+def test_broken_frames(s):
     """nats-server has the same words, but often ends the connection before its close frame got out."""
     cases = {
         "not masked": frame(BINARY, b"PING\r\n", mask=False),
@@ -263,7 +256,7 @@ def broken_frames(s):
 
 
 @scenario(PLAIN % "", differs=True)
-def close_frames(s):
+def test_close_frames(s):
     """As above: nats-server's answer is the same where it comes."""
     cases = {"1000": struct.pack(">H", 1000) + b"bye", "1001": struct.pack(">H", 1001),
              "3000": struct.pack(">H", 3000), "4999": struct.pack(">H", 4999),
@@ -274,7 +267,7 @@ def close_frames(s):
 
 
 @scenario(PLAIN % "")
-def control_frames(s):
+def test_control_frames(s):
     result = {}
     with connect(s) as ws:
         login(ws)
@@ -290,7 +283,7 @@ def control_frames(s):
 
 
 @scenario(PLAIN % ", compression: true")
-def browsers(s):
+def test_browsers(s):
     """Frames for browsers have at most 4096 bytes; Safari's are not compressed when they are several."""
     result, kinds = {}, {}
     for name, agent in (("browser", BROWSER), ("safari", SAFARI), ("none", {})):
@@ -316,7 +309,7 @@ def browsers(s):
 
 
 @scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, same_origin: true }\n")
-def same_origin(s):
+def test_same_origin(s):
     port = s.websocket_port
     result = {}
     for name, origin in (("same", "http://127.0.0.1:%d" % port), ("other host", "http://localhost:%d" % port),
@@ -329,7 +322,7 @@ def same_origin(s):
 
 
 @scenario(PLAIN % ', allowed_origins: ["http://one.example.org", "https://two.example.org:8443"]')
-def allowed_origins(s):
+def test_allowed_origins(s):
     return {origin: [refused(s, headers={"Origin": origin})[i] for i in (0,)] for origin in (
         "http://one.example.org", "http://one.example.org:80", "https://one.example.org",
         "http://ONE.example.org", "https://two.example.org:8443", "https://two.example.org",
@@ -341,7 +334,7 @@ COOKIES = ('websocket { listen: "127.0.0.1:-1", no_tls: true, user_cookie: "u", 
 
 
 @scenario(COOKIES + "authorization { users: [{ user: ann, password: a }, { user: bob, password: b }] }")
-def cookies(s):
+def test_cookies(s):
     cases = {"both": {"u": "ann", "p": "a"}, "wrong": {"u": "ann", "p": "x"}, "user only": {"u": "ann"},
              "password only": {"p": "a"}, "none": {}, "others": {"U": "ann", "P": "a"},
              "quoted": {"u": '"ann"', "p": '"a"'}, "among others": {"x": "1", "u": "ann", "y": "2", "p": "a"}}
@@ -357,7 +350,7 @@ def cookies(s):
 
 
 @scenario(COOKIES + "authorization { token: secret }")
-def token_cookie(s):
+def test_token_cookie(s):
     result = {}
     for name, cookie in (("right", {"t": "secret"}), ("wrong", {"t": "x"}), ("none", {})):
         with connect(s, cookies=cookie) as ws:
@@ -366,7 +359,7 @@ def token_cookie(s):
 
 
 @scenario("websocket { listen: \"127.0.0.1:-1\", no_tls: true, authorization { username: w, password: p } }\n")
-def own_login(s):
+def test_own_login(s):
     result = {}
     for name, fields in (("right", ',"user":"w","pass":"p"'), ("wrong", ',"user":"w","pass":"x"'), ("none", "")):
         with connect(s) as ws:
@@ -377,8 +370,8 @@ def own_login(s):
 
 
 @scenario(PLAIN % ", authorization { username: w, password: p, timeout: 0.5 }")
-@timing.bounded
-def no_login(s):
+@pytest.mark.bounded
+def test_no_login(s):
     begin = time.monotonic()
     with wsclient.connect(s.websocket_port) as ws:
         return [until_pong(ws), 0.3 < time.monotonic() - begin < timing.bound(1.5)]
@@ -388,7 +381,7 @@ def no_login(s):
           "accounts { A { users: [{ user: guest, password: g }, { user: ws, password: p, "
           "allowed_connection_types: [WEBSOCKET] }, { user: tcp, password: p, allowed_connection_types: "
           "[STANDARD] }] } }")
-def guests_and_kinds(s):
+def test_guests_and_kinds(s):
     result = {}
     for name, fields in (("guest", ""), ("ws", ',"user":"ws","pass":"p"'), ("tcp", ',"user":"tcp","pass":"p"')):
         with connect(s) as ws:
@@ -399,12 +392,12 @@ def guests_and_kinds(s):
 
 
 @scenario(PLAIN % ', headers: { "X-Hello": "world", "Strict-Transport-Security": "max-age=1" }')
-def more_headers(s):
+def test_more_headers(s):
     return refused(s)
 
 
 @scenario(PLAIN % "", differs=True)
-def forwarded_for(s):
+def test_forwarded_for(s):
     """nats-server tells only its log and monitor, INFO has the proxy's address."""
     result = {}
     for name, value in (("one", "10.1.2.3"), ("six", "2001:db8::1"), ("several", "10.1.2.3, 10.9.9.9"),
@@ -419,8 +412,8 @@ def forwarded_for(s):
 
 
 @scenario(PLAIN % ', handshake_timeout: "400ms"')
-@timing.bounded
-def slow_upgrade(s):
+@pytest.mark.bounded
+def test_slow_upgrade(s):
     begin, got = time.monotonic(), b""
     with servers.connect(("127.0.0.1", s.websocket_port)) as sock, contextlib.suppress(ConnectionError):
         sock.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n")
@@ -429,8 +422,8 @@ def slow_upgrade(s):
 
 
 @scenario(PLAIN % ', handshake_timeout: "400ms"')
-@timing.timed
-def upgrade_in_time(s):
+@pytest.mark.timed
+def test_upgrade_in_time(s):
     with connect(s) as ws:
         timing.pause(0.6)
         return login(ws)
@@ -441,7 +434,7 @@ TLS = ('websocket { listen: "127.0.0.1:-1", tls { cert_file: "CERTS/server-ecdsa
 
 
 @scenario(TLS % "")
-def over_tls(s):
+def test_over_tls(s):
     result = {}
     tls = natsclient.tls(ca=s.file("ca.pem"))
     for deflate in (False, True):
@@ -462,7 +455,7 @@ def over_tls(s):
 
 @scenario(TLS % ', ca_file: "CERTS/ca.pem", verify_and_map: true' +
           'authorization { users: [{ user: "derek@example.org", permissions: { publish: x } }, { user: a, password: b }] }')
-def certificates(s):
+def test_certificates(s):
     result = {}
     tls = natsclient.tls(ca=s.file("ca.pem"), cert=s.file("client.pem"))
     with connect(s, tls=tls) as ws:
@@ -481,8 +474,8 @@ def certificates(s):
 
 
 @scenario(PLAIN % "" + "ping_interval: \"300ms\"\nping_max: 1")
-@timing.bounded
-def stale(s):
+@pytest.mark.bounded
+def test_stale(s):
     with connect(s) as ws:
         begin = time.monotonic()
         ws.send(b'CONNECT {"verbose":false}\r\n')
@@ -490,7 +483,7 @@ def stale(s):
 
 
 @scenario(PLAIN % "" + "max_connections: 1")
-def too_many(s):
+def test_too_many(s):
     with connect(s) as first:
         said = login(first)
         ws = wsclient.connect(s.websocket_port)
@@ -501,7 +494,3 @@ def too_many(s):
                     data += ws.receive().data
             except wsclient.ClosedError as closed:
                 return [said, text(data), closed.code, closed.reason]
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("websocket", __doc__))

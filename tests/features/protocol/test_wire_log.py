@@ -1,18 +1,13 @@
-#!/usr/bin/env python3
 """What clients do as lines of the log, compared with nats-server's (expected/wire_log.json).
-
-  wire_log.py --server PATH [--oracle PATH|none] [--record] [--only TEXT]
 
 The protocol trace (`trace: true`), and who was refused, without it. Compared is the text behind the connection's label.
 """
 
 import re
-import sys
 
-import compare
-import natsclient
-import timing
-import wire
+import pytest
+
+from harness import compare, natsclient, timing, wire
 
 TRACED = re.compile(r"(?:<<-|->>|<->) .*$")
 LINE = re.compile(r"\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[[A-Z]{3}\] ")
@@ -39,19 +34,19 @@ def session(s, *operations, connect=None):
 
 
 @compare.scenario("trace: true")
-def operations(s):
+def test_operations(s):
     return session(s, b"SUB foo 5\r\n", b"SUB bar  q 6\r\n", b"HPUB foo r 12 14\r\nNATS/1.0\r\n\r\nhi\r\n",
                    b"PUB foo 2\r\na\x00\r\n", b"PUB foo 0\r\n\r\n", b"UNSUB 6\r\n", b"UNSUB 5 \r\n",
                    b"UNSUB 77\r\n", b"SUB one 7\r\n", b"UNSUB 7 1\r\n", b"PUB one  1\r\nx\r\n", b"PUB nobody  r 0\r\n\r\n")
 
 
 @compare.scenario("trace: true")
-def verbose(s):
+def test_verbose(s):
     return session(s, b"SUB foo 5\r\n", b"SUB a..b 6\r\n", connect=b'CONNECT {"pedantic":true}\r\n')
 
 
 @compare.scenario("trace: true")
-def secrets(s):
+def test_secrets(s):
     """Each CONNECT without its secrets."""
     result = []
     for text in (b'{"user":"u","pass":"secret1","auth_token":"secret2","nkey":"secret3","sig":"secret4"}',
@@ -62,24 +57,24 @@ def secrets(s):
 
 
 @compare.scenario("trace: true, max_payload: 100, max_traced_msg_len: 4")
-def cut(s):
+def test_cut(s):
     return session(s, b"SUB foo 5\r\n", b'PUB foo 6\r\n"b\ncde\r\n', b"PUB foo 4\r\nabcd\r\n",
                    b"PUB foo 101\r\n")
 
 
 @compare.scenario("trace_headers: true")
-def headers_alone(s):
+def test_headers_alone(s):
     return session(s, b"SUB foo 5\r\n", b"HPUB foo 18 20\r\nNATS/1.0\r\nA: b\r\n\r\nhi\r\n", b"PUB foo 2\r\nhi\r\n")
 
 
 @compare.scenario("trace: true\naccounts { A { users: [{user: a, password: a}], mappings: {old: new} } }\nno_auth_user: a")
-def mapping(s):
+def test_mapping(s):
     return session(s, b"SUB new 5\r\n", b"PUB old 2\r\nhi\r\n", b"PUB other 2\r\nhi\r\n")
 
 
 @compare.scenario("authorization { user: a, password: p }", differs=True)
-@timing.bounded
-def refused_logins(s):
+@pytest.mark.bounded
+def test_refused_logins(s):
     """Each with its reason, and without debug; nats-server says only who. Of many, some, and how many more there were."""
     def errors(enough, *fields):
         before = len(s.server.log())
@@ -105,7 +100,7 @@ def refused_logins(s):
 
 
 @compare.scenario("trace: true, debug: true\nauthorization { user: a, password: p }", differs=True)
-def text_of_others(s):
+def test_text_of_others(s):
     """Text of clients stays on its line; nats-server writes some of it as it came."""
     forged = "x\n[1] 2026/12/22 00:00:00.000000 [INF] Server is ready\r\x1b[2J\u2028"
     before = len(s.server.log())
@@ -124,7 +119,3 @@ def text_of_others(s):
             "secrets": [line for line in log if "secret" in line],
             "control characters": [line for line in log if not line.isprintable()],
             "subjects": [line.split("<<- ")[1] for line in log if "<<- [SUB" in line or "<<- [PUB" in line]}
-
-
-if __name__ == "__main__":
-    sys.exit(compare.main("wire_log", __doc__))

@@ -1,106 +1,35 @@
-#!/usr/bin/env python3
-"""Whom a server dials, and with what: names with several addresses, load balancers, a silent name server, a changed password, a taken name.
-
-  route_dials.py --server PATH [--only TEXT]
-
-The last line printed is "route_dials: N passed, N failed, N skipped".
-"""
+"""Whom a server dials, and with what: names with several addresses, load balancers, a silent name server, a changed password, a taken name."""
 
 import contextlib
-import itertools
-import json
 import os
 import random
 import select
 import signal
 import socket
-import subprocess
-import sys
-import tempfile
 import threading
-import urllib.error
-import urllib.request
 
-import clusters
-import peers
-import server as servers
-import timing
-from checks import expect, given
-from peers import Client, sync
+import pytest
 
-# Names that end in ".test" have the addresses in the file of that name in $NAMES. Without the file the lookup never ends.
-RESOLVER = r"""
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <netdb.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
-int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found)
-{
-    __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
-    char text[4096];
-    if (name == NULL || strstr(name, ".test") == NULL) return real(name, service, hints, found);
-    snprintf(text, sizeof(text), "%s/%s", getenv("NAMES"), name);
-    FILE *file = fopen(text, "r");
-    while (file == NULL) pause();
-    *found = NULL;
-    for (struct addrinfo **end = found; fscanf(file, "%63s", text) == 1 && real(text, service, hints, end) == 0;) end = &(*end)->ai_next;
-    fclose(file);
-    return *found == NULL ? EAI_NONAME : 0;
-}
-"""
+from harness import peers, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.peers import Client, sync
+from harness.route_dials import Site, make_resolver
+
+pytestmark = pytest.mark.paired
+
 HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
 
 
-class Node(peers.Node):
-    """A server of a site, with a monitor."""
-
-    def __init__(self, site, name, host, port, routes, block="", more="", jetstream=False, cluster="C"):
-        self.site, self.address_for_routes, self.cluster = site, (host, port), cluster
-        self.more = more + ('\njetstream { store_dir: "%s" }' % tempfile.mkdtemp(dir=site.folder) if jetstream else "")
-        super().__init__(site.binary, name, port, self.text(routes, block))
-
-    def text(self, routes, block):
-        return 'shards: 2\nhttp: "127.0.0.1:-1"\ncluster { name: %s, listen: "%s:%d", routes: %s\n %s }\n%s\n%s' % (
-            self.cluster, *self.address_for_routes, json.dumps(["nats://" + route for route in routes]), block, peers.ACCOUNTS, self.more)
-
-    def run(self, argv):
-        options = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
-        env = dict(os.environ, NAMES=self.site.folder, LD_PRELOAD=self.site.resolver, ASAN_OPTIONS=options)
-        return subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=env)
-
-    def page(self, path):
-        try:
-            with urllib.request.urlopen("http://127.0.0.1:%s%s" % (clusters.MONITOR.findall(self.log())[0], path), timeout=timing.LIMIT) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            return json.load(error)
-
-    def says(self, text):
-        expect(self.wait_line(lambda line: text in line), "no line with %r:\n%s" % (text, self.log()))
-
-    def lacks(self, text):
-        expect(timing.until(lambda: text in self.page("/healthz").get("error", "")), "no %r in %r" % (text, self.page("/healthz")))
+@pytest.fixture(scope="module")
+def resolver(tmp_path_factory):
+    return make_resolver(tmp_path_factory.mktemp("dials"))
 
 
-class Site(contextlib.ExitStack):
-    """Servers with a name server of their own."""
-
-    def __init__(self, binary, resolver):
-        super().__init__()
-        self.binary, self.resolver = binary, resolver
-        self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="interop-dials-"))
-
-    def start(self, *args, **options):
-        return self.enter_context(Node(self, *args, **options))
-
-    def name(self, name, addresses):
-        path = os.path.join(self.folder, name)
-        with open(path + ".new", "w", encoding="ascii") as file:
-            file.write(" ".join(addresses))
-        os.rename(path + ".new", path)
+@pytest.fixture
+def site(binary, resolver):
+    with Site(binary, resolver) as made:
+        yield made
 
 
 class Balancer(threading.Thread):
@@ -167,7 +96,8 @@ def wait_one(nodes, jetstream):
     sync([Client(node) for node in nodes])
 
 
-def check_name(site, jetstream):
+@pytest.mark.parametrize("jetstream", [False, True])
+def test_name(site, jetstream):
     """The name has the first server's own address only, then all three, of which one does not answer yet."""
     port, nobody = peers.free_ports(2)
     hosts, route = ["127.0.0.%d" % at for at in (2, 3, 4)], "bus.test:%d" % port
@@ -199,12 +129,12 @@ def check_balancer(site, count, jetstream):
     wait_one(nodes, jetstream)
 
 
-@timing.timed
-def check_large_balancer(site):
+@pytest.mark.timed
+def test_large_balancer(site):
     check_balancer(site, 5, True)
 
 
-def check_silent_names(site):
+def test_silent_names(site):
     """Lookups that never end hold up neither a login with a hashed password nor the stop."""
     port, = peers.free_ports(1)
     node = site.start("n0", "127.0.0.1", port, ["n%d.test:%d" % (at, port) for at in range(8)],
@@ -218,7 +148,7 @@ def check_silent_names(site):
     expect(node.stop() == 0, node.log())
 
 
-def check_password(site):
+def test_password(site):
     """After a reload routes are dialled with the new password."""
     ports = peers.free_ports(2)
     balancer = site.enter_context(Balancer([("127.0.0.1", ports[1])]))
@@ -235,7 +165,7 @@ def check_password(site):
     wait_one(nodes, False)
 
 
-def check_missing(site):
+def test_missing(site):
     """The log and /healthz name each route that is missing, and why, without its password."""
     ports = peers.free_ports(4)
     site.name("none.test", [])
@@ -250,7 +180,7 @@ def check_missing(site):
     expect("hidden" not in node.log() + repr(node.page("/healthz")), node.log())
 
 
-def check_lanes(site):
+def test_lanes(site):
     """Connections for frames are not logged as routes."""
     ports = peers.free_ports(2)
     nodes = [site.start("n%d" % at, "127.0.0.1", ports[at], ["127.0.0.1:%d" % ports[0]] * at, jetstream=True) for at in (0, 1)]
@@ -258,8 +188,8 @@ def check_lanes(site):
     expect(nodes[0].log().count("Route connection created") == 4, nodes[0].log())
 
 
-@timing.timed
-def check_taken_name(site):
+@pytest.mark.timed
+def test_taken_name(site):
     """A clone does not displace its original. It takes the place of one that hangs, also at a server that only heard of it."""
     ports = peers.free_ports(4)
     seed = ["127.0.0.1:%d" % ports[0]]
@@ -273,30 +203,6 @@ def check_taken_name(site):
     sync([Client(node) for node in (*nodes[:2], clone)], 25)
 
 
-def make_resolver(folder):
-    resolver = os.path.join(folder, "resolver.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", resolver], input=RESOLVER.encode(), check=True)
-    return resolver
-
-
-def cases(ringbus, oracle, folder):
-    resolver = make_resolver(folder)
-
-    def at_site(check, *args):
-        with Site(ringbus, resolver) as site:
-            check(site, *args)
-
-    def case(name, check, *args):
-        made = given(at_site, check, *args)
-        return name, timing.timed(made) if timing.is_timed(check) else made
-
-    kinds = ((False, ""), (True, ", JetStream"))
-    return itertools.chain(
-        (case("one name" + label, check_name, jetstream) for jetstream, label in kinds),
-        (case("load balancer" + label, check_balancer, 3, jetstream) for jetstream, label in kinds),
-        (case("load balancer, five servers", check_large_balancer), case("silent name server", check_silent_names), case("new password", check_password),
-         case("missing routes", check_missing), case("lanes", check_lanes), case("taken name", check_taken_name)))
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("route_dials", cases, with_certs=False))
+@pytest.mark.parametrize("jetstream", [False, True])
+def test_balancer(site, jetstream):
+    check_balancer(site, 3, jetstream)

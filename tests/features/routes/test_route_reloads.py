@@ -1,25 +1,24 @@
-#!/usr/bin/env python3
 """Servers of a cluster take other options while messages flow between them: what gets lost, and what passes afterwards.
-
-  route_reloads.py --server PATH [--only TEXT]
 
 Two servers of each kind name each other; the first one reloads. A nats-server closes and dials again after a second where servers must negotiate
 anew, so that only ringbus as the one that reloads is held to less. The gate checks that nothing comes twice or out of order, and
-that nothing is lost where that is promised; the other runs also check how long a loss lasts. The last line printed is "route_reloads: N passed, N failed, N skipped".
+that nothing is lost where that is promised; the other runs also check how long a loss lasts.
 """
 
 import itertools
 import signal
-import sys
 import threading
 import time
 
-import peers
-import route_rules
-import server as servers
-import timing
-from checks import expect
-from peers import Client, Cluster, mixtures, sync
+import pytest
+
+from harness import peers, route_rules, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.marks import each, mixtures
+from harness.peers import Client, Cluster, sync
+
+pytestmark = pytest.mark.paired
 
 PACE = 0.001
 MARGIN = 100  # messages before a reload, and after its end
@@ -90,7 +89,6 @@ def connections(step):
     return 1 if size < 0 else max(size, 3) + 1
 
 
-@timing.bounded
 def check_change(binaries, steps, allowed):
     with Cluster(binaries, cluster=(steps[0], POOL)) as cluster:
         cluster.start()
@@ -119,8 +117,10 @@ def check_change(binaries, steps, allowed):
                        "%s: no messages of account %s for %.0f ms\n%s" % (step, stream.user, gap * 1000, cluster.log()))
 
 
-@timing.timed
-def check_early_reload(binaries, stall):
+@mixtures("rr")
+@pytest.mark.parametrize("stall", [0, 2])
+@pytest.mark.timed
+def test_early_reload(binaries, stall):
     """The first server reloads within a second of its start: its dialer pauses after a failed attempt, and the first timers of its
     routes have not fired. The second server stands still for `stall` seconds from then on."""
     with Cluster(binaries, cluster=POOL) as cluster:
@@ -142,8 +142,9 @@ def check_early_reload(binaries, stall):
         expect(cluster[1].log().count("Duplicate Route - Remote: n0") <= 1, "n1 does not see a renewal\n" + cluster.log())
 
 
-@timing.bounded
-def check_own_route(binaries):
+@mixtures("rr rn nr")
+@pytest.mark.bounded
+def test_own_route(binaries):
     """An account that one server's reload moves gets a connection of its own, whoever has dialled; the other server's configuration does not name it."""
     for routes in (((0, 1), ()), ((), (0, 1))):
         with Cluster(binaries, cluster=POOL, routes=routes) as cluster:
@@ -160,23 +161,23 @@ def check_own_route(binaries):
                 cluster.wait_met(accounts=("b",))
 
 
-def check_permissions(binaries):
+@mixtures("rr rn nr")
+def test_permissions(binaries):
     """Permissions that come and go with a reload end and begin what passes, for subscriptions that exist, as if they had been there from the start."""
     route_rules.check_permissions(binaries, "", route_rules.PERMISSIONS)
     if servers.is_ringbus(binaries[0]):  # a nats-server can keep a deny that its reload removed
         route_rules.check_permissions(binaries, route_rules.PERMISSIONS, "")
 
 
-def cases(ringbus, oracle, certs):
-    del certs
-    for name, steps, allowed in CHANGES:  # the other changes are what a nats-server does alone
-        yield from mixtures(name + " %s", check_change, ringbus, not timing.GATE and oracle, "rr rn nr" if name == "accounts" else "rr rn",
-                            steps, allowed)
-    yield from mixtures("an early reload %s", check_early_reload, ringbus, oracle, "rr", 0)
-    yield from mixtures("an early reload beside a slow peer %s", check_early_reload, ringbus, oracle, "rr", 2)
-    yield from mixtures("an account's own route %s", check_own_route, ringbus, oracle, "rr rn nr")
-    yield from mixtures("permissions in force %s", check_permissions, ringbus, oracle, "rr rn nr")
+@mixtures("rr rn")
+@each("change", {name: rest for name, *rest in CHANGES})
+@pytest.mark.bounded
+def test_change(binaries, change):
+    check_change(binaries, *change)
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("route_reloads", cases, with_certs=False))
+@mixtures("nr")
+@each("change", {name: rest for name, *rest in CHANGES if name == "accounts"})
+@pytest.mark.bounded
+def test_change_of_accounts_on_nats_server(binaries, change):
+    check_change(binaries, *change)

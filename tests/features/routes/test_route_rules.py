@@ -1,34 +1,34 @@
-#!/usr/bin/env python3
 """What a server of a cluster takes and tells: logins, certificates, INFO, permissions, reloads, addresses for clients, lame duck mode.
 
-  route_rules.py --server PATH [--only TEXT] [--record]
-
 ringbus is compared with nats-server's results in expected/route_rules.json; mixed clusters need $NATS_SERVER.
-The last line printed is "route_rules: N passed, N failed, N skipped".
 """
 
-import itertools
 import json
 import re
 import signal
 import subprocess
-import sys
 import time
 
-import natsclient
-import peers
-import server as servers
-import timing
-from checks import Failed, expect, expect_recorded, given
-from peers import Client, Cluster, mixtures, sync
-from server import Server
+import pytest
+
+from harness import natsclient, peers, timing
+from harness import server as servers
+from harness.checks import expect, expect_recorded
+from harness.marks import mixtures, on_both
+from harness.peers import Client, Cluster, sync
+from harness.route_rules import HASH, PERMISSIONS, check_permissions, peer_connect, said
+from harness.server import Server
+
+pytestmark = pytest.mark.paired
+
 
 # Addresses that clients are told, and lame duck mode.
 
 LAME_DUCK = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "1s"\n'
 
 
-def check_addresses(binaries):
+@mixtures("rrr rnr nrn")
+def test_addresses(binaries):
     """Each client hears of all servers, and of each that comes or goes."""
     with Cluster(binaries, cluster="pool_size: 3", text=peers.ACCOUNTS + LAME_DUCK) as cluster:
         cluster[0].start()
@@ -53,7 +53,7 @@ def check_addresses(binaries):
         expect(other.infos[-1].get("connect_urls") == ["127.0.0.1:%d" % cluster[0].port], repr(other.infos[-1]))
 
 
-def check_stop(binary):
+def test_stop(binary):
     """The last INFO of a server that stops still has the others."""
     with Cluster([binary] * 2, text=peers.ACCOUNTS, own="shards: 4") as cluster:
         cluster.start().wait_met()
@@ -67,8 +67,9 @@ def check_stop(binary):
             expect(other in client.infos[-1].get("connect_urls", ()), repr(client.infos[-1]))
 
 
-@timing.timed
-def check_lame_duck(binaries):
+@mixtures("rrr nrn")
+@pytest.mark.timed
+def test_lame_duck(binaries):
     """Requests go on to be answered, each once, while one of the servers sends its responders away."""
     with Cluster(binaries, cluster="pool_size: 3", text=peers.ACCOUNTS + LAME_DUCK) as cluster:
         cluster.start()
@@ -104,8 +105,9 @@ def check_lame_duck(binaries):
             len(answers), len(set(answers)), asked))
 
 
-@timing.bounded
-def check_reload(binaries):
+@mixtures("rrr")
+@pytest.mark.bounded
+def test_reload(binaries):
     """A server takes new routes, compression, permissions and a new pool while it runs."""
     with Cluster(binaries, cluster="pool_size: 3", routes=((), (), ())) as cluster:
         cluster.start()
@@ -124,92 +126,8 @@ def check_reload(binaries):
             cluster.wait_quiet(count)
 
 
-def changes(ringbus, oracle):
-    yield "addresses at a stop", given(check_stop, ringbus)
-    yield from mixtures("reload %s", check_reload, ringbus, oracle, "rrr")
-    yield from mixtures("addresses %s", check_addresses, ringbus, oracle, "rrr rnr nrn")
-    yield from mixtures("lame duck %s", check_lame_duck, ringbus, oracle, "rrr nrn")
-
-
-# Permissions of routes.
-
-PERMISSIONS = """permissions { import: { allow: ["in.>", "both.>"], deny: ["both.no"] }, export: { allow: ["out.>", "both.>"], deny: ["both.no"] } }"""
-SUBJECTS = ("in.a", "in.a.b", "out.a", "out.a.b", "both.a", "both.no", "other")
-MARKS = itertools.count()
-
-
-def passes(check, *args):
-    try:
-        check(*args)
-    except Failed:
-        return False
-    return True
-
-
-def passing(clients):
-    """What each subscription gets when both clients publish on all subjects."""
-    for client in clients:
-        client.got.clear()
-    for at, client in enumerate(clients):
-        for subject in SUBJECTS:
-            client.pub(subject, b"%d" % at)
-    mark(clients)
-    result = {}
-    for at, client in enumerate(clients):
-        for sid, messages in client.got.items():
-            name = sid if sid == "in.queue" else "%s at %d" % (sid, at) # any member may have got it
-            result.setdefault(name, []).extend((subject, body) for subject, _, body in messages if subject in SUBJECTS)
-    return {name: sorted(messages) for name, messages in result.items() if messages}
-
-
-def mark(clients):
-    """As peers.sync, on subjects that the permissions let pass."""
-    number = next(MARKS)
-    for at, word in enumerate(("out", "in")):
-        subject = "%s.mark.%d" % (word, number)
-
-        def arrived():
-            clients[at].pub(subject)
-            return clients[1 - at].wait(lambda client: subject in client.marks, 0.2)
-        expect(timing.until(arrived), "no message on " + subject)
-    for client in clients:
-        client.flush()
-
-
-def check_permissions(binaries, rules, reloaded=None):
-    """Which messages pass in both directions between a server with permissions and one without. `reloaded`: permissions that it takes later."""
-    ports = peers.free_ports(2)
-
-    def text(at, rules):
-        return """
-cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, routes: ["nats-route://127.0.0.1:%d"]
-  %s }
-accounts { A { users: [{ user: a, password: a }] } }
-""" % (ports[at], ports[1 - at], rules if at == 0 else "")
-
-    nodes = [peers.Node(binary, "n%d" % at, ports[at], text(at, rules)) for at, binary in enumerate(binaries)]
-    try:
-        clients = [Client(node.start()) for node in nodes]
-        for client, word in zip(clients, ("in", "out")):
-            client.send(b"UNSUB mark\r\nSUB %s.mark.* mark\r\n" % word.encode())
-        mark(clients)
-        for client in clients:
-            for sid in ("in.a", "in.*", "in.>", "out.*", "out.>", "both.>", "both.*", "both.no", "other", "*", ">"):
-                client.sub(sid, sid)
-            client.sub("in.queue", "in.>", "q")
-        mark(clients)
-        name = "permissions" if (rules if reloaded is None else reloaded) else "no permissions"
-        if reloaded is not None:
-            nodes[0].rewrite(text(0, reloaded))
-            # Interest is told in slices after the reload.
-            timing.until(lambda: passes(expect_recorded, "route_rules", name, passing(clients)))
-        expect_recorded("route_rules", name, passing(clients))
-    finally:
-        for node in nodes:
-            node.stop()
-
-
-def check_wider(binary, count):
+@pytest.mark.parametrize("count", [0, 1200])
+def test_wider(binary, count):
     """An allow must cover a peer's whole subscription; a deny that covers a part holds back that part. `count`: further subjects in each list."""
     more = "".join(', "tenant.%d.>"' % at for at in range(count))
     rules = 'permissions { import: ["mark.>"%s], export: { allow: ["mark.>", "a.*", "b.>"%s], deny: ["b.*"] } }' % (more, more)
@@ -225,7 +143,7 @@ def check_wider(binary, count):
         expect(got == {"a.open", "b.open.plan"}, repr(got))
 
 
-def check_added_account(binary):
+def test_added_account(binary):
     """Interest of a peer in an account counts when a reload has added the account, unless it ended or was forbidden meanwhile."""
     with Cluster([binary] * 2, cluster="pool_size: -1", routes=((), (0,)), own="shards: 2") as cluster:
         early, late = cluster.start().nodes
@@ -258,45 +176,8 @@ def check_added_account(binary):
         expect(subscriber.wait(lambda client: "stays" in client.got), cluster.log())
 
 
-def permissions(ringbus, oracle):
-    yield "wider than permitted", given(check_wider, ringbus, 0)
-    yield "long permissions", given(check_wider, ringbus, 1200)
-    yield "an account is added", given(check_added_account, ringbus)
-    yield from mixtures("permissions %s", check_permissions, ringbus, oracle, "rr rn nr nn", PERMISSIONS)
-    yield from mixtures("no permissions %s", check_permissions, ringbus, oracle, "rr nn", "")
-
-
-# Logins at the route port. Each server is asked, and must give the same answer.
-
-HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
-
-
-def peer_connect(**fields):
-    fields = {"verbose": False, "pedantic": False, "tls_required": False, "name": "PEER", "cluster": "C", **fields}
-    return b"CONNECT " + json.dumps(fields).encode() + b"\r\nPING\r\n"
-
-
-def said(port, data, context=None):
-    """What a server answers to somebody at its route port: the lines up to PONG or the end, without INFO."""
-    sock = servers.connect(("127.0.0.1", port))
-    try:
-        if context is not None:
-            sock = context.wrap_socket(sock, server_hostname="localhost")
-        sock.sendall(data)
-        stream = b""
-        while b"PONG" not in stream:
-            part = sock.recv(65536)
-            if not part:
-                break
-            stream += part
-    except (OSError, ValueError) as error:
-        return "refused by TLS" if "SSL" in type(error).__name__ or context is not None else "closed"
-    finally:
-        sock.close()
-    return "".join(line.decode() + "|" for line in stream.split(b"\r\n") if line and not line.startswith(b"INFO"))
-
-
-def check_logins(binary):
+@on_both
+def test_logins(binary):
     text = """port: -1
 cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off
   authorization { user: peer, password: "%s" } }
@@ -353,7 +234,8 @@ cluster { name: C, listen: "127.0.0.1:%d"
     return {key: value for key, value in json.loads(line[5:]).items() if key not in INFO_OWN}
 
 
-def check_info(binary):
+@on_both
+def test_info(binary):
     blocks = {"plain": "", "no pool": "pool_size: -1, compression: off, no_advertise: true", "permissions": PERMISSIONS,
               "an account": 'compression: s2_auto, accounts: ["$G"]', "advertised": 'cluster_advertise: "10.1.2.3:7777"',
               "login": "authorization { user: a, password: b }"}
@@ -366,7 +248,8 @@ def listening(binary, port, block):
         'cluster { name: C, listen: "127.0.0.1:%d", pool_size: -1, compression: off, authorization { }\n%s }\n' % (port, block)))
 
 
-def check_certificates(binary, certs):
+@on_both
+def test_certificates(binary, certs):
     pin = subprocess.run("openssl x509 -in %s/peer.pem -noout -pubkey | openssl pkey -pubin -outform der | sha256sum" % certs,
                          shell=True, capture_output=True, check=True).stdout.split()[0].decode()
     for pinned in ("", pin, "0" * 64):
@@ -393,8 +276,10 @@ def make_named(certs):
                    cwd=certs, capture_output=True, check=True)
 
 
-def check_identity(binary, certs):
+@on_both
+def test_identity(binary, certs):
     """Names in a certificate identify a server that dials; what it says of itself does not count."""
+    make_named(certs)
     for rule, user, routes, fitting in (
             (MAPPED, "localhost", "", (PEER,)), (MAPPED, "derek@example.org", "", (CLIENT,)), (MAPPED, "client.example.org", "", (CLIENT,)),
             (MAPPED, "spiffe://example.org/client", "", (CLIENT,)), (MAPPED, "CN=peer,O=ringbus tests", "", (PEER,)),
@@ -436,8 +321,9 @@ def check_insecure(binary, other, certs):
             dialled.stop()
 
 
-@timing.bounded
-def check_stuck(binary, policy):
+@pytest.mark.parametrize("policy", ["", ", write_timeout: close"])
+@pytest.mark.bounded
+def test_stuck(binary, policy):
     """A peer that joins, wants everything and then reads nothing costs two deadlines, or one with `close`, and no client waits."""
     port, = peers.free_ports(1)
     with listening(binary, port, 'write_deadline: "1s"' + policy) as server:
@@ -461,22 +347,16 @@ def check_stuck(binary, policy):
         expect(server.log().count("Slow Consumer Detected") == 1, server.log())
 
 
-def logins(ringbus, oracle, certs):
-    make_named(certs)
-    for policy in ("", ", write_timeout: close"):
-        yield "a stuck peer%s" % policy, given(check_stuck, ringbus, policy)
-    for name, binary in (("ringbus", ringbus), ("nats-server", oracle)):
-        if binary is not None:
-            yield "INFO (%s)" % name, lambda binary=binary: check_info(binary)
-            yield "logins (%s)" % name, lambda binary=binary: check_logins(binary)
-            yield "certificates (%s)" % name, lambda binary=binary: check_certificates(binary, certs)
-            yield "certificates as identity (%s)" % name, lambda binary=binary: check_identity(binary, certs)
-            yield "insecure (%s)" % name, lambda binary=binary: check_insecure(binary, ringbus, certs)
+@mixtures("rr rn nr nn")
+def test_permissions(binaries):
+    check_permissions(binaries, PERMISSIONS)
 
 
-def cases(ringbus, oracle, certs):
-    return itertools.chain(changes(ringbus, oracle), permissions(ringbus, oracle), logins(ringbus, oracle, certs))
+@mixtures("rr nn")
+def test_no_permissions(binaries):
+    check_permissions(binaries, "")
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("route_rules", cases))
+@mixtures("rr nr")
+def test_insecure(binaries, certs):
+    check_insecure(*binaries, certs)

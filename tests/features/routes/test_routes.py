@@ -1,106 +1,23 @@
-#!/usr/bin/env python3
 """Clusters of ringbus, of nats-server, and of both: the same story of clients must give the same deliveries, however the servers meet.
 
-  routes.py --server PATH [--only TEXT] [--all] [--record]
-
 The deliveries of a cluster of nats-servers are in expected/routes.json; mixed clusters need $NATS_SERVER.
---all tells the story with every mixture of servers, pool size, dedicated accounts, TLS and start order; that takes some minutes. The last
-line printed is "routes: N passed, N failed, N skipped".
+The part "long" tells the story with every mixture of servers, pool size, dedicated accounts, TLS and start order; that takes some minutes.
 """
 
 import itertools
-import sys
 import time
 
-import peers
-import server as servers
-import timing
-from checks import Failed, expect, expect_recorded, given
-from peers import Client, Cluster, mixtures, sync
-from relay import Relay
+import pytest
 
-HASH = "$2a$04$Vw0zKhCqDwHGKuMCeFdzFO7rJmXkzlfWsR1MJ74BLix2rKSl4WKkm"  # of "secret"
-HEADERS = b"NATS/1.0\r\nKind: story\r\n\r\n"
+from harness import marks, peers, timing
+from harness import server as servers
+from harness.checks import Failed, expect, expect_recorded
+from harness.marks import each, mixtures
+from harness.peers import Client, Cluster, sync
+from harness.relay import Relay
+from harness.routes import HASH, story
 
-
-def listen(clients):
-    """Clients on three nodes: plain subscriptions, wildcards, two queue groups, responders."""
-    for at, client in enumerate(clients):
-        client.sub("own", "own.%d" % at)
-        client.sub("all", "all")
-        client.sub("star", "tree.*")
-        client.sub("tail", "tree.>")
-        client.sub("gone", "gone")
-        client.sub("two", "two")
-        client.send(b"UNSUB two 2\r\n")
-        client.sub("work", "work.*", "team")
-        client.sub("inbox", "inbox.%d.>" % at)
-    clients[0].sub("other", "work.*", "other")
-    clients[2].sub("ask", "ask", "responders")
-
-
-def talk(client, at):
-    client.pub("own.%d" % ((at + 1) % 3), b"to the next")
-    client.pub("all", b"from %d" % at, "inbox.%d.never" % at)
-    client.pub("tree.a", b"a%d" % at, headers=HEADERS)
-    client.pub("tree.a.b", b"b%d" % at)
-    client.pub("tree", b"nobody")
-    client.pub("empty.all", b"")
-    client.pub("gone", b"before %d" % at)
-    client.pub("all", b"x" * 70000)
-    for number in range(6):
-        client.pub("work.%d" % number, b"%d of %d" % (number, at))
-    client.pub("ask", b"question", "inbox.%d.answer" % at)
-    client.pub("nobody.there", b"question", "inbox.%d.none" % at)
-
-
-def answer(clients):
-    expect(clients[2].wait(lambda client: len(client.got.get("ask", ())) == 3), "questions: %r" % clients[2].got.get("ask"))
-    for _, reply, body in clients[2].got["ask"]:
-        clients[2].pub(reply, b"answer to a " + body.encode())
-
-
-def by_sender(messages):
-    """Order holds for each publisher, not between them: bodies end with their publisher's number, or are all alike."""
-    return sorted((subject, reply, len(body), body[:80]) for subject, reply, body in messages)
-
-
-def outcome(clients):
-    """What each subscription got; of a queue group what all members got together."""
-    groups, result = {}, {}
-    for at, client in enumerate(clients):
-        for sid, messages in client.got.items():
-            if sid in ("work", "other"):
-                groups.setdefault(sid, []).extend(messages)
-            else:
-                result["%s at %d" % (sid, at)] = by_sender(messages)
-    result.update((sid, by_sender(messages)) for sid, messages in groups.items())
-    return result
-
-
-def story(cluster, user, sync=sync):
-    clients = [Client(node, user) for node in cluster.nodes]
-    try:
-        listen(clients)
-        sync(clients)
-        for at, client in enumerate(clients):
-            talk(client, at)
-            sync(clients) # "two" counts what came: no two publishers at once
-        answer(clients)
-        sync(clients)
-        for client in clients:
-            client.send(b"UNSUB gone\r\nUNSUB star\r\n")
-        sync(clients)
-        for at, client in enumerate(clients):
-            client.pub("gone", b"after %d" % at)
-            client.pub("tree.late", b"late %d" % at)
-            client.pub("two", b"%d" % at)
-            sync(clients)
-        sync(clients)
-        return outcome(clients)
-    finally:
-        for client in clients:
-            client.sock.close()
+pytestmark = pytest.mark.paired
 
 
 def check_story(binaries, order=None, **options):
@@ -118,30 +35,8 @@ POOLS = {"pool -1": "pool_size: -1", "pool 1": "pool_size: 1", "pool 3": "pool_s
          "account alone": "pool_size: 3, accounts: [B]"}
 
 
-def few(certs):
-    """What a whole test run has time for: each pool, each mixture, once."""
-    yield "rrr", "pool 3", (0, 1, 2), ""
-    yield "rrr", "pool -1", (2, 1, 0), certs
-    yield "rrr", "account alone", (1, 0, 2), certs
-    yield "rrr", "pool 1", (0, 2, 1), ""
-    yield "rnr", "account alone", (1, 0, 2), certs
-    yield "nrn", "pool 3", (0, 2, 1), ""
-    yield "nrr", "pool -1", (2, 0, 1), ""
-    yield "rnn", "pool 1", (0, 1, 2), ""
-
-
-COMPRESSED = (("rrr", "s2_fast", ""), ("rrr rnr", "s2_best", "TLS"), ("rrr nrn", "s2_auto", ""), ("rrn", "s2_better", ""))
-
-
-def compressed(ringbus, oracle, certs):
-    for kinds, mode, secret in COMPRESSED:
-        block = "pool_size: 3, compression: %s%s" % (mode, ", " + peers.tls_block(certs) if secret else "")
-        yield from mixtures("compressed %s, " + mode + (secret and ", " + secret), check_story, ringbus, oracle, kinds, cluster=block)
-    yield from mixtures("pools differ %s", check_story, ringbus, oracle, "rrr rnr nrn", cluster=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
-    yield from mixtures("shrinks %s", check_shrinks, ringbus, oracle, "rr nr rn")
-
-
-def check_shrinks(binaries):
+@mixtures("rr nr rn")
+def test_shrinks(binaries):
     """Text that one node sends to the other becomes much less on its way."""
     text = b"".join(b'{"station": %d, "temperature": 21.5, "humidity": 40, "state": "normal"}\n' % number for number in range(500))
     ports = peers.free_ports(2)
@@ -165,21 +60,6 @@ cluster { name: C, listen: "127.0.0.1:%d", compression: s2_fast, no_advertise: t
             node.stop()
 
 
-def every(certs):
-    orders = itertools.cycle(itertools.permutations(range(3)))
-    for kinds, pool, secret in itertools.product(itertools.product("rn", repeat=3), POOLS, ("", certs)):
-        if "r" in kinds:
-            yield "".join(kinds), pool, next(orders), secret
-
-
-def stories(ringbus, oracle, certs, everything):
-    for kinds, pool, order, secret in (every if everything else few)(certs):
-        name = "story %%s, %s, %s, started as %s" % (pool, "TLS" if secret else "plain", "".join(map(str, order)))
-        block = POOLS[pool] + (", " + peers.tls_block(secret) if secret else "")
-        yield from mixtures(name, check_story, ringbus, oracle, kinds, order=order, cluster=block)
-
-
-@timing.bounded
 def check_quiet(binaries, count, **options):
     """All nodes dial each other at once: so many connections stay, and nobody tries again."""
     with Cluster(binaries, **options) as cluster:
@@ -195,15 +75,11 @@ def check_quiet(binaries, count, **options):
         cluster.wait_met()
 
 
-def meetings(ringbus, oracle):
-    for kinds, pool, count in (("rrr rnr", "pool 3", 12), ("rrr nrn", "pool -1", 3), ("rrr rrn", "account alone", 15)):
-        yield from mixtures("all dial at once %s, " + pool, check_quiet, ringbus, oracle, kinds, count, cluster=POOLS[pool])
-
-
 # Who meets whom.
 
-@timing.bounded
-def check_gossip(binaries):
+@mixtures("rrrr nrrn* rnrn")
+@pytest.mark.bounded
+def test_gossip(binaries):
     """All name one server only, and meet each other; also when that one is gone and another one returns."""
     with Cluster(binaries, cluster="pool_size: 3", routes=((), (0,), (0,), (0,))[:len(binaries)]) as cluster:
         cluster.start()
@@ -224,7 +100,8 @@ def check_strangers(binaries, cluster, **options):
         nodes.wait_met()
 
 
-def check_names(binaries):
+@mixtures("rrr nrr rnn*")
+def test_names(binaries):
     """Without a name they agree on one; a server with a name of another one is refused, and the others go on."""
     ports = peers.free_ports(3)
     text = 'cluster { %s listen: "127.0.0.1:%d", routes: [%s] }\n' + peers.ACCOUNTS
@@ -246,10 +123,11 @@ def check_names(binaries):
             node.stop()
 
 
-@timing.timed
-def check_move(ringbus, oracle):
+@pytest.mark.live
+@pytest.mark.timed
+def test_move(binary, nats):
     """A cluster of nats-servers becomes one of ringbus, a node at a time; clients of the others miss nothing."""
-    with Cluster([oracle] * 3, cluster="pool_size: 3") as cluster:
+    with Cluster([nats] * 3, cluster="pool_size: 3") as cluster:
         cluster.start()
         cluster.wait_met()
         for at in range(3):
@@ -259,7 +137,7 @@ def check_move(ringbus, oracle):
             sync([sender, receiver])
             sent = 0
             cluster[at].stop()
-            cluster[at].binary = ringbus
+            cluster[at].binary = binary
             cluster[at].start()
             limit = time.monotonic() + 4
             while time.monotonic() < limit:
@@ -274,26 +152,17 @@ def check_move(ringbus, oracle):
                 client.sock.close()
 
 
-def meets(ringbus, oracle, certs):
-    yield from mixtures("gossip %s", check_gossip, ringbus, oracle, "rrrr nrrn rnrn")
-    yield from mixtures("names %s", check_names, ringbus, oracle, "rrr nrr rnn")
-    yield from mixtures("strangers, hashed password %s", check_strangers, ringbus, oracle, "rrr nrr",
-                        'authorization { user: peer, password: "%s" }' % HASH, login="peer:secret@")
-    yield from mixtures("strangers, certificates without addresses %s", check_strangers, ringbus, oracle, "rrr nrr",
-                        peers.tls_block(certs, "peer-name"), host="localhost")
-    if oracle:
-        yield "move node by node", given(check_move, ringbus, oracle)
-
-
 # A nats-server with a leaf node: interest in one subject for two reasons.
 
-def check_leaf(ringbus, oracle, leaf_cluster):
+@each("leaf_cluster", {"alone": "", "of a cluster": 'cluster { name: L, listen: "127.0.0.1:-1" }'})
+@pytest.mark.live
+def test_leaf(binary, nats, leaf_cluster):
     """Of a client and a leaf node that want the same, each gets it until it does not want it any more."""
     ports = peers.free_ports(3)
     block = 'cluster { name: C, listen: "127.0.0.1:%d", routes: ["nats-route://127.0.0.1:%d"] }\naccounts { A { users: [{ user: a, password: a }] } }\n'
-    hub = peers.Node(oracle, "hub", ports[0], block % (ports[0], ports[1]) + 'leafnodes { listen: "127.0.0.1:%d" }' % ports[2])
-    node = peers.Node(ringbus, "node", ports[1], block % (ports[1], ports[0]))
-    leaf = peers.Node(oracle, "leaf", 0, """
+    hub = peers.Node(nats, "hub", ports[0], block % (ports[0], ports[1]) + 'leafnodes { listen: "127.0.0.1:%d" }' % ports[2])
+    node = peers.Node(binary, "node", ports[1], block % (ports[1], ports[0]))
+    leaf = peers.Node(nats, "leaf", 0, """
 accounts { A { users: [{ user: a, password: a }] } }
 leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
 %s""" % (ports[2], leaf_cluster))
@@ -319,22 +188,76 @@ leafnodes { remotes: [{ url: "nats-leaf://a:a@127.0.0.1:%d", account: A }] }
             server.stop()
 
 
-def leaves(ringbus, oracle):
-    for name, text in (("without a cluster", ""), ("of a cluster", 'cluster { name: L, listen: "127.0.0.1:-1" }')):
-        if oracle:
-            yield "a leaf node " + name, given(check_leaf, ringbus, oracle, text)
+# Each pool and each mixture once: mixture, pool, order of starting, TLS
+FEW = (("rrr", "pool 3", (0, 1, 2), False), ("rrr", "pool -1", (2, 1, 0), True), ("rrr", "account alone", (1, 0, 2), True),
+       ("rrr", "pool 1", (0, 2, 1), False), ("rnr", "account alone", (1, 0, 2), True), ("nrn", "pool 3", (0, 2, 1), False),
+       ("nrr", "pool -1", (2, 0, 1), False), ("rnn", "pool 1", (0, 1, 2), False))
 
 
-# Much like others, and long: for --all.
-LONG = ("all dial at once rrr, pool -1", "all dial at once rnr, pool 3", "gossip nrrn", "names rnn", "pools differ nrn", "compressed rrn, s2_better")
+def story_cases():
+    """Each mixture, pool and kind of link, with the orders of starting in turn. Those of FEW are not long."""
+    orders = itertools.cycle(itertools.permutations(range(3)))
+    every = [("".join(kinds), pool, next(orders), tls) for kinds, pool, tls in itertools.product(
+        itertools.product("rn", repeat=3), POOLS, (False, True)) if "r" in kinds]
+    for case in dict.fromkeys([*FEW, *every]):
+        kinds, pool, order, tls = case
+        yield pytest.param(*case, marks=[marks.LIVE] * ("n" in kinds) + [marks.LONG] * (case not in FEW),
+                           id="%s, %s, %s, started as %s" % (kinds, pool, "TLS" if tls else "plain", "".join(map(str, order))))
 
 
-def cases(ringbus, oracle, certs):
-    everything = "--all" in sys.argv
-    return [(name, check) for name, check in itertools.chain(
-        stories(ringbus, oracle, certs, everything), meetings(ringbus, oracle), compressed(ringbus, oracle, certs),
-        meets(ringbus, oracle, certs), leaves(ringbus, oracle)) if everything or name not in LONG]
+@pytest.mark.parametrize("binaries, pool, order, tls", list(story_cases()), indirect=["binaries"])
+def test_story(binaries, certs, pool, order, tls):
+    check_story(binaries, order=order, cluster=POOLS[pool] + (", " + peers.tls_block(certs) if tls else ""))
 
 
-if __name__ == "__main__":
-    sys.exit(peers.run("routes", cases))
+@mixtures("rrr rnr*")
+@pytest.mark.bounded
+def test_all_dial_at_once(binaries):
+    check_quiet(binaries, 12, cluster=POOLS["pool 3"])
+
+
+@mixtures("rrr* nrn")
+@pytest.mark.bounded
+def test_all_dial_at_once_without_a_pool(binaries):
+    check_quiet(binaries, 3, cluster=POOLS["pool -1"])
+
+
+@mixtures("rrr rrn")
+@pytest.mark.bounded
+def test_all_dial_at_once_with_an_account_alone(binaries):
+    check_quiet(binaries, 15, cluster=POOLS["account alone"])
+
+
+@mixtures("rrr")
+def test_compressed_fast(binaries):
+    check_story(binaries, cluster="pool_size: 3, compression: s2_fast")
+
+
+@mixtures("rrr rnr")
+def test_compressed_best_with_tls(binaries, certs):
+    check_story(binaries, cluster="pool_size: 3, compression: s2_best, " + peers.tls_block(certs))
+
+
+@mixtures("rrr nrn")
+def test_compressed_auto(binaries):
+    check_story(binaries, cluster="pool_size: 3, compression: s2_auto")
+
+
+@mixtures("rrn*")
+def test_compressed_better(binaries):
+    check_story(binaries, cluster="pool_size: 3, compression: s2_better")
+
+
+@mixtures("rrr rnr nrn*")
+def test_pools_differ(binaries):
+    check_story(binaries, cluster=("pool_size: 1", "pool_size: 5", "pool_size: 3"))
+
+
+@mixtures("rrr nrr")
+def test_strangers_with_a_hashed_password(binaries):
+    check_strangers(binaries, 'authorization { user: peer, password: "%s" }' % HASH, login="peer:secret@")
+
+
+@mixtures("rrr nrr")
+def test_strangers_with_certificates_without_addresses(binaries, certs):
+    check_strangers(binaries, peers.tls_block(certs, "peer-name"), host="localhost")

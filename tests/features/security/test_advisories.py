@@ -1,12 +1,8 @@
-#!/usr/bin/env python3
 """What nats-server's security advisories were about, tried on a server (docs/advisories.md).
-
-  advisories.py --server PATH [--only TEXT]
 
 Each check starts its own server and names the advisories it belongs to. A check whose configuration
 ringbus refuses as not supported yet is skipped with that reason, so it runs as soon as it can.
-What raw exchanges can show is in exchanges/10-advisories.txt. The last line printed is
-"advisories: N passed, N failed, N skipped".
+What raw exchanges can show is in exchanges/10-advisories.txt.
 """
 
 import base64
@@ -19,15 +15,31 @@ import socket
 import ssl
 import struct
 import subprocess
-import sys
 import tempfile
 
-import server as servers
-import timing
-from checkclient import Client
-from checks import Skipped, expect, given, run_checks
-from probes import (MIB, Growth, WebSocket, alive, collect, deflate, fetch, hpub, listener, login, monitor, round_trip_as, start,
-                    start_or_log, websocket)
+import pytest
+
+from harness import server as servers
+from harness import timing
+from harness.checkclient import Client
+from harness.checks import Skipped, expect
+from harness.probes import (
+    MIB,
+    Growth,
+    WebSocket,
+    alive,
+    collect,
+    deflate,
+    fetch,
+    hpub,
+    listener,
+    login,
+    monitor,
+    round_trip_as,
+    start,
+    start_or_log,
+    websocket,
+)
 
 HUGE = 9223372036854775807
 WS_LOGIN = """
@@ -38,7 +50,7 @@ websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }
 
 # --- WebSocket -----------------------------------------------------------------------------------
 
-def websocket_frame_lengths(binary):
+def test_websocket_frame_lengths(binary):
     """2026-03: a frame length with its top bit set, and other lengths that cannot be."""
     frames = {
         "top bit": WebSocket.header(1 << 63, form=127),
@@ -66,7 +78,7 @@ def websocket_frame_lengths(binary):
         alive(server)
 
 
-def websocket_compression_bomb(binary):
+def test_websocket_compression_bomb(binary):
     """2026-02: 256 MiB out of a frame of 256 KiB, before CONNECT."""
     bombs = {"blanks": deflate(b" " * (256 * MIB)),
              "one long PUB": deflate(b"PUB a 268435456\r\n" + bytes(256 * MIB))}
@@ -81,7 +93,7 @@ def websocket_compression_bomb(binary):
         growth.check(100 * MIB)
 
 
-def websocket_endless_message(binary):
+def test_websocket_endless_message(binary):
     """2026-11: a message that never ends, before CONNECT; what is compressed is kept until FIN."""
     piece = random.Random(1).randbytes(65536)
     with start(binary, WS_LOGIN) as server, Growth(server) as growth:
@@ -100,7 +112,7 @@ def websocket_endless_message(binary):
         growth.check(128 * MIB)
 
 
-def websocket_mqtt_path(binary):
+def test_websocket_mqtt_path(binary):
     """2026-27: the MQTT path of a server without MQTT."""
     with start(binary, WS_LOGIN) as server:
         for path in ("/mqtt", "/x/mqtt", "/mqtt?x", "/leafnode"):
@@ -128,7 +140,7 @@ def expect_no_secret(text, where):
     expect(SECRET not in text and "othersecret" not in text, "a secret shows in " + where)
 
 
-def secrets_stay_secret(binary):
+def test_secrets_stay_secret(binary):
     """2026-14, 2026-05: secrets of the command line, of CONNECT and of the file, on every page."""
     cases = {
         "flags": ("", ["--user", "ann", "--pass", SECRET, "-m", "-1", "-DV"], "ann"),
@@ -153,7 +165,7 @@ def secrets_stay_secret(binary):
             expect_no_secret(server.log(), "the log (%s)" % name)
 
 
-def connz_pagination(binary):
+def test_connz_pagination(binary):
     """2026-28: offsets and limits whose sum overflows, over HTTP and as a system request."""
     config = """
 http: '127.0.0.1:-1'
@@ -183,7 +195,7 @@ system_account: SYS
 
 # --- accounts and permissions --------------------------------------------------------------------
 
-def request_info_is_ours(binary):
+def test_request_info_is_ours(binary):
     """2026-08, 2026-09: a client's own Nats-Request-Info never reaches the service."""
     config = """
 accounts {
@@ -218,7 +230,7 @@ accounts {
                    "%r is delivered as %r" % (headers, infos[0]))
 
 
-def trace_destination(binary):
+def test_trace_destination(binary):
     """2026-15, 2026-20: a trace goes nowhere its sender may not publish."""
     config = """
 authorization { users: [
@@ -243,7 +255,7 @@ authorization { users: [
         expect(not bad, "a trace came to a forbidden subject: %r" % bad[:2])
 
 
-def system_events_stay_home(binary):
+def test_system_events_stay_home(binary):
     """Accounts that reach $SYS: who comes and goes is told to the system account only."""
     config = """
 accounts { A { users: [{ user: a, password: a }] }, SYS { users: [{ user: s, password: s }] } }
@@ -269,8 +281,8 @@ system_account: SYS
         expect(not answers, "a tenant's system request is answered: %r" % answers[:1])
 
 
-@timing.bounded
-def import_loops(binary):
+@pytest.mark.bounded
+def test_import_loops(binary):
     """Imports that lead back to where they began: refused at the start, or harmless."""
     service = """
 accounts {
@@ -310,7 +322,7 @@ accounts { A { users: [{ user: a, password: a }], exports: [{ service: a }]
         round_trip_as(server, "a")
 
 
-def private_exports(binary):
+def test_private_exports(binary):
     """CVE-2021-3127: what an account exports to some is imported by no other."""
     config = """
 accounts {
@@ -353,7 +365,7 @@ def jwt(issuer):
     return head + "." + base64.urlsafe_b64encode(bytes(64)).decode().rstrip("=")
 
 
-def malformed_keys(binary):
+def test_malformed_keys(binary):
     """2026-23: keys and signatures of a wrong length, before authentication and in the file."""
     good = base32_key(20 << 3, bytes(range(32)))
     short = base32_key(20 << 3, bytes(31))
@@ -469,7 +481,7 @@ def tls_login(address, context, session=None):
         return None, None
 
 
-def subject_names(binary):
+def test_subject_names(binary):
     """2026-13: a certificate's subject is a user only when all of it is the same."""
     with Certificates() as certs:
         certs.authority("ca")
@@ -504,7 +516,7 @@ authorization { users: [
             alive(server)
 
 
-def certificate_user_needs_one(binary):
+def test_certificate_user_needs_one(binary):
     """A user that only a certificate names is nobody without one, on a listener that maps none."""
     with Certificates() as certs:
         certs.authority("ca")
@@ -529,7 +541,7 @@ websocket { listen: "127.0.0.1:-1", no_tls: true }
                     expect((b"PONG\r\n" in got) == wanted, "%r: %r" % (fields, got[-100:]))
 
 
-def sessions_do_not_cross(binary):
+def test_sessions_do_not_cross(binary):
     """2026-01: a TLS session of one listener is no proof on another, with other authorities."""
     with Certificates() as certs:
         for authority in ("one", "two"):
@@ -558,7 +570,7 @@ def sessions_do_not_cross(binary):
                 alive(server)
 
 
-def route_port_needs_a_login(binary):
+def test_route_port_needs_a_login(binary):
     """2026-16: no_auth_user is for clients; on the route port nothing but CONNECT with the cluster's login is taken."""
     config = """
 accounts { A { users: [{ user: a, password: a }] } }
@@ -580,7 +592,7 @@ cluster { name: C, listen: "127.0.0.1:-1", authorization { user: route, password
             expect(not collect(client), "a message behind %r was delivered" % first)
 
 
-def suites_with_flags(binary):
+def test_suites_with_flags(binary):
     """CVE-2021-32026: TLS that comes from flags takes no weaker suites than TLS of the file."""
     suites = {"ECDHE-ECDSA-AES128-GCM-SHA256": True, "ECDHE-ECDSA-CHACHA20-POLY1305": True,
               "ECDHE-ECDSA-AES128-SHA256": False, "ECDHE-ECDSA-AES256-SHA384": False}
@@ -597,20 +609,3 @@ def suites_with_flags(binary):
                     context.set_ciphers(suite)
                     answer, _ = tls_login(server.address, context)
                     expect((answer is not None) == wanted, "%s with %s: %r" % (suite, args[:1] or "a file", answer))
-
-
-# --- the program ---------------------------------------------------------------------------------
-
-CHECKS = [websocket_frame_lengths, websocket_compression_bomb, websocket_endless_message,
-          websocket_mqtt_path, secrets_stay_secret, connz_pagination, request_info_is_ours,
-          trace_destination, system_events_stay_home, import_loops, malformed_keys, subject_names,
-          certificate_user_needs_one, sessions_do_not_cross, private_exports, suites_with_flags,
-          route_port_needs_a_login]
-
-
-def cases(binary):
-    return [(check.__name__, given(check, binary)) for check in CHECKS]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("advisories", __doc__, cases))

@@ -1,9 +1,6 @@
-#!/usr/bin/env python3
 """What nats-server's security advisories were about in JetStream, tried on a server (docs/advisories.md).
 
-  advisories_js.py --server PATH [--only TEXT]
-
-As advisories.py, which has what concerns the rest. The last line printed is "advisories_js: N passed, N failed, N skipped".
+As advisories.py, which has what concerns the rest.
 """
 
 import itertools
@@ -11,13 +8,11 @@ import json
 import os
 import re
 import shutil
-import sys
 import tempfile
 
-import old_archive
-import timing
-from checks import expect, run_checks
-from probes import alive, collect, login, start
+from harness import old_archive, timing
+from harness.checks import expect
+from harness.probes import alive, collect, login, start
 
 NUMBERS = itertools.count(100)
 NO_RESPONDERS = ',"no_responders":true'
@@ -78,7 +73,7 @@ def messages_of(client, name):
 
 # --- whose assets --------------------------------------------------------------------------------
 
-def others_streams_are_not_there(binary):
+def test_others_streams_are_not_there(binary):
     """2025-01: every request about a stream of another account, which must stay as it is."""
     accounts = """
 accounts {
@@ -138,7 +133,7 @@ def archive_of(name, subjects):
     return archive
 
 
-def restores_stay_with_their_name(binary):
+def test_restores_stay_with_their_name(binary):
     """2026-12: who may restore one stream restores no other, whatever the request and the archive say."""
     users = """
 accounts { A { jetstream: enabled, users: [
@@ -160,7 +155,7 @@ accounts { A { jetstream: enabled, users: [
 
 # --- on behalf of others -------------------------------------------------------------------------
 
-def answers_ask_nothing(binary):
+def test_answers_ask_nothing(binary):
     """Repaired in 2.15.3: a request named as the place of an answer or delivery was carried out by the server."""
     accounts = """
 accounts {
@@ -239,7 +234,7 @@ accounts {
 
 # --- what the server keeps -----------------------------------------------------------------------
 
-def archives_write_nowhere(binary):
+def test_archives_write_nowhere(binary):
     """CVE-2022-26652: names of an archive that lead out of the server's directory."""
     names = ["../../../../escaped", "msgs/../../../../escaped.blk", "obs/../../../../escaped/meta.inf", "%s/escaped",
              "obs/%s/escaped/meta.inf", "..", "msgs/..", "obs/../meta.inf", "\\..\\escaped"]
@@ -257,7 +252,7 @@ def archives_write_nowhere(binary):
         expect(not found, "a restore wrote %r" % found)
 
 
-def replica_counts(binary):
+def test_replica_counts(binary):
     """CVE-2022-42708: numbers of replicas that cannot be."""
     with Store() as store, start(binary, store.config("")) as server, login(server, "none") as client:
         make(client, "S", ["s"], 0)
@@ -269,17 +264,3 @@ def replica_counts(binary):
             api(client, "CONSUMER.DELETE.S.c")
             alive(server)
         expect(ask(client, "s", "x").get("seq") == 1, "the stream does not store")
-
-
-# --- the program ---------------------------------------------------------------------------------
-
-CHECKS = [others_streams_are_not_there, restores_stay_with_their_name, answers_ask_nothing, archives_write_nowhere,
-          replica_counts]
-
-
-def cases(binary):
-    return [(check.__name__, lambda check=check: check(binary)) for check in CHECKS]
-
-
-if __name__ == "__main__":
-    sys.exit(run_checks("advisories_js", __doc__, cases))

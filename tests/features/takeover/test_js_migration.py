@@ -1,37 +1,23 @@
-#!/usr/bin/env python3
 """Runs the commands and configurations of docs/migration.md for a leaf node under a publisher: to ringbus, and back.
-
-  js_migration.py --server PATH [--only TEXT]
 
 The old server is ringbus, and with $NATS_SERVER also nats-server.
 """
 
 import json
-import os
-import pathlib
-import re
 import shutil
-import subprocess
-import sys
 import tempfile
 import threading
 
-import clusters
-import jetstream
-import peers
-import timing
-from checks import Failed, Skipped, expect, given
-from js_servers import find_tool, until
-from ports import free_ports
+import pytest
 
-GUIDE = (pathlib.Path(__file__).resolve().parents[3] / "docs/migration.md").read_text(encoding="utf-8")
+from harness import clusters, jetstream
+from harness.checks import Failed, Skipped, expect
+from harness.js_migration import Shell, blocks
+from harness.js_servers import until
+from harness.marks import mixtures
+from harness.ports import free_ports
 
-
-def blocks(title, language="sh"):
-    """The code in a section of the guide."""
-    section = re.search(r"^## %s\n(.*?)(?=^## |\Z)" % title, GUIDE, re.S | re.M).group(1)
-    return re.findall(r"```%s\n(.*?)```" % language, section, re.S)
-
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired]
 
 NEW_CONFIG, OLD_CONFIG = blocks("Over a leaf node", "conf")
 NAME_SIDES, MIRROR, PROMOTE, MOVE_CONSUMERS, GO_BACK = blocks("Over a leaf node")
@@ -40,22 +26,6 @@ FIRST_CONFIG = "accounts { APP { jetstream: enabled, users: [{ user: app, passwo
 
 def client(node):
     return jetstream.Js(node, user="app", **{"pass": "secret"})
-
-
-class Shell:
-    """Runs blocks of the guide as one session would: variables stay."""
-
-    def __init__(self, folder):
-        self.folder, self.variables = folder, ""
-        self.env = dict(os.environ, HOME=folder, XDG_CONFIG_HOME=folder, PATH=os.path.dirname(find_tool()) + ":" + os.environ["PATH"])
-
-    def run(self, commands):
-        script = "%s%s\ndeclare -p FROM TO DOMAIN STREAMS > variables || true" % (self.variables, commands)
-        done = subprocess.run(["bash", "-e", "-o", "pipefail", "-c", script], cwd=self.folder, env=self.env, stdin=subprocess.DEVNULL,
-                              capture_output=True, text=True, timeout=timing.LIMIT, check=False)
-        expect(done.returncode == 0, "%s\nfails:\n%s\n%s" % (commands, done.stdout[-1000:], done.stderr[-2000:]))
-        self.variables = pathlib.Path(self.folder, "variables").read_text(encoding="utf-8")
-        return done.stdout.strip()
 
 
 class Publisher(threading.Thread):
@@ -151,11 +121,6 @@ def there_and_back(ringbus, old_binary):
             expect(stored == numbers, "%d messages were acknowledged, and the stream has %s" % (len(numbers), stored))
 
 
-def cases(ringbus, oracle, unused):
-    yield "from ringbus", given(there_and_back, ringbus, ringbus)
-    if oracle is not None:
-        yield "from nats-server", given(there_and_back, ringbus, oracle)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("js_migration", cases, with_certs=False))
+@mixtures("rr rn")
+def test_there_and_back(binaries):
+    there_and_back(*binaries)

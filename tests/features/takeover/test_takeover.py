@@ -1,8 +1,4 @@
-#!/usr/bin/env python3
-"""Starts the server on recorded stores of nats-server (nats_stores.py): whole, damaged, changed afterwards, and as a cluster.
-
-  takeover.py --server PATH [--only TEXT]
-"""
+"""Starts the server on recorded stores of nats-server (nats_stores.py): whole, damaged, changed afterwards, and as a cluster."""
 
 import contextlib
 import os
@@ -12,20 +8,20 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 
-import js_servers
-import nats_stores
-import peers
-import timing
-from checks import difference, expect, given
-from js_servers import until
-from nats_stores import KEYS, client, files_of, publish, pull, seq_of, shown
-from server import ServerError
+import pytest
+
+from harness import js_servers, nats_stores, timing
+from harness.checks import expect
+from harness.js_servers import until
+from harness.nats_stores import KEYS, client, files_of, publish, shown
+from harness.server import ServerError
+from harness.takeover import PREFIX, expect_cluster, expect_same, go_on, report_of, run_command
+
+pytestmark = pytest.mark.paired
 
 PLAIN = "2.15-plain-term"
-PREFIX = "JetStream take-over: "
 
 
 class Store:
@@ -63,53 +59,10 @@ class Store:
         return result.returncode, (result.stdout + result.stderr).splitlines()
 
 
-def expect_same(want, got):
-    expect(want == got, "it differs from nats-server %s" % difference(want, got))
-
-
-def report_of(node):
-    return [line.split(PREFIX)[1] for line in node.log().splitlines() if re.search(PREFIX + r"(taken|damaged|left out|\d+ stream)", line)]
-
-
-def differences_of(node):
-    return [line.split(PREFIX + "differs: ")[1] for line in node.log().splitlines() if PREFIX + "differs: " in line]
-
-
-def run_command(log, words):
-    """Runs the shell command with which a line of the log ends."""
-    subprocess.run(re.search(re.escape(words) + r".*?: (cd .*)", log).group(1), shell=True, check=True, timeout=timing.LIMIT)
-
-
 def flip(path, text):
     data = bytearray(path.read_bytes())
     data[data.index(text)] ^= 4
     path.write_bytes(data)
-
-
-def go_on(node, expected):
-    """Clients continue where they were."""
-    with client(node) as js:
-        last = expected["app ORDERS"]["state"]["last_seq"]
-        expect(publish(js, "orders.1", "again", {"Nats-Msg-Id": 33}) == {"stream": "ORDERS", "seq": 33, "duplicate": True}, "an id is forgotten")
-        expect(publish(js, "orders.1", "next")["seq"] == last + 1, "a sequence is used again")
-        delivered = expected["app ORDERS"]["consumers"]["work"]["delivered"][1]
-        following = next(one[0] for one in expected["app ORDERS"]["messages"] if one[0] > delivered)
-        expect(seq_of(pull(js, "ORDERS", "work", 1)[0]) == following, "the worker has lost its place")
-        expect(seq_of(pull(js, "ORDERS", "late", 1)[0]) == 21, "the consumer for new messages has lost its place")
-        for seq in (1, 4):  # pending, and acknowledged only now
-            expect(js.request("$JS.ACK.JOBS.worker.1.%d.%d.0.0" % (seq, seq), "+ACK") is not None, "an ack is not confirmed")
-        until("a shorter queue", lambda: js.state("JOBS")["messages"] == 6)
-        expect(publish(js, "emptied.a")["seq"] == 1001, "an emptied stream begins anew")
-        expect("error" in publish(js, "full.a"), "a full stream takes more")
-        expect(js_servers.error_of(js.raw("STREAM.MSG.DELETE.SEALED", {"seq": 1})) == 10109, "a stream is not sealed")
-        publish(js, "origin.a", "after")
-        until("the copies", lambda: js.state("MIRROR")["last_seq"] >= 7 and js.state("SOURCED")["last_seq"] >= 4)
-        expect(js.message("SOURCED", 4)["data"] == "after", "a source copies its origin again")
-        if "app COUNT" in expected:
-            expect(publish(js, "count.a", "", {"Nats-Incr": "+1"})["val"] == "4", "a counter has lost its total")
-        for name in ("KV_settings", "NEW"):
-            config = {"name": name, **expected["app " + name]["config"]}
-            expect("error" not in js.raw("STREAM.CREATE." + name, config), "an application cannot declare %s again" % name)
 
 
 # ---- a single server
@@ -133,7 +86,7 @@ def whole(binary, name):
             expect_same(after, shown(node)["app ORDERS"])
 
 
-def damage(binary):
+def test_damage(binary):
     with Store(binary) as store:
         flip(store.streams / "ORDERS/msgs/1.blk", b"order 23")
         flip(store.streams / "NEW/meta.inf", b"renamed")
@@ -159,7 +112,7 @@ def damage(binary):
         expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
 
 
-def consumer_differs(binary):
+def test_consumer_differs(binary):
     """With another ack policy, the import forgets the pending messages."""
     with Store(binary) as store:
         meta = store.streams / "ORDERS/obs/work/meta.inf"
@@ -169,7 +122,7 @@ def consumer_differs(binary):
         expect(log.count("differs: consumer 'APP > ORDERS > work': it does not wait for the ack of message") == 4 and "rm -r" not in log, log)
 
 
-def torn_end(binary):
+def test_torn_end(binary):
     with Store(binary) as store:
         block = store.streams / "SEALED/msgs/1.blk"
         block.write_bytes(block.read_bytes() + block.read_bytes()[:20])
@@ -179,7 +132,7 @@ def torn_end(binary):
             expect("no difference" in node.log(), node.log())
 
 
-def refusals(binary):
+def test_refusals(binary):
     with Store(binary, "2.15-chacha-kill") as store:
         store.refused("wrong key", 'key: "another key"')
         store.refused("is encrypted, and the configuration has no key", "")
@@ -207,7 +160,7 @@ def refusals(binary):
         store.refused("too little room")
 
 
-def written_since(binary):
+def test_written_since(binary):
     with Store(binary) as store:
         with store.node() as node, client(node) as js:
             publish(js, "orders.1", "only in ringbus")
@@ -228,7 +181,7 @@ def written_since(binary):
             expect("app FULL" in shown(node), "a stream is lost")
 
 
-def own_streams(binary):
+def test_own_streams(binary):
     with Store(binary) as store:
         for account in ("APP", "OTHER"):
             os.rename("%s/jetstream/%s" % (store.folder, account), "%s/%s" % (store.folder, account))
@@ -254,7 +207,7 @@ def own_streams(binary):
             expect_same(expected, shown(node))
 
 
-def empty_ringbus(binary):
+def test_empty_ringbus(binary):
     """An earlier release was started there, and has no stream."""
     with Store(binary) as store, tempfile.TemporaryDirectory(prefix="interop-takeover-") as other:
         store.node(folder=other, more="shards: 4\n").start().stop()
@@ -263,7 +216,7 @@ def empty_ringbus(binary):
             expect_same(store.expected, shown(node))
 
 
-def another_disk(binary):
+def test_another_disk(binary):
     with Store(binary) as store, tempfile.TemporaryDirectory(prefix="interop-takeover-") as other:
         before = store.listing()
         with store.node('take_over: "%s"' % store.folder, folder=other) as node:
@@ -273,7 +226,7 @@ def another_disk(binary):
         store.refused("nats-server has written", folder=other)
 
 
-def numbered_account(binary):
+def test_numbered_account(binary):
     with Store(binary) as store:
         os.rename(store.folder + "/jetstream/OTHER", store.folder + "/jetstream/1")
         before = sorted(pathlib.Path(store.folder, "jetstream/1").rglob("*"))
@@ -287,7 +240,8 @@ def numbered_account(binary):
                 run_command(node.log(), "remove them")
 
 
-def odd_account(binary, name):
+@pytest.mark.parametrize("name", ["APP/a", ".internal/a/b", "lock", "0/a"])
+def test_odd_account(binary, name):
     with Store(binary) as store:
         os.renames(store.folder + "/jetstream/OTHER", store.folder + "/jetstream/" + name)
         for removes in (True, False):
@@ -300,7 +254,8 @@ def odd_account(binary, name):
             expect(not list(pathlib.Path(store.folder).rglob("meta.inf")), "the command leaves files")
 
 
-def unread_account(binary, name, alone):
+@pytest.mark.parametrize("name, alone", [("a//b", False), ("..", False), ("x/../..", True)])
+def test_unread_account(binary, name, alone):
     """nats-server takes the name for a path. `alone`: no other account has streams."""
     with Store(binary) as store:
         os.renames(store.folder + "/jetstream/OTHER/streams", os.path.normpath("%s/jetstream/%s/streams" % (store.folder, name)))
@@ -316,7 +271,7 @@ def unread_account(binary, name, alone):
             expect(line in node.log() and "rm -r" not in node.log(), node.log())
 
 
-def port_in_use(binary):
+def test_port_in_use(binary):
     """nats-server still runs. A later start must not take what it writes meanwhile for a way back."""
     with Store(binary) as store, socket.create_server(("127.0.0.1", 0)) as listener:
         node = store.node()
@@ -332,7 +287,7 @@ def stream_count(store):
     return len(list(pathlib.Path(store, "jetstream").glob("[0-9]/streams/*")))
 
 
-def killed(binary):
+def test_killed(binary):
     with Store(binary) as store:
         for sig, count in ((signal.SIGKILL, 1), (signal.SIGTERM, 5), (signal.SIGKILL, 9), (signal.SIGKILL, 15)):
             node = store.node(more="shards: %d\n" % (count % 3 + 1)).spawn()
@@ -356,14 +311,6 @@ def recorded_cluster(binary, name):
         failed = False
     finally:
         cluster.__exit__(failed or None)
-
-
-def expect_cluster(cluster, expected):
-    cluster.wait_whole()
-    for name, stream in expected.items():
-        if name.startswith("app "):
-            cluster.settled(name[4:], stream["config"]["num_replicas"])
-    expect_same(expected, shown(cluster.nodes["n1"]))
 
 
 def three_servers(binary, name):
@@ -395,7 +342,7 @@ def three_servers(binary, name):
         expect([files_of(cluster.store(server)) for server in cluster.names] == before, "files of nats-server have changed")
 
 
-def damaged_and_lost(binary):
+def test_damaged_and_lost(binary):
     """n1 has a damaged replica, and the disk of n3 is gone."""
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
         for name, stream in (("n1", "JOBS"), ("n2", "SEALED")):
@@ -408,7 +355,7 @@ def damaged_and_lost(binary):
         expect("damaged: stream 'APP > JOBS'" in log and "left out: stream 'APP > ONLY_n3': no server" in log, log)
 
 
-def without_raft(binary):
+def test_without_raft(binary):
     """n3, which lags, has no raft folder. n2 cannot read a consumer, and that keeps the files of all."""
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
         shutil.rmtree(cluster.store("n3") + "/jetstream/SYS/_js_")
@@ -422,7 +369,7 @@ def without_raft(binary):
             expect(node.wait_line(lambda line, words=words: words in line) and "rm -r" not in node.log(), node.log())
 
 
-def all_killed(binary):
+def test_all_killed(binary):
     """The servers end at different points of their take-overs, before the meta group has all streams."""
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
         for name, words in (("n1", " taken with "), ("n2", "Keep them until")):
@@ -434,7 +381,7 @@ def all_killed(binary):
         expect(cluster.nodes["n2"].wait_line(lambda line: "remove them" in line), cluster.nodes["n2"].log())
 
 
-def wrong_server(binary):
+def test_wrong_server(binary):
     with Store(binary, "2.15-cluster") as store:
         folder = store.folder + "/n1"
         store.refused("has replicas of a nats-server cluster", folder=folder)
@@ -452,17 +399,6 @@ def wrong_server(binary):
         expect(not cluster.nodes, "a server with another name starts")
 
 
-def cases(ringbus, unused_oracle, unused):
-    for name, (_, sig) in nats_stores.RECORDED.items():
-        yield name, given(three_servers if sig is None else whole, ringbus, name)
-    for name in ("APP/a", ".internal/a/b", "lock", "0/a"):
-        yield "account " + name, given(odd_account, ringbus, name)
-    for name, alone in (("a//b", False), ("..", False), ("x/../..", True)):
-        yield "account " + name, given(unread_account, ringbus, name, alone)
-    for check in (damage, consumer_differs, torn_end, refusals, written_since, own_streams, empty_ringbus, another_disk, numbered_account, port_in_use, killed,
-                  damaged_and_lost, without_raft, all_killed, wrong_server):
-        yield check.__name__.replace("_", " "), given(check, ringbus)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("takeover", cases, with_certs=False))
+@pytest.mark.parametrize("name", nats_stores.RECORDED)
+def test_recorded_store(name, binary):
+    (three_servers if nats_stores.RECORDED[name][1] is None else whole)(binary, name)

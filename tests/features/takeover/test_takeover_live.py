@@ -1,8 +1,4 @@
-#!/usr/bin/env python3
-"""Takes over stores that $NATS_SERVER writes during the test: under load, with clocks running, by the guide, and with the way back.
-
-  takeover_live.py --server PATH [--only TEXT]
-"""
+"""Takes over stores that $NATS_SERVER writes during the test: under load, with clocks running, by the guide, and with the way back."""
 
 import contextlib
 import json
@@ -12,22 +8,23 @@ import re
 import shutil
 import signal
 import socket
-import sys
 import tempfile
 import threading
 import time
 import urllib.error
 
-import js_servers
-import nats_stores
-import peers
-import server as servers
-import timing
-from checks import Skipped, expect, given
-from js_migration import Shell, blocks
-from js_servers import until
-from nats_stores import KEYS, S, ack, client, files_of, messages_of, node, publish, pull, seq_of, shown
-from takeover import PREFIX, differences_of, expect_cluster, expect_same, go_on, report_of, run_command
+import pytest
+
+from harness import js_servers, nats_stores, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.js_migration import Shell, blocks
+from harness.js_servers import until
+from harness.nats_stores import KEYS, S, ack, client, files_of, messages_of, node, publish, pull, seq_of, shown
+from harness.takeover import PREFIX, differences_of, expect_cluster, expect_same, go_on, report_of, run_command
+from harness.takeover_live import swap
+
+pytestmark = [pytest.mark.part("migration"), pytest.mark.paired]
 
 SHARDS = "shards: 4\n"
 SKIPS, COPIES = "It skips them: publish again any that the stream never had", "It copies them: delete any that the stream gets twice"
@@ -37,11 +34,13 @@ def folder():
     return tempfile.TemporaryDirectory(prefix="interop-takeover-live-")
 
 
-def there_and_back(ringbus, nats, cipher, sig):
+@pytest.mark.parametrize("cipher", KEYS)
+@pytest.mark.parametrize("sig", [signal.SIGTERM, signal.SIGKILL])
+def test_there_and_back(binary, nats, cipher, sig):
     with folder() as store:
         expected = nats_stores.make_single(nats, store, KEYS[cipher], sig)
         before = files_of(store)
-        with node(ringbus, store, KEYS[cipher], SHARDS) as new:
+        with node(binary, store, KEYS[cipher], SHARDS) as new:
             expect_same(expected, shown(new))
             go_on(new, expected)
             own = shown(new)["app ORDERS"]
@@ -49,15 +48,15 @@ def there_and_back(ringbus, nats, cipher, sig):
         with node(nats, store, KEYS[cipher]) as old, client(old) as js:
             expect_same(expected, shown(old))
             publish(js, "orders.1", "only in nats-server")
-        refused = node(ringbus, store, KEYS[cipher], SHARDS).spawn()
+        refused = node(binary, store, KEYS[cipher], SHARDS).spawn()
         expect(refused.wait_exit() == 1 and "nats-server has written" in refused.log(), refused.log())
         refused.stop()
         run_command(refused.log(), "to go on with")
-        with node(ringbus, store, KEYS[cipher], SHARDS) as new:
+        with node(binary, store, KEYS[cipher], SHARDS) as new:
             expect_same(own, shown(new)["app ORDERS"])
 
 
-def clocks(ringbus, nats):
+def test_clocks(binary, nats):
     """What is to happen later happens, at its time."""
     with folder() as store:
         with node(nats, store) as old, client(old) as js:
@@ -75,7 +74,7 @@ def clocks(ringbus, nats):
             pull(js, "WORK", "waits", 1)
             pull(js, "WORK", "spent", 1)
             js.fetch("WORK", "spent", {"batch": 1, "expires": S // 2})
-        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+        with node(binary, store, more=SHARDS) as new, client(new) as js:
             early = (js.state("AGED")["messages"], js.state("LATER")["messages"], js.fetch("WORK", "waits", {"no_wait": True})[0].status)
             expect(early[:2] == (1, 1) and early[2] or time.monotonic() > begun + 6, "something is early: %s" % (early,))
             expect(seq_of(js.fetch("WORK", "waits", {"batch": 1}, seconds=timing.LIMIT)[0]) == 1, "a pending message does not come again")
@@ -85,7 +84,7 @@ def clocks(ringbus, nats):
             expect(js.fetch("WORK", "spent", {"no_wait": True})[0].status, "a message comes more often than max_deliver allows")
 
 
-def copied_queue(ringbus, nats):
+def test_copied_queue(binary, nats):
     """The consumers that nats-server made for a source must not keep messages in a work queue."""
     with folder() as store:
         with node(nats, store) as old, client(old) as js:
@@ -96,7 +95,7 @@ def copied_queue(ringbus, nats):
             js.stream("TWICE", subjects=None, sources=[{"name": "JOBS", "filter_subject": "jobs." + last} for last in "ab"])
             expect_copied(js, 1)
         for count in (2, 3):
-            with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+            with node(binary, store, more=SHARDS) as new, client(new) as js:
                 expect_copied(js, count)
 
 
@@ -161,7 +160,7 @@ def put_back(saved, path):
     shutil.move(saved, path)
 
 
-def lagging_sources(ringbus, nats):
+def test_lagging_sources(binary, nats):
     """The sources have copied five of ten messages: the origin shows them no more, and gets the others back after the kill."""
     with folder() as store:
         origin, queue = store + "/jetstream/APP/streams/ORIGIN", {"retention": "workqueue"}
@@ -188,7 +187,7 @@ def lagging_sources(ringbus, nats):
             empty(js, "QUIET", 1)
             kill_quiet(old, store)
         put_back(store + "/saved", origin)
-        with exporting(ringbus, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
+        with exporting(binary, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
             until("the copies", lambda: js.state("KEPT")["last_seq"] == 6)
             publish(js, "origin.a", "new")
             for name, bodies in (("JOBS", range(6, 11)), ("EMPTIED", range(6, 11)), ("MIXED", range(1, 11)), ("LATE", range(6, 11)),
@@ -202,7 +201,7 @@ def lagging_sources(ringbus, nats):
             expect("rm -r" not in new.log(), new.log())
 
 
-def old_positions(ringbus, nats):
+def test_old_positions(binary, nats):
     """sources.db and the state of a source's durable consumer are older than the last copies."""
     with folder() as store:
         consumers = store + "/jetstream/APP/streams/NEWS/obs"
@@ -231,7 +230,7 @@ def old_positions(ringbus, nats):
             kill_quiet(old, store)
         put_back(store + "/saved", consumers)
         pathlib.Path(store, "jetstream/APP/streams/HELD/sources.db").unlink()
-        with exporting(ringbus, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
+        with exporting(binary, store, SHARDS) as new, client(new) as js, client(new, "other") as other:
             for subject in ("origin.a", "news.a"):
                 publish(js, subject, "new")
             expect_copies(js, "JOBS", ())
@@ -242,7 +241,7 @@ def old_positions(ringbus, nats):
                          doubt("FAR", "'ORIGIN' at 'app'", "from 3 on with a time up to TIME", both, "OTHER")], doubts_of(new))
 
 
-def logged_position(ringbus, nats):
+def test_logged_position(binary, nats):
     """Only the raft log has the source's position."""
     with js_servers.Servers(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("ORIGIN", subjects=["origin.a"]))
@@ -254,7 +253,7 @@ def logged_position(ringbus, nats):
         cluster.kill(*cluster.names)
         for name in cluster.names:
             pathlib.Path(cluster.store(name), "jetstream/APP/streams/JOBS/sources.db").unlink(missing_ok=True)
-        swap(cluster, ringbus)
+        swap(cluster, binary)
         for running in cluster.nodes.values():
             expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line) and "remove them" in running.log(), running.log())
         with cluster.client() as js:
@@ -262,7 +261,7 @@ def logged_position(ringbus, nats):
             expect_copies(js, "JOBS", ())
 
 
-def below_the_floor(ringbus, nats):
+def test_below_the_floor(binary, nats):
     """A purge by subject takes the ack floors past messages 1 and 2. Their acks then leave no trace in a consumer's state."""
     with folder() as store:
         with node(nats, store) as old, client(old) as js:
@@ -281,7 +280,7 @@ def below_the_floor(ringbus, nats):
                 nats_stores.done(js, "STREAM.PURGE." + name, {"filter": name.lower() + ".b"})
             ack(js, held["acked"][:2] + [messages[3] for messages in held.values()])
             await_quiet(store)
-        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+        with node(binary, store, more=SHARDS) as new, client(new) as js:
             line = ("consumer 'APP > S > %s': the files do not show whether these pending messages below its ack floor were acknowledged, "
                     "so it delivers them again: %s")
             expect_same([line % one for one in (("acked", "1 to 2"), ("repeated", "2"), ("waits", "1 to 2"))], differences_of(new))
@@ -290,7 +289,7 @@ def below_the_floor(ringbus, nats):
                 expect([seq_of(one) for one in pull(js, *key, 2)] == [1, 2], "a message that was not acknowledged is lost")
 
 
-def places(ringbus, nats):
+def test_places(binary, nats):
     """Consumers and sources go on where they were, though the files of a killed server hardly say where."""
     with folder() as store:
         with node(nats, store) as old, client(old) as js:
@@ -311,7 +310,7 @@ def places(ringbus, nats):
             js.consumer("JOBS", "other", filter_subject="")
             until("a confirmed copy", lambda: js.state("QUEUE")["messages"] == 0)
             kill_quiet(old, store)
-        with node(ringbus, store, more=SHARDS) as new, client(new) as js:
+        with node(binary, store, more=SHARDS) as new, client(new) as js:
             expect_same([doubt("COPIED", "'ORIGIN'", "1 to 2", SKIPS)], differences_of(new))
             expect(js.state("JOBS")["messages"] == 1, "a job that was never delivered is gone")
             expect(seq_of(pull(js, "ORIGIN", "last", 1)[0]) == 1, "a consumer skips messages")
@@ -321,7 +320,7 @@ def places(ringbus, nats):
                 expect(pull(js, "COPIED", "worker", 1)[0].body == b"new", "a finished job comes again")
 
 
-def messages_differ(ringbus, nats):
+def test_messages_differ(binary, nats):
     """The stream gets the settings of another one, whose limit costs messages in the import."""
     with folder() as store:
         with node(nats, store) as old, client(old) as js, client(old, "other") as other:
@@ -331,7 +330,7 @@ def messages_differ(ringbus, nats):
                 publish(js, "s.a")
         for name in ("meta.inf", "meta.sum"):
             shutil.copy("%s/jetstream/OTHER/streams/S/%s" % (store, name), store + "/jetstream/APP/streams/S")
-        with node(ringbus, store, more=SHARDS) as new:
+        with node(binary, store, more=SHARDS) as new:
             expect("differs: stream 'APP > S': messages 1 to 3: missing" in new.log() and "rm -r" not in new.log(), new.log())
 
 
@@ -384,37 +383,31 @@ def start_loads(running, **common):
     return loads
 
 
-def killed_under_load(ringbus, nats):
+def test_killed_under_load(binary, nats):
     with folder() as store:
         with node(nats, store, KEYS["chacha"]) as old:
             loads = start_loads(old)
             old.stop(signal.SIGKILL)
-        with node(ringbus, store, KEYS["chacha"], SHARDS) as new:
+        with node(binary, store, KEYS["chacha"], SHARDS) as new:
             for load in loads:
                 load.join()
                 load.expect_kept(new, acks=False)  # a single nats-server confirms an ack before it writes it
             expect(" 0 damaged" in report_of(new)[-1], report_of(new))
 
 
-def swap(cluster, binary):
-    cluster.binary, cluster.ringbus = binary, servers.is_ringbus(binary)
-    cluster.start(*cluster.names)
-    cluster.wait_whole()
-
-
-def cluster_under_load(ringbus, nats):
+def test_cluster_under_load(binary, nats):
     with js_servers.Servers(nats, 3, KEYS["aes"]) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
         loads = start_loads(cluster.nodes["n1"], num_replicas=3)
         cluster.kill(*random.sample(cluster.names, 3))
-        swap(cluster, ringbus)
+        swap(cluster, binary)
         for load in loads:
             load.join()
             cluster.settled(load.stream, 3)
             load.expect_kept(cluster.nodes["n2"], acks=True)
 
 
-def early_removals(ringbus, nats):
+def test_early_removals(binary, nats):
     """The raft log has a delete and a purge that name sequences which were used only later."""
     with js_servers.Servers(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
@@ -429,12 +422,12 @@ def early_removals(ringbus, nats):
         looks = []
         until("a quiet store", lambda: nats_stores.states_written(cluster.store("n1"), looks))
         cluster.kill(*cluster.names)
-        swap(cluster, ringbus)
+        swap(cluster, binary)
         cluster.settled("S", 3)
         expect(cluster.done("STREAM.INFO.S")["state"]["messages"] == 4, "a message is lost")
 
 
-def cluster_and_back(ringbus, nats):
+def test_cluster_and_back(binary, nats):
     with js_servers.Servers(nats, 3) as cluster:
         until("three servers for a stream", lambda: cluster.add("FIRST"))
         nats_stores.fill(cluster.nodes["n1"], nats_stores.version_of(nats), num_replicas=3)
@@ -443,7 +436,7 @@ def cluster_and_back(ringbus, nats):
         expected = shown(cluster.nodes["n1"])
         for name in cluster.names:
             cluster.nodes.pop(name).stop()
-        swap(cluster, ringbus)
+        swap(cluster, binary)
         expect_cluster(cluster, expected)
         go_on(cluster.nodes["n3"], expected)
         cluster.kill(*cluster.names)
@@ -453,7 +446,7 @@ def cluster_and_back(ringbus, nats):
             ack(js, until("a leader", lambda: pull(js, "ORDERS", "work", 1)))
 
 
-def supervised(ringbus, nats):
+def test_supervised(binary, nats):
     """The test suspends the server, so that the take-over is a long one on any disk."""
     with folder() as store, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         with node(nats, store) as old, client(old) as js:
@@ -462,7 +455,7 @@ def supervised(ringbus, nats):
                 publish(js, "big.a", bytes(1000000))
         manager.bind(store + "/notify")
         manager.settimeout(timing.LIMIT)
-        new = node(ringbus, store, more=SHARDS)
+        new = node(binary, store, more=SHARDS)
         new.run = lambda argv: type(new).run(new, ["env", "NOTIFY_SOCKET=" + store + "/notify", *argv])
         expect(new.spawn().wait_line(lambda line: PREFIX + "reading" in line), new.log())
         for _ in range(2):
@@ -502,7 +495,7 @@ def use(shell, running, commands):
     return shell.run("URL=nats://app:app@127.0.0.1:%d\n%s" % (running.port, commands))
 
 
-def guide_swap(ringbus, nats):
+def test_guide_swap(binary, nats):
     with folder() as store:
         shell, (checks, start) = Shell(store), blocks("Swap in place")
         with node(nats, store) as old:
@@ -510,41 +503,21 @@ def guide_swap(ringbus, nats):
         pathlib.Path(store, "nats.conf").write_text(re.sub(r"authorization .*", "", old.config), encoding="utf-8")
 
         def adapted(block):
-            return block.replace("ringbus", ringbus).replace("/etc/nats/nats-server.conf", store + "/nats.conf").replace("/var/lib/nats", store)
+            return block.replace("ringbus", binary).replace("/etc/nats/nats-server.conf", store + "/nats.conf").replace("/var/lib/nats", store)
         expect(shell.run(adapted(checks)).endswith("0 damaged, 0 left out"), "the check finds something")
-        new = servers.Server(ringbus, adapted(start).split()[1:])
+        new = servers.Server(binary, adapted(start).split()[1:])
         with new:
             run_command(new.log(), "remove them")
             expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
 
 
-def guide_backup(ringbus, nats):
+def test_guide_backup(binary, nats):
     with folder() as store:
         shell, copy = Shell(store), blocks("Backup and restore")[0].replace("secret", "app")
-        with node(nats, store + "/old") as old, node(ringbus, store + "/new") as new:
+        with node(nats, store + "/old") as old, node(binary, store + "/new") as new:
             use(shell, old, USE)
             shell.run(copy.replace("4222", str(old.port)).replace("4333", str(new.port)))
             expect(use(shell, new, GO_ON % 1) == "order 2", "the worker has lost its place")
             with node(nats, store + "/back") as back:
                 shell.run(copy.replace("moved", "back-again").replace("4222", str(new.port)).replace("4333", str(back.port)))
                 expect(use(shell, back, GO_ON % 2) == "order 3", "the worker has lost its place on the way back")
-
-
-def lacks_nats():
-    raise Skipped("needs nats-server")
-
-
-def cases(ringbus, nats, unused):
-    if nats is None:
-        yield "all", lacks_nats
-        return
-    for cipher in KEYS:
-        for sig in (signal.SIGTERM, signal.SIGKILL):
-            yield "%s, %s" % (cipher, sig.name), given(there_and_back, ringbus, nats, cipher, sig)
-    for check in (clocks, copied_queue, lagging_sources, old_positions, logged_position, below_the_floor, places, messages_differ,
-                  killed_under_load, cluster_under_load, early_removals, cluster_and_back, supervised, guide_swap, guide_backup):
-        yield check.__name__.replace("_", " "), given(check, ringbus, nats)
-
-
-if __name__ == "__main__":
-    sys.exit(peers.run("takeover_live", cases, with_certs=False))

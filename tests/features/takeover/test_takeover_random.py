@@ -1,30 +1,29 @@
-#!/usr/bin/env python3
 """Lets $NATS_SERVER write stores of random histories, stops or kills it, and compares their take-over with its own restart on a copy:
 streams, messages, consumers, and what each consumer then delivers. Every fifth seed is a cluster of three.
 That restart drops two things which the take-over must keep: pending messages below an ack floor, and consumers of a work queue that overlap.
 
-  takeover_random.py --server PATH [--seed N] [--seconds N]
-
 It runs seeds from N on until the time is over, at least one, and keeps the store of a failure.
 """
 
-import argparse
 import dataclasses
+import itertools
 import random
 import re
 import shutil
 import signal
-import sys
 import tempfile
 import time
 
-import js_servers
-import server as servers
-from checks import Failed, expect
-from js_servers import until
-from nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
-from takeover import differences_of, expect_same
-from takeover_live import swap
+import pytest
+
+from harness import js_servers
+from harness.checks import expect
+from harness.js_servers import until
+from harness.nats_stores import FOREVER, KEYS, S, client, node, publish, seq_of, shown
+from harness.takeover import differences_of, expect_same
+from harness.takeover_live import swap
+
+pytestmark = pytest.mark.part("takeover")
 
 TOKENS = "abcd"
 STEPS = 300
@@ -333,34 +332,14 @@ def three(ringbus, nats, draw, sig, folder):
     expect_alike(expected, found, history.states if sig == signal.SIGKILL else {})
 
 
-def passes(ringbus, nats, seed):
-    draw = random.Random(seed)
-    sig, folder = draw.choice((signal.SIGTERM, signal.SIGKILL)), tempfile.mkdtemp(prefix="interop-takeover-random-")
-    try:
-        (single if seed % 5 else three)(ringbus, nats, draw, sig, folder)
-    except (Failed, AssertionError, servers.ServerError) as error:
-        print("FAIL takeover_random: --seed %d --seconds 0 (%s, store in %s): %s" % (seed, sig.name, folder, error), flush=True)
-        return False
-    shutil.rmtree(folder)
-    return True
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--seconds", type=float, default=30)
-    options = parser.parse_args()
-    servers.stop_servers_at_exit()
-    nats, end, results = servers.find_oracle(), time.monotonic() + options.seconds, []
-    if nats is None:
-        print("SKIP takeover_random: needs nats-server\ntakeover_random: 0 passed, 0 failed, 1 skipped")
-        return 0
-    while not results or time.monotonic() < end:
-        results.append(passes(options.server, nats, options.seed + len(results)))
-    print("takeover_random: %d passed, %d failed, 0 skipped" % (sum(results), results.count(False)))
-    return 0 if all(results) else 1
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def test_random_stores(binary, nats, options):
+    """One store for each seed from --seed on, for --seconds. The store of a failure is kept."""
+    end = time.monotonic() + options.seconds
+    for seed in itertools.count(options.seed):
+        draw = random.Random(seed)
+        sig, folder = draw.choice((signal.SIGTERM, signal.SIGKILL)), tempfile.mkdtemp(prefix="interop-takeover-random-")
+        print("--seed %d: %s, store in %s" % (seed, sig.name, folder))
+        (single if seed % 5 else three)(binary, nats, draw, sig, folder)
+        shutil.rmtree(folder)
+        if time.monotonic() >= end:
+            break

@@ -3,12 +3,10 @@
 import asyncio
 import hashlib
 import json
-import os
 import sys
 
-sys.path = [path for path in sys.path if os.path.abspath(path) != os.path.dirname(os.path.abspath(__file__))]
-import nats  # noqa: E402 pylint: disable=wrong-import-position
-from nats.js import api  # noqa: E402 pylint: disable=wrong-import-position
+import nats
+from nats.js import api
 
 
 def rec(label, value):

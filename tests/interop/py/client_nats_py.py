@@ -3,12 +3,10 @@
 import asyncio
 import importlib.util
 import json
-import os
 import ssl
 import sys
 
-sys.path = [path for path in sys.path if os.path.abspath(path) != os.path.dirname(os.path.abspath(__file__))]
-import nats  # noqa: E402 pylint: disable=wrong-import-position
+import nats
 
 
 async def main(login):

@@ -1,34 +1,27 @@
-#!/usr/bin/env python3
 """MQTT under load, while servers are killed and ended, and clients drop, leave and take over their own sessions.
-
-  mqtt_kill.py --server PATH [--rounds N] [--seed N] [--only TEXT]
 
 All sessions are persistent. Publishers repeat what is unanswered. A round is a second of faults of clients, then one of a server.
 At the end each subscription has every message, once if its QoS is 2, and first arrivals are in the order of their topic. The last
 values are retained, and when the sessions are cleaned the streams are empty. It runs on one server with four shards, then on three.
 """
 
-import argparse
 import collections
 import contextlib
-import os
 import random
 import select
 import signal
-import sys
 import tempfile
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "interop", "py"))
-import leaves  # noqa: E402 pylint: disable=wrong-import-position
-import mqtt_servers  # noqa: E402 pylint: disable=wrong-import-position
-import mqtt_wire  # noqa: E402 pylint: disable=wrong-import-position
-import server as servers  # noqa: E402 pylint: disable=wrong-import-position
-import timing  # noqa: E402 pylint: disable=wrong-import-position
-from checks import Failed, expect, outcome_of  # noqa: E402 pylint: disable=wrong-import-position
-from mqtt_cluster import again  # noqa: E402 pylint: disable=wrong-import-position
-from mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, ack, same  # noqa: E402 pylint: disable=wrong-import-position
-from ports import free_ports  # noqa: E402 pylint: disable=wrong-import-position
+import pytest
+
+from harness import leaves, mqtt_servers, mqtt_wire, timing
+from harness.checks import Failed, expect
+from harness.mqtt_cluster import again
+from harness.mqtt_wire import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, ack, same
+from harness.ports import free_ports
+
+pytestmark = [pytest.mark.part("crash"), pytest.mark.timed, pytest.mark.stage(5)]
 
 WINDOW = 8  # of a publisher
 IDS = 20  # so few that each packet id is soon used again
@@ -233,40 +226,16 @@ def play(t, nodes, options):
     mqtt_servers.expect_empty(nodes[0])
 
 
-def one_server(t, options):
-    play(t, [t.serve(mqtt=TIMES)], options)
+def test_one_server(stage, options):
+    play(stage, [stage.serve(mqtt=TIMES)], options)
 
 
-def three_servers(t, options):
+def test_three_servers(stage, options):
     ports = free_ports(3)
-    play(t, [t.serve(leaves.cluster("C", ports, at), mqtt=TIMES + ", stream_replicas: 3", name="n%d" % at, shards=2)
+    play(stage, [stage.serve(leaves.cluster("C", ports, at), mqtt=TIMES + ", stream_replicas: 3", name="n%d" % at, shards=2)
              for at in range(3)], options)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--server", metavar="PATH", required=True)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--only", metavar="TEXT", default="", help="checks whose name contains TEXT")
-    options = parser.parse_args()
-    timing.CHECKS, timing.GATE = "all", False  # this program is timed as a whole
-    tempfile.tempdir = os.getcwd()  # a real disk
-    servers.stop_servers_at_exit()
-    print("mqtt_kill: seed %d (the schedule of the machine is not part of it)" % options.seed)
-
-    def run(check):
-        with mqtt_servers.Stage(options.server, None, 5) as stage:
-            try:
-                check(stage, options)
-            except Failed as error:
-                raise Failed("%s\n%s" % (error, "\n---\n".join(node.log()[-1500:] for node in stage.nodes))) from None
-
-    outcomes = [outcome_of("mqtt_kill", name, lambda: run(check)) for check in (one_server, three_servers)
-                if options.only in (name := mqtt_servers.name_of(check))]
-    print("mqtt_kill: %d passed, %d failed, 0 skipped" % (outcomes.count("passed"), outcomes.count("failed")))
-    return 1 if "failed" in outcomes else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+@pytest.fixture(autouse=True)
+def on_a_real_disk(monkeypatch, options):
+    monkeypatch.setattr(tempfile, "tempdir", options.directory)

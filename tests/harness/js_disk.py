@@ -1,0 +1,92 @@
+"""What the tests of features/crash/test_js_disk.py share with others."""
+
+import json
+import time
+
+from harness import timing
+from harness.jetstream import Message
+from harness.js_kill import Wrong, answer, expect, read_all
+
+MB = 1 << 20
+BODY = "x" * 16000
+
+
+class Publisher:
+    """Publishes with many in flight, and what became of each."""
+
+    def __init__(self, subject, body=BODY):
+        self.subject, self.body, self.next = subject, body, 0
+        self.acked, self.refused, self.slowest = {}, {}, 0.0
+        self.late = {}
+
+    def publish(self, js, count, inflight=64, patient=False):
+        """The numbers that were refused, and why. Patient: those without an answer in time are kept for finish()."""
+        waiting, refused, sent = {}, {}, 0
+        while sent < count or waiting:
+            while sent < count and len(waiting) < inflight:
+                inbox = js.inbox()
+                self.next, sent = self.next + 1, sent + 1
+                waiting[inbox] = (self.next, time.monotonic())
+                js.publish(self.subject, "%d %s" % (self.next, self.body), None, inbox)
+            one = js.take(lambda one: isinstance(one, Message) and one.subject in waiting, 3 if patient else timing.LIMIT)
+            if one is None and patient:
+                self.late.update(waiting)
+                break
+            expect(one is not None, "%s: %d publishes were not answered within %d s", self.subject, len(waiting), timing.LIMIT)
+            number, since = waiting.pop(one.subject)
+            self.slowest = max(self.slowest, time.monotonic() - since)
+            document = json.loads(one.body)
+            if "error" in document:
+                refused[number] = document["error"]
+            else:
+                self.acked[document["seq"]] = number
+        self.refused.update(refused)
+        return refused
+
+    def finish(self, js, seconds):
+        """What was accepted when the disk had no room left is answered when it has."""
+        while self.late:
+            one = js.take(lambda one: isinstance(one, Message) and one.subject in self.late, seconds)
+            expect(one is not None, "%s: %d publishes were not answered though there is room", self.subject, len(self.late))
+            number, _ = self.late.pop(one.subject)
+            document = json.loads(one.body)
+            if "error" not in document:
+                self.acked[document["seq"]] = number
+
+    def check(self, js, stream, gone=(), batch=1000):
+        """All that was acknowledged is there, but for the sequences that are gone; nothing that was refused is."""
+        there = {seq: int(body.split()[0]) for seq, (_, _, body) in read_all(js, stream, batch).items()}
+        wanted = {seq: number for seq, number in self.acked.items() if seq not in gone}
+        missing = sorted(set(wanted.items()) - set(there.items()))
+        expect(not missing, "%s: %d acknowledged messages are missing: %s", stream, len(missing), missing[:5])
+        extra = sorted(set(there.items()) - set(wanted.items()))
+        expect(not extra, "%s: %d messages are there that were not acknowledged: %s", stream, len(extra), extra[:5])
+
+
+def make(js, name, **config):
+    document = answer(js, "$JS.API.STREAM.CREATE." + name, json.dumps({
+        "name": name, "subjects": [name.lower() + ".>"], "allow_direct": True, **config}))
+    expect("error" not in document, "%s: %s", name, document.get("error"))
+
+
+def expect_refusal(refused, code, err_code):
+    for number, error in refused.items():
+        expect((error["code"], error["err_code"]) == (code, err_code), "publish %d: %s", number, error)
+
+
+def until_refused(js, publisher, code, err_code, rounds=200):
+    for _ in range(rounds):
+        refused = publisher.publish(js, 100)
+        expect_refusal(refused, code, err_code)
+        if len(refused) == 100:
+            return
+    raise Wrong("%s: nothing is refused after %d messages" % (publisher.subject, publisher.next))
+
+
+def until_taken(js, publisher, seconds=timing.LIMIT):
+    """It resumes by itself."""
+    limit = time.monotonic() + seconds
+    while publisher.publish(js, 10):
+        expect(time.monotonic() < limit, "%s: still refused %d s after there was room: %s", publisher.subject, seconds,
+               list(publisher.refused.values())[-1])
+        timing.pause(0.2)
