@@ -656,6 +656,7 @@ uint64_t rb_jetstream_part_progress_ns(const struct rb_jetstream_part *part)
 void rb_jetstream_part_destroy_homes(struct rb_jetstream_part *part)
 {
     take_no_frames(part);
+    rb_chore_cancel(&part->tell); /* a simulated crash comes here without a close */
     rb_keying_forget(part->keying);
     for (uint32_t i = 0; i < part->count; i++) {
         if (part->homes[i].js != NULL) {
