@@ -119,6 +119,7 @@ static void add_limits(const struct rb_config_jetstream *config, struct rb_out *
     rb_json_set_object(json, "limits");
     opt_positive(json, "max_request_batch", config->max_request_batch);
     opt_positive(json, "max_ack_pending", config->max_ack_pending);
+    opt_positive(json, "max_ha_assets", config->max_ha_assets);
     opt_positive(json, "max_duplicate_window", config->duplicate_window_ns);
     opt_positive(json, "max_batch_inflight_per_stream", config->batch_inflight_per_stream);
     opt_positive(json, "max_batch_inflight_total", config->batch_inflight_total);

@@ -209,6 +209,10 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_out *json)
         rb_json_opt_bool(json, "tls_required", tls->set);
         rb_json_opt_bool(json, "tls_verify", tls->set);
         rb_json_set_int(json, "pool_size", options->pool_size);
+        if (options->write_deadline_ns != view->config->write_deadline_ns) {
+            rb_json_opt_uint(json, "write_deadline", options->write_deadline_ns);
+        }
+        rb_json_opt_text(json, "write_timeout", options->close_on_write_timeout ? "close" : "");
         set_seconds_time(json, "tls_cert_not_after", view->cluster_tls_not_after_s);
     } else if (view->config->lists->gateway != NULL) {
         rb_json_set_text(json, "name", view->config->lists->gateway->options.name);

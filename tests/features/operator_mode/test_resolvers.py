@@ -304,7 +304,6 @@ def refused_start(site, binary, **resolver):
     return ""
 
 
-@pytest.mark.timed  # a URL has 1.9 s
 def check_url(binary, certs):
     with Site() as site:
         account, second, slow, swapped, release = site.account(), site.account(), site.account(), site.account(), threading.Event()
@@ -383,11 +382,25 @@ def test_paused_without_routes(binary, kind):
     check_paused(binary, kind, True)
 
 
-@pytest.mark.timed
+@pytest.mark.timed  # a URL has 1.9 s
 def test_url(binary):
     check_url(binary, None)
 
 
-@pytest.mark.timed
+@pytest.mark.timed  # a URL has 1.9 s
 def test_url_with_tls(binary, certs):
     check_url(binary, certs)
+
+
+@pytest.mark.timed  # a URL has 1.9 s
+def test_reload_changes_the_authority_of_a_url(binary, certs):
+    with Site() as site:
+        first, second = site.account(), site.account()
+        with account_server(tokens_of(site, first, second), certs) as (port, _):
+            resolver = {"kind": 'URL("https://localhost:%d/jwt/v1/accounts")' % port, "system": False}
+            trusted, other = ('resolver_tls { ca_file: "%s/%s.pem" }\n' % (certs, name) for name in ("ca", "other-ca"))
+            node = site.serve(binary, text=trusted, **resolver)
+            node.rewrite(site.config("one", **resolver) + other)
+            site.refuses(node, first.user(), "certificate")
+            node.rewrite(site.config("one", **resolver) + trusted)
+            site.client(node, second)
