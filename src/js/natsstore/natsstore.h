@@ -48,7 +48,8 @@ struct rb_natsstore {
     bool has_replicas;            /* of streams with several */
     json_t *manifest;             /* NULL: not surveyed */
     _Atomic uint64_t read_bytes;  /* of streams' blocks, for progress */
-    pthread_mutex_t lock;         /* over `report` */
+    _Atomic bool unread;  /* a block could not be read or decrypted; its messages may be whole */
+    pthread_mutex_t lock; /* over `report` */
     json_t *report;
 };
 

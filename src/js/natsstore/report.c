@@ -73,7 +73,7 @@ uint64_t rb_natsstore_differences(struct rb_natsstore *store)
         count += !json_is_true(obsolete);
     }
     pthread_mutex_unlock(&store->lock);
-    return count;
+    return count + store->unread;
 }
 
 void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,

@@ -132,6 +132,32 @@ def test_torn_end(binary):
             expect("no difference" in node.log(), node.log())
 
 
+def test_damaged_key_file(binary):
+    """The block may be whole, so nobody is told to remove it."""
+    with Store(binary, "2.15-chacha-kill") as store:
+        os.truncate(store.streams / "ORDERS/msgs/1.key", 10)
+        with store.node() as node:
+            report, found = report_of(node), shown(node)
+            expect(any(re.match("damaged: stream 'APP > ORDERS'.*its key file does not open", line) for line in report), report)
+            expect("Keep them: " in node.log() and "rm -r" not in node.log(), node.log())
+        expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
+
+
+def test_damaged_marker(binary):
+    """Without the marker, the server cannot know whether its streams are newer than nats-server's files."""
+    with Store(binary) as store:
+        with store.node():
+            pass
+        marker, = pathlib.Path(store.folder).glob("jetstream/*/state")
+        whole = marker.read_bytes()
+        for text, words in ((whole[:20], "cannot be read"), (b'{"version": 99, "state": "done"}', "its version is unknown")):
+            marker.write_bytes(text)
+            store.refused(words)
+        marker.write_bytes(whole)
+        with store.node() as node:
+            expect_same(store.expected, shown(node))
+
+
 def test_refusals(binary):
     with Store(binary, "2.15-chacha-kill") as store:
         store.refused("wrong key", 'key: "another key"')
@@ -367,6 +393,19 @@ def test_without_raft(binary):
         for name, node in cluster.nodes.items():
             words = "1 on this server, 0 on others" if name == "n2" else "0 on this server, 1 on others"
             expect(node.wait_line(lambda line, words=words: words in line) and "rm -r" not in node.log(), node.log())
+
+
+def test_damaged_raft_files(binary):
+    """Each raft log and snapshot of n1 has a flipped bit, so the replicas of the others count."""
+    with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
+        groups = pathlib.Path(cluster.store("n1"), "jetstream/SYS/_js_")
+        for path in [*groups.glob("*/msgs/*.blk"), *groups.glob("*/snapshots/snap.*")]:
+            if data := bytearray(path.read_bytes()):
+                data[len(data) // 2] ^= 4
+                path.write_bytes(data)
+        cluster.start(*cluster.names)
+        expect_cluster(cluster, expected)
+        expect(cluster.nodes["n1"].wait_line(re.compile("damaged: .*raft group _meta_.*checksum").search), cluster.nodes["n1"].log())
 
 
 def test_all_killed(binary):
