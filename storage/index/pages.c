@@ -38,11 +38,6 @@ static uint32_t class_of(uint32_t bytes)
     return class;
 }
 
-uint32_t rb_pages_round(uint32_t bytes)
-{
-    return rb_pages_class_bytes[class_of(bytes)];
-}
-
 uint32_t rb_pages_room(const struct rb_pages *pages, uint32_t handle)
 {
     return rb_pages_class_bytes[pages_frame(pages, handle / PAGES_UNITS)->class_plus - 1];

@@ -226,8 +226,6 @@ uint32_t rb_pages_take(struct rb_pages *pages, uint32_t bytes);
 void rb_pages_give(struct rb_pages *pages, uint32_t handle);
 /** As rb_index_wipe. */
 bool rb_pages_wipe(struct rb_pages *pages, uint32_t page);
-/** Real size of a block for `bytes`. */
-uint32_t rb_pages_round(uint32_t bytes);
 /** Size of this block. */
 uint32_t rb_pages_room(const struct rb_pages *pages, uint32_t handle);
 

@@ -24,8 +24,6 @@ struct rb_leaf_report rb_leaf_report_of(const struct rb_conn *conn);
  */
 void rb_leafs_walk_begin(struct rb_leafs *leafs, struct rb_map_walk *walk);
 
-/** Returns the number of the node's connections. Any thread. */
-uint32_t rb_leaf_table_count(const struct rb_leaf_table *table);
 /**
  * True if the remote with that key has a connection. Else `why` has the last reason, or is empty.
  * Any thread.

@@ -27,7 +27,6 @@ struct rb_leaf_table {
     struct rb_map groups, remotes;
     struct rb_list replaced[RB_SHARDS_MAX];
     _Atomic uint64_t shards_with_replaced;
-    _Atomic uint32_t count;
     uint64_t barred[BARRED_MAX]; /* hashes of server ids */
     uint32_t barred_at;
     void (*wake)(void *ctx, uint32_t shard);
@@ -146,7 +145,6 @@ enum rb_leaf_join rb_leaf_table_join(struct rb_leaf_table *table, struct rb_leaf
     struct group *group = find_group(table, seat);
     enum rb_leaf_join result =
         group == NULL ? add_group(table, seat) : join_group(table, group, seat);
-    atomic_fetch_add(&table->count, result <= RB_LEAF_REPLACES);
     pthread_mutex_unlock(&table->lock);
     return result;
 }
@@ -166,7 +164,6 @@ void rb_leaf_table_leave(struct rb_leaf_table *table, struct rb_leaf_seat *seat)
         *at = seat->next;
     }
     rb_list_remove(&seat->replaced);
-    atomic_fetch_sub(&table->count, 1);
     pthread_mutex_unlock(&table->lock);
 }
 
@@ -184,11 +181,6 @@ struct rb_leaf_seat *rb_leaf_table_take_replaced(struct rb_leaf_table *table, ui
     }
     pthread_mutex_unlock(&table->lock);
     return item == NULL ? NULL : RB_CONTAINER(item, struct rb_leaf_seat, replaced);
-}
-
-uint32_t rb_leaf_table_count(const struct rb_leaf_table *table)
-{
-    return atomic_load(&table->count);
 }
 
 /* Remotes */

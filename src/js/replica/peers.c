@@ -77,11 +77,6 @@ void rb_js_peers_raise(struct rb_js_peers *p)
     p->raised = true;
 }
 
-bool rb_js_peers_raised(const struct rb_js_peers *p)
-{
-    return p != NULL && p->raised;
-}
-
 void rb_js_peers_lame_duck(struct rb_js_peers *p, bool lame_duck)
 {
     p->lame_duck = lame_duck;

@@ -83,8 +83,6 @@ void rb_js_peers_join(struct rb_js_peers *peers, uint64_t cluster);
  * may be in any home of its server.
  */
 void rb_js_peers_raise(struct rb_js_peers *peers);
-/** Accepts NULL. */
-bool rb_js_peers_raised(const struct rb_js_peers *peers);
 /** While muted it sends no frame, and of those that come it reads only what they say of this log. */
 void rb_js_peers_mute(struct rb_js_peers *peers, bool muted);
 /** 0: not known yet. */

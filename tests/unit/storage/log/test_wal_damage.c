@@ -417,6 +417,28 @@ static void crashes_at_every_step_keep_what_was_acknowledged(void **state)
     }
 }
 
+/* No header is left that says whose file it is, but the marker names it. */
+static void an_overwritten_file_is_named_and_kept(void **state)
+{
+    struct fixture *f = *state;
+    size_t len = 0;
+    append_some(f, 1, 1, 3, 100);
+    rig_close(&f->rig);
+    uint8_t *bytes = rb_sim_disk_bytes(f->rig.disk, first_file(f), &len);
+    memset(bytes, 0xab, len);
+    assert_int_equal(rig_open(&f->rig), RB_OK);
+    assert_true(f->rig.damage_count > 0);
+    assert_string_equal(f->rig.damages[0].file, "0000000000000001.wal");
+    reopen(f);
+    assert_true(f->rig.damage_count > 0);
+    rb_wal_damage_handled(f->rig.log);
+    append_some(f, 3, 1, 100, 3000);
+    assert_non_null(rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000001.wal.aside", NULL));
+    reopen(f);
+    assert_int_equal(f->rig.damage_count, 0);
+    expect_entry(f, 3, 100, 3000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -435,6 +457,7 @@ int main(void)
         WITH(a_missing_marker_is_named_until_that_is_handled),
         WITH(a_file_waits_for_a_marker_without_room),
         WITH(a_later_version_is_refused),
+        WITH(an_overwritten_file_is_named_and_kept),
         cmocka_unit_test(crashes_at_every_step_keep_what_was_acknowledged),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
