@@ -220,13 +220,11 @@ static size_t count_levels(struct rb_interest_table *table, const struct place *
             break;
         }
         hash = rb_interest_hash_on(hash, token);
-        struct probe probe = rb_interest_probe(table, true, (uint32_t)(hash >> 32));
-        struct shared_node *level;
-        while ((level = rb_interest_probe_next(&probe)) != NULL && level->part != PART_LEVEL) {
-        }
+        const uint32_t short_hash = (uint32_t)(hash >> 32);
+        struct shared_node *level = rb_interest_find_level(table, short_hash);
         if (level == NULL) {
             rb_assert(in);
-            level = insert(table, place, make_node(place, PART_LEVEL, probe.hash, 0));
+            level = insert(table, place, make_node(place, PART_LEVEL, short_hash, 0));
         }
         if (level == NULL) {
             return offset;

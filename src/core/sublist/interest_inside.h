@@ -15,7 +15,7 @@
 
 enum node_part { PART_SHARDS, PART_PEERS, PART_ORIGINS, PART_GROUPS, PART_ITEM, PART_LEVEL };
 
-/* A level counts apart the wildcards whose next token is literal, and those where it is `*` or `>`. */
+/* The word of a level has two counts: of wildcards whose next token is literal, and of those where it is `*` or `>`. */
 #define LEVEL_LITERAL UINT64_C(1)
 #define LEVEL_WILD (UINT64_C(1) << 32)
 

@@ -69,7 +69,7 @@ static inline void find_subjects(const struct interest_search *search, bool wild
     }
 }
 
-/* Follows a token. `offset`: of the one behind it. Returns the number of branches that it has added. */
+/* Follows the token that ends before `offset`. Returns 1 if wildcards go on from there, and then sets the branch; else 0. */
 static inline size_t follow(const struct interest_search *search, uint64_t hash, size_t offset,
                             struct branch *ret_branch)
 {
@@ -77,14 +77,12 @@ static inline size_t follow(const struct interest_search *search, uint64_t hash,
         find_subjects(search, true, hash);
         return 0;
     }
-    struct probe probe = rb_interest_probe(search->table, true, (uint32_t)(hash >> 32));
-    for (const struct shared_node *node; (node = rb_interest_probe_next(&probe)) != NULL;) {
-        if (node->part == PART_LEVEL) {
-            *ret_branch = (struct branch){ hash, offset, atomic_load(&node->word) };
-            return 1;
-        }
+    const struct shared_node *level = rb_interest_find_level(search->table, (uint32_t)(hash >> 32));
+    if (level == NULL) {
+        return 0;
     }
-    return 0;
+    *ret_branch = (struct branch){ hash, offset, atomic_load(&level->word) };
+    return 1;
 }
 
 void rb_interest_search(const struct interest_search *search)

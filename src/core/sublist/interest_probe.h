@@ -45,3 +45,14 @@ static inline struct shared_node *rb_interest_probe_next(struct probe *probe)
     }
     return NULL;
 }
+
+/** Returns the node that counts the wildcards with the leading tokens of that hash; NULL: there is none. */
+static inline struct shared_node *rb_interest_find_level(const struct rb_interest_table *table,
+                                                         uint32_t hash)
+{
+    struct probe probe = rb_interest_probe(table, true, hash);
+    struct shared_node *node;
+    while ((node = rb_interest_probe_next(&probe)) != NULL && node->part != PART_LEVEL) {
+    }
+    return node;
+}

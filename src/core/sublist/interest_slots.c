@@ -11,8 +11,9 @@
 
 #include <stdlib.h>
 
-#define BLOCK_SLOTS 16u  /* the fewest, too */
-#define MOVED_SLOTS 256u /* with each change, so that readers soon have one array again */
+#define BLOCK_SLOTS 16u /* the fewest, too */
+/* With each change, so that readers soon have one array again, and the new one cannot fill up first. */
+#define MOVED_SLOTS 256u
 
 static size_t slots_bytes(uint32_t cap)
 {
