@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Which test runs in which suite (docs/testing.md). ./dev calls this after its set-up, in the top folder.
 
-  run.py gate|system|sweep [PART...]
+  run.py gate|system|sweep|coverage [PART...]
 
 RINGBUS_SEED: the first seed of a sweep (default: the time). RINGBUS_SECONDS: how long it runs each simulator and fuzz target (30).
 """
@@ -91,9 +91,9 @@ def wrapped(name, prefix):
     return str(folder / "ringbus")
 
 
-def simulator(name, label, *words):
+def simulator(name, label, *words, build="build-asan"):
     folder = SIMULATORS[name][0]
-    return Job(label, [os.path.join("build-asan/tests/sim", folder, "ringbus_sim" + (folder and "_" + folder)), *words], summary=True)
+    return Job(label, [os.path.join(build, "tests/sim", folder, "ringbus_sim" + (folder and "_" + folder)), *words], summary=True)
 
 
 def fuzz_targets():
@@ -123,18 +123,18 @@ def compat(env=None):
     return [Job("compat", ["sh", "tests/compat/check.sh", "build"], env or {}, summary=True)]
 
 
-def with_keys(column):
-    return [simulator(name, name + "_keys", "--seeds", "1000001..%d" % (1000000 + counts[column]))
+def with_keys(column, build="build-asan"):
+    return [simulator(name, name + "_keys", "--seeds", "1000001..%d" % (1000000 + counts[column]), build=build)
             for name, counts in WITH_KEYS.items() if counts[column]]
 
 
-def simulations():
-    yield from with_keys(0)
+def simulations(build):
+    yield from with_keys(0, build)
     for name, (folder, seeds, _) in SIMULATORS.items():
-        yield simulator(name, name, "--seeds", seeds)
+        yield simulator(name, name, "--seeds", seeds, build=build)
         if name != "accounts":  # its seeds are in the list of "node"
-            yield simulator(name, name + "_kept", "--file", os.path.join("tests/sim", folder, "seeds.txt"))
-    schedules = "build-asan/tests/sim/raft/ringbus_raft_schedule 1 200 >build-asan/schedules && etcdraft build-asan/schedules"
+            yield simulator(name, name + "_kept", "--file", os.path.join("tests/sim", folder, "seeds.txt"), build=build)
+    schedules = f"{build}/tests/sim/raft/ringbus_raft_schedule 1 200 >{build}/schedules && etcdraft {build}/schedules"
     yield Job("etcd_raft", ["sh", "-c", schedules], summary=True, skip=lacks("etcdraft"))
 
 
@@ -201,17 +201,25 @@ def replicas():
     return [pytest("scenarios", "interop", RELEASE, "--replicas", workers=3), pytest("clients", "clients", RELEASE, "--replicas")]
 
 
+def untimed_parts(variant):
+    folder = "build-" + variant
+    return {
+        "interop": ([variant], lambda: [pytest("interop", "interop", str(ROOT / folder / "ringbus"), workers=8)]),
+        "sim": ([variant], lambda: simulations(folder)),
+        "unit": ([variant], lambda: meson_tests(folder, "unit")),
+        "corpus": ([variant], lambda: [Job(name, [f"{folder}/tests/fuzz/{name}", corpus_of(name)], summary=True) for name in fuzz_targets()]),
+    }
+
+
 # suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
 SUITES = {
     "gate": {
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
         "compat": (["shipped"], compat),
         "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
-        "interop": (["asan"], lambda: [pytest("interop", "interop", ASAN, workers=8)]),
-        "sim": (["asan"], simulations),
-        "unit": (["asan"], lambda: meson_tests("build-asan", "unit")),
-        "corpus": (["asan"], lambda: [Job(name, ["build-asan/tests/fuzz/" + name, corpus_of(name)], summary=True) for name in fuzz_targets()]),
+        **untimed_parts("asan"),
     },
+    "coverage": untimed_parts("coverage"),
     "system": {
         "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
         "timed": (["checks"], lambda: by_marks("timed", "interop", CHECKS, env=TIMED)),
@@ -224,7 +232,7 @@ SUITES = {
         "tsan": (["tsan"], tsan),
         "dpdk": (["dpdk-tests"], dpdk),
         "clang": (["clang"], lambda: [pytest("smoke", "smoke", str(ROOT / "build-clang/ringbus"), "features/crash/test_smoke.py")]),
-        "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"])]),
+        "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"]), Job("workflow", ["actionlint"], skip=lacks("actionlint"))]),
     },
     "sweep": {
         "live": (["checks", "release"], live),
@@ -281,7 +289,7 @@ def main():
         variants, make_jobs = parts[name]
         if build(variants, built, results, logs):
             found = [(name, job) for job in make_jobs()]
-            if suite == "gate":
+            if suite in ("gate", "coverage"):
                 together += found
             else:
                 results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)

@@ -59,6 +59,6 @@ fuzzers = []
 foreach name, lib : fuzz_targets
   fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', override_options: quick_to_compile,
     include_directories: [inc_public, include_directories('../support')], dependencies: [fuzz_support.get(name, []), lib, fuzz_driver],
-    build_by_default: get_option('sanitizers') == 'address')
+    build_by_default: get_option('sanitizers') == 'address' or get_option('b_coverage'))
 endforeach
 alias_target('fuzzers', fuzzers)

@@ -15,6 +15,8 @@ if shutil.which("nm") is None:
 shown = subprocess.run(["nm", "-D", "--defined-only", sys.argv[1]], capture_output=True, check=True,
                        text=True).stdout
 shown = {line.split()[2].split("@")[0] for line in shown.splitlines()}
+if "__gcov_master" in shown:  # ./dev coverage links gcov's library
+    shown = {name for name in shown if not name.startswith("__gcov_")} - {"mangle_path"}
 declared = set()
 for path in sys.argv[3:]:
     with open(path, encoding="utf-8") as file:
