@@ -3,7 +3,7 @@
 
   bench/dpdk.py [options]        needs root, a build with DPDK ("./dev build dpdk") and a nats-server
 
-The cable is a veth pair with the servers in a network of their own (tests/interop/dpdk/network.py); frames of 1,500 bytes, no work
+The cable is a veth pair with the servers in a network of their own (tests/harness/network.py); frames of 1,500 bytes, no work
 left to a card that is not there. The result goes to bench/results/<date>-NAME.md.
 """
 

@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT, PROGRAM = (Path(word).resolve() for word in sys.argv[1:3])
 CODE = ('include', 'src', 'storage', 'transport', 'tests', 'bench', 'packaging', 'docs')
 FILES = [path for folder in CODE for path in (ROOT / folder).rglob('*') if 'node_modules' not in path.parts]
-PAGES = {path: path.read_text() for path in [ROOT / 'README.md', *FILES]
+PAGES = {path: path.read_text() for path in [ROOT / 'README.md', ROOT / 'CONTRIBUTING.md', *FILES]
          if path.suffix == '.md' and not re.match(r'\d{4}-\d\d-\d\d', path.name)}  # not the reports of bench/run.sh
 SOURCES = {path: path.read_text() for path in FILES if path.suffix in ('.c', '.h')}
 CONFIG = ROOT / 'src/server/config'

@@ -1,4 +1,4 @@
-"""Servers in operator mode, and clients that log in by JWT; used by jwt_*.py, resolvers.py and callout.py."""
+"""Servers in operator mode, and clients that log in by JWT."""
 
 import itertools
 import json

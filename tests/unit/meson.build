@@ -344,7 +344,7 @@ foreach name, folder : {'js_backup': 'js/backup', 'js_stream': 'js/stream', 'js_
   test(name + '_real', exe, suite: 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
 endforeach
 
-# Not a test: the monitor over a server that does not exist, for the dashboard and tests/interop/py/monitor.py.
+# Not a test: the monitor over a server that does not exist, for the dashboard and test_monitor.py.
 executable('monitor_demo', 'monitor_demo.c',
   include_directories: [inc_public, inc_support], dependencies: [rig['fake_view'], lib_server])
 

@@ -1,5 +1,5 @@
 /* monitor_demo.c - the monitor over a server that does not exist, with traffic that grows: for looking at the dashboard
- * and for tests/interop/py/monitor.py. Usage: monitor_demo PORT SECONDS [BASE_PATH [CONNECTIONS]] */
+ * and for test_monitor.py. Usage: monitor_demo PORT SECONDS [BASE_PATH [CONNECTIONS]] */
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -338,7 +338,7 @@ def restored(js, name, request, archive, **options):
 
 @scenario()
 def test_version_1(js, rec):
-    """Archives of nats-server before 2.15, as tests/interop/py/old_archive.py writes them."""
+    """Archives of nats-server before 2.15, as harness/old_archive.py writes them."""
     rec("no index", restored(js, "A", *old("A")))
     request, archive = old("B", max_msgs_per_subject=1)
     archive.index({"b.1": 1, "b.3": 1, "b.4": 1}, 36, 40, [37, 40], OLD_NS + 40000) # 35 and 37 left without a record

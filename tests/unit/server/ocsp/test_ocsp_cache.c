@@ -1,4 +1,4 @@
-/* The cache of OCSP responses: its bound and its file. tests/interop/py/ocsp.py has real responses. */
+/* The cache of OCSP responses: its bound and its file. test_ocsp.py has real responses. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,0 +1,75 @@
+"""Runs the commands of docs/tutorial.md and docs/users.md. Where a reader would take a moment, the tests wait for what the page describes."""
+
+import json
+import shutil
+
+import pytest
+
+from harness import ROOT, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.reader import Reader
+
+pytestmark = pytest.mark.part("clients")
+
+
+def stream_info(reader):
+    good, said = reader.attempt("nats stream info JOBS --json --timeout 1s")
+    return json.loads(said) if good else None
+
+
+def test_tutorial(binary):
+    """The set-up of the suite stands for the first step, which installs."""
+    with Reader(binary, "tutorial.md", "nats", "jq") as reader:
+        _, single, subscribe, publish, stop, three, context, jobs, worker, kill, look, count, restart, end = reader.blocks("sh")
+        shutil.copy(ROOT / "docs/examples/worker.py", reader.folder)
+        reader.start(single)
+        reader.wait_log(servers.READY)
+        reader.start(subscribe)
+        reader.wait_log("Subscribing on greet.*")
+        reader.run(publish)
+        reader.wait_log("\nhello\n")
+        reader.run(stop)
+
+        reader.start(three)
+        reader.wait_log("metadata leader", 3)
+        reader.run(context + jobs)
+        reader.start(worker)
+        expect(servers.wait_for(reader.folder / "done.txt", lambda text: "job 10\n" in text), "the worker does nothing:\n" + reader.log())
+        reader.run(kill)
+        killed = servers.text_of(reader.folder / "killed.txt").strip()
+        expect("job 200" not in servers.text_of(reader.folder / "done.txt"), "the worker was done before the leader was killed")
+        expect(timing.until(lambda: (info := stream_info(reader)) and info["cluster"].get("leader") not in (None, killed)), "no new leader")
+        expect(timing.until(lambda: "OFFLINE" in reader.attempt(look)[1]), "no replica is shown as offline")
+        expect(timing.until(lambda: (info := stream_info(reader)) and info["state"]["messages"] == 0), "jobs are left:\n" + reader.log())
+        reader.run(count, "200\n")
+
+        reader.start(restart)
+        expect(timing.until(lambda: reader.attempt(look)[1].count("current") == 2), "the server does not catch up:\n" + reader.log())
+        reader.run(end)
+        reader.wait_log("Server Exiting", 4)
+        expect(not servers.CRASH.search(reader.log()), reader.log())
+
+
+def test_users(binary):
+    with Reader(binary, "users.md", "nats", "openssl") as reader:
+        certificates, start, stream, order, forbidden, change, start_mapped, publish = reader.blocks("sh")
+        reader.run(certificates)
+        reader.start(start)
+        reader.wait_log(servers.READY)
+        reader.run(stream)
+        reader.run(order, "two of them")
+        expect(timing.until(lambda: '"num_ack_pending": 0' in reader.attempt("nats --context admin consumer info ORDERS PACK --json")[1]),
+               "the packer's acknowledgement does not count")
+        expect("Permissions Violation" in reader.attempt(forbidden)[1], "the till may read orders")
+        reader.wait_log('Subscription Violation - Subject "orders.>"')
+        expect(not reader.attempt("nats --context packer --timeout 1s stream rm ORDERS -f")[0], "the packer may delete the stream")
+
+        reader.run(change)
+        reader.wait_log("Reloaded server configuration")
+        expect("Authorization Violation" in reader.attempt("nats --context packer rtt")[1], "the old password still counts")
+
+        reader.start(start_mapped)
+        reader.wait_log(servers.READY, 2)
+        reader.run(publish, "Published")
+        expect(not reader.attempt(publish.replace("--tlscert till.pem --tlskey till-key.pem", ""))[0], "a client without a certificate is admitted")
