@@ -144,7 +144,6 @@ static void decrypt(struct rb_natsstore_blocks *blocks, uint32_t number, uint8_t
                            result == EKEYREJECTED ? "it is damaged, or of another key"
                                                   : strerror(result));
         blocks->bytes.len = 0;
-        blocks->store->unread = true;
     }
     rb_natsstore_decrypt(&key, file, blocks->bytes.len);
 }
@@ -166,7 +165,6 @@ bool rb_natsstore_block_load(struct rb_natsstore_blocks *blocks, uint32_t index)
     if (result != 0) {
         RB_NATSSTORE_PRINT(blocks->why, "it cannot be read beyond byte %zu: %s", blocks->room.len,
                            strerror(result));
-        blocks->store->unread = true;
     }
     uint8_t *file = at == 0 ? blocks->room.bytes : blocks->room.bytes + at;
     blocks->file_bytes = blocks->room.len - at;

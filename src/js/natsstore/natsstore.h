@@ -48,8 +48,7 @@ struct rb_natsstore {
     bool has_replicas;            /* of streams with several */
     json_t *manifest;             /* NULL: not surveyed */
     _Atomic uint64_t read_bytes;  /* of streams' blocks, for progress */
-    _Atomic bool unread;  /* a block could not be read or decrypted; its messages may be whole */
-    pthread_mutex_t lock; /* over `report` */
+    pthread_mutex_t lock;         /* over `report` */
     json_t *report;
 };
 
@@ -227,7 +226,7 @@ __attribute__((format(printf, 4, 5))) void rb_natsstore_say(struct rb_natsstore 
 /** Adds a line about something that is left out, and that nats-server would not serve either. */
 void rb_natsstore_say_obsolete(struct rb_natsstore *store, struct rb_natsstore_about about,
                                const char *text);
-/** Lines about what differs, or is left out without being obsolete. */
+/** Lines about what differs, is damaged, or is left out without being obsolete. Any of them keeps nats-server's files. */
 uint64_t rb_natsstore_differences(struct rb_natsstore *store);
 void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,
                             const struct rb_natsstore_totals *totals);

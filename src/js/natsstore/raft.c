@@ -29,6 +29,9 @@ static struct rb_slice load_snapshot(const char *folder, struct rb_natsstore_log
     struct rb_out file = { .budget = NULL };
     struct rb_slice data = { 0 };
     json_t *names = rb_natsstore_list(folder, "snapshots");
+    if (names == NULL && errno != ENOENT) {
+        note_damage(log, "snapshots", strerror(errno));
+    }
     for (size_t i = 0; i < json_array_size(names); i++) {
         char path[PATH_MAX];
         const char *name = json_string_value(json_array_get(names, i));

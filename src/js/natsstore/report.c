@@ -68,12 +68,13 @@ uint64_t rb_natsstore_differences(struct rb_natsstore *store)
 {
     const json_t *obsolete;
     pthread_mutex_lock(&store->lock);
-    uint64_t count = json_object_size(json_array_get(store->report, RB_NATSSTORE_DIFFERS));
+    uint64_t count = json_object_size(json_array_get(store->report, RB_NATSSTORE_DIFFERS)) +
+                     json_object_size(json_array_get(store->report, RB_NATSSTORE_DAMAGED));
     RB_NATSSTORE_EACH (line, obsolete, json_array_get(store->report, RB_NATSSTORE_LEFT_OUT)) {
         count += !json_is_true(obsolete);
     }
     pthread_mutex_unlock(&store->lock);
-    return count + store->unread;
+    return count;
 }
 
 void rb_natsstore_say_taken(struct rb_natsstore *store, struct rb_natsstore_about about,

@@ -228,6 +228,11 @@ static bool add_consumers(struct rb_natsstore *store, const char *folder, json_t
 {
     struct rb_natsstore_about about = rb_natsstore_about(stream);
     json_t *names = rb_natsstore_list(folder, "obs");
+    if (names == NULL && errno != ENOENT) {
+        rb_natsstore_say(store, RB_NATSSTORE_LEFT_OUT, about, "its consumers: obs: %s",
+                         strerror(errno));
+        (void)json_object_set_new(stream, "lacks_consumers", json_true());
+    }
     bool good = true;
     for (size_t i = 0; good && i < json_array_size(names); i++) {
         about.consumer = json_string_value(json_array_get(names, i));

@@ -116,7 +116,7 @@ void rb_js_takeover_log_leftovers(const struct rb_js_takeover *takeover)
             log,
             OCCUPY
             "Keep them: ringbus does not serve all that they have. The take-over has logged what "
-            "differs or is left out: %llu on this server, %llu on others",
+            "differs, is damaged or is left out: %llu on this server, %llu on others",
             size, (unsigned long long)marker->differences, (unsigned long long)marker->others);
     } else if (marker->state != RB_JS_MARKER_DONE || marker->awaited != NULL) {
         rb_log_inf(log, OCCUPY "Keep them until all servers have compared their streams with them",

@@ -15,6 +15,7 @@ import pytest
 from harness import js_servers, nats_stores, timing
 from harness.checks import expect
 from harness.js_servers import until
+from harness.marks import each
 from harness.nats_stores import KEYS, client, files_of, publish, shown
 from harness.server import ServerError
 from harness.takeover import PREFIX, expect_cluster, expect_same, go_on, report_of, run_command
@@ -100,7 +101,7 @@ def test_damage(binary):
             report, found = report_of(node), shown(node)
         with store.node() as again:
             for log in (node.log(), again.log()):
-                expect("Keep them: " in log and "2 on this server" in log and "rm -r" not in log, log)
+                expect("Keep them: " in log and "6 on this server" in log and "rm -r" not in log, log)
         expect(report == [line.replace("at most ", "") for line in checked], "the reports differ: %s" % (set(report) ^ set(checked)))
         for words in ("damaged: stream 'APP > ORDERS': msgs/1.blk: .* fail their checksum; message 23 is lost",
                       "damaged: stream 'APP > PACKED': a block is missing .* messages from", "damaged: stream 'APP > FULL': .* message 3 is lost",
@@ -141,6 +142,54 @@ def test_damaged_key_file(binary):
             expect(any(re.match("damaged: stream 'APP > ORDERS'.*its key file does not open", line) for line in report), report)
             expect("Keep them: " in node.log() and "rm -r" not in node.log(), node.log())
         expect_same(store.expected["app JOBS"]["messages"], found["app JOBS"]["messages"])
+
+
+def flip_middle(path):
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 4
+    path.write_bytes(data)
+
+
+def to_file(path):
+    shutil.rmtree(path)
+    path.touch()
+
+
+HARMS = {"flipped": flip_middle, "halved": lambda path: os.truncate(path, path.stat().st_size // 2), "emptied": lambda path: os.truncate(path, 0),
+         "directory": lambda path: (path.unlink(), path.mkdir())}
+FILES = ("ORDERS/meta.inf", "ORDERS/meta.sum", "ORDERS/msgs/1.blk", "ORDERS/obs/work/meta.sum", "PACKED/msgs/3.blk",
+         "FULL/msgs/index.db", "JOBS/msgs/index.db", "LATER/msgs/sched.db", "SOURCED/sources.db")
+
+
+def check_harm(binary, name, harm):
+    """The log offers to remove nats-server's files only if ringbus serves all that they had."""
+    with Store(binary) as store:
+        harm(store.streams / name)
+        node = store.node()
+        try:
+            node.start()
+        except ServerError:
+            expect(name.partition("/")[0] in node.log() and "rm -r" not in node.log(), "the refusal does not name the stream:\n" + node.log())
+            return
+        with contextlib.ExitStack() as stack:
+            stack.callback(node.stop)
+            if "rm -r" in node.log():
+                expect_same(store.expected, shown(node))
+            else:
+                expect("Keep them: " in node.log(), node.log())
+                expect_same(store.expected["app KV_settings"], shown(node)["app KV_settings"])
+
+
+@pytest.mark.parametrize(("name", "harm"), [("PACKED/msgs/3.blk", flip_middle), ("ORDERS/msgs", to_file), ("ORDERS/obs", to_file)])
+def test_unreadable(binary, name, harm):
+    check_harm(binary, name, harm)
+
+
+@pytest.mark.part("migration")
+@pytest.mark.parametrize("name", FILES)
+@each("harm", HARMS)
+def test_each_file_harmed(binary, name, harm):
+    check_harm(binary, name, harm)
 
 
 def test_damaged_marker(binary):
@@ -400,9 +449,8 @@ def test_damaged_raft_files(binary):
     with recorded_cluster(binary, "2.15-cluster") as (cluster, expected):
         groups = pathlib.Path(cluster.store("n1"), "jetstream/SYS/_js_")
         for path in [*groups.glob("*/msgs/*.blk"), *groups.glob("*/snapshots/snap.*")]:
-            if data := bytearray(path.read_bytes()):
-                data[len(data) // 2] ^= 4
-                path.write_bytes(data)
+            if path.stat().st_size:
+                flip_middle(path)
         cluster.start(*cluster.names)
         expect_cluster(cluster, expected)
         expect(cluster.nodes["n1"].wait_line(re.compile("damaged: .*raft group _meta_.*checksum").search), cluster.nodes["n1"].log())
