@@ -489,6 +489,9 @@ uint64_t rb_msgstore_home_due(const struct rb_msgstore_home *home)
     if (home->retry_ns != 0 && home->retry_ns < due_ns) {
         due_ns = home->retry_ns;
     }
+    if (home->open_ns != 0 && home->open_ns < due_ns) {
+        due_ns = home->open_ns;
+    }
     bool in_flight = home->write_count > 0 || home->load_count > 0 || home->part_load_count > 0;
     for (const struct rb_list *at = home->busy.next; at != &home->busy; at = at->next) {
         const struct rb_msgstore *store = RB_CONTAINER(at, struct rb_msgstore, busy_link);

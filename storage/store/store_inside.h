@@ -383,6 +383,7 @@ struct rb_msgstore_home {
     bool disk_full;
     bool ending;       /* the simulated disk may have lost power, which closes its files */
     uint64_t retry_ns; /* writes wait until then; 0: no wait */
+    uint64_t open_ns;  /* no segment's file is opened until then; 0: no wait */
     uint8_t *spare[STORE_SPARE_MAX];
     uint32_t spare_count;
     struct rb_list part_loads; /* parts to be read */
@@ -539,6 +540,11 @@ void rb_store_block_completed(struct rb_msgstore_home *home, struct store_block 
 void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segment *segment);
 /** The segment's open file. NULL: it is being opened, or has to wait. */
 struct rb_disk_file *rb_store_file(struct store_segment *segment);
+/** True if an opening has failed for lack of descriptors or memory, which says nothing about the file. */
+static inline bool rb_store_is_shortage(enum rb_err err)
+{
+    return err == RB_ERR_LIMIT || err == RB_ERR_MEMORY;
+}
 void rb_store_file_close(struct store_segment *segment);
 /** Size of a closed block, in whole pages. */
 static inline uint32_t rb_store_block_len(const struct store_segment *segment, uint32_t number)

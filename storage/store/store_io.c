@@ -49,7 +49,7 @@ struct rb_disk_file *rb_store_file(struct store_segment *segment)
         rb_list_append(&home->files, &segment->link);
         return segment->file;
     }
-    if (segment->missing || segment->busy != SEGMENT_IDLE ||
+    if (segment->missing || segment->busy != SEGMENT_IDLE || home->open_ns != 0 ||
         (home->file_count >= STORE_FILES_MAX && !close_idle_file(home))) {
         return NULL;
     }
@@ -104,6 +104,10 @@ static void opened(struct rb_msgstore_home *home, struct store_segment *segment)
         home->write_errors++;
         rb_store_hold_writes(home, segment->op.err);
         rb_store_stage_fail(store);
+    } else if (rb_store_is_shortage(segment->op.err)) {
+        if (!close_idle_file(home)) {
+            store->retry_ns = home->open_ns = rb_env_now(home->env) + STORE_RETRY_NS;
+        }
     } else if (segment->op.err == RB_ERR_MISSING || ++segment->tries >= STORE_READ_TRIES) {
         give_up_file(segment, segment->op.err);
     }
@@ -472,6 +476,9 @@ void rb_store_pump(struct rb_msgstore_home *home)
 {
     if (home->disk == NULL) {
         return;
+    }
+    if (home->open_ns != 0 && rb_env_now(home->env) >= home->open_ns) {
+        home->open_ns = 0;
     }
     start_writes(home);
     rb_store_parts_pump(home);

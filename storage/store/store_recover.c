@@ -406,6 +406,8 @@ void rb_store_recover_done(struct rb_msgstore *store, struct rb_disk_op *op)
     } else if (op->err == RB_OK) {
         r->file = op->file;
         r->size = op->size;
+    } else if (rb_store_is_shortage(op->err)) {
+        store->opening->err = op->err;
     } else {
         r->damaged_files++;
         next_file(store);

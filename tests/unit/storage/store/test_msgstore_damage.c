@@ -119,7 +119,89 @@ static void pages_that_are_bad_leave_the_table(void **state)
     check_many(f, 1, 80, 100);
 }
 
-/* ---- waiting ---- */
+/* ---- files that do not open ---- */
+
+/* The first segment's file is closed afterwards. */
+static void make_segments(struct fixture *f)
+{
+    f->rig.options.segment_bytes = 1u << 20;
+    store_rig_cut(&f->rig, false);
+    open_store(f, DIRECTORY);
+    append_many(f, 1, 50, 60000);
+    assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
+    reopen(f);
+}
+
+/* Reads message 1 while each opening fails, for that many turns at most. */
+static enum rb_err get_without_files(struct fixture *f, enum rb_err err, uint32_t turns)
+{
+    struct rb_msgstore_wait wait = { .owner = &f->rig };
+    struct rb_message found;
+    enum rb_err got = RB_ERR_BUSY;
+    for (uint32_t i = 0; i < turns && got == RB_ERR_BUSY; i++) {
+        rb_sim_disk_fail_next(f->rig.disk, RB_DISK_OPEN, err);
+        got = wait.waiting ? RB_ERR_BUSY : rb_msgstore_get(f->store, 1, &wait, &found);
+        store_rig_turn(&f->rig);
+    }
+    rb_msgstore_forget(&wait);
+    rb_sim_disk_fail_next(f->rig.disk, RB_DISK_OPEN, RB_OK);
+    return got;
+}
+
+static void a_read_waits_for_descriptors(void **state)
+{
+    struct fixture *f = *state;
+    make_segments(f);
+    assert_int_equal(get_without_files(f, RB_ERR_LIMIT, 2000), RB_ERR_BUSY);
+    assert_int_equal(get_without_files(f, RB_ERR_MEMORY, 2000), RB_ERR_BUSY);
+    assert_in_range(rb_msgstore_home_due(f->rig.home), 0, f->rig.now_ns + 100000000);
+    check_many(f, 1, 50, 60000);
+    assert_int_equal(f->rig.damage_count, 0);
+}
+
+static void a_file_that_does_not_open_is_named(void **state)
+{
+    struct fixture *f = *state;
+    make_segments(f);
+    assert_int_equal(get_without_files(f, RB_ERR_IO, 2000), RB_ERR_CORRUPT);
+    assert_true(store_rig_damage_named(&f->rig, "0000000000000001.seg: the file cannot be opened"));
+    check(f, 50, 60000);
+    reopen(f);
+    check_many(f, 1, 50, 60000);
+}
+
+static void a_file_that_goes_is_named(void **state)
+{
+    struct fixture *f = *state;
+    make_segments(f);
+    assert_true(rb_sim_disk_unlink(f->rig.disk, DIRECTORY "/0000000000000001.seg"));
+    assert_int_equal(get_without_files(f, RB_OK, 2000), RB_ERR_CORRUPT);
+    assert_true(store_rig_damage_named(&f->rig, "0000000000000001.seg: the file is missing"));
+    assert_true(rb_msgstore_lacks(f->store));
+    check(f, 50, 60000);
+}
+
+/* Each opening of a file fails once, in turn. The store opens whole, or not at all. */
+static void a_scan_without_descriptors_loses_nothing(void **state)
+{
+    struct fixture *f = *state;
+    make_two(f);
+    assert_true(rb_sim_disk_flip(f->rig.disk, DIRECTORY "/0.ckpt", 8192 + 100, 1));
+    assert_true(rb_sim_disk_flip(f->rig.disk, DIRECTORY "/1.ckpt", 8192 + 100, 1));
+    f->rig.opened_err = RB_ERR_LIMIT;
+    for (uint32_t fails_at = 0; f->rig.opened_err != RB_OK; fails_at++) {
+        const struct rb_msgstore_options options = { .owner = &f->rig, .directory = DIRECTORY };
+        f->rig.opened = false;
+        assert_int_equal(rb_msgstore_open(f->rig.home, &options, &f->store), RB_OK);
+        for (uint32_t turn = 0; !f->rig.opened; turn++) {
+            rb_sim_disk_fail_next(f->rig.disk, RB_DISK_OPEN,
+                                  turn == fails_at ? RB_ERR_LIMIT : RB_OK);
+            store_rig_turn(&f->rig);
+        }
+        rb_sim_disk_fail_next(f->rig.disk, RB_DISK_OPEN, RB_OK);
+    }
+    check_many(f, 4, 80, 100);
+}
 
 int main(void)
 {
@@ -129,6 +211,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(one_copy_of_a_header_is_enough, setup, teardown),
         cmocka_unit_test_setup_teardown(segments_are_scanned_without_checkpoints, setup, teardown),
         cmocka_unit_test_setup_teardown(pages_that_are_bad_leave_the_table, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_read_waits_for_descriptors, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_does_not_open_is_named, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_goes_is_named, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_scan_without_descriptors_loses_nothing, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
