@@ -157,10 +157,11 @@ struct rb_config_lists {
     struct rb_tls_config tls, websocket_tls, cluster_tls;
     struct rb_config_ocsp ocsp;
     const struct rb_cluster_options
-        *cluster;                      /* cluster/members/options.h; NULL: no cluster options */
-    const struct rb_config_dpdk *dpdk; /* NULL: another transport */
-    struct rb_config_leaf *leaf;       /* NULL: none */
-    struct rb_config_gateway *gateway; /* NULL: none */
+        *cluster;                       /* cluster/members/options.h; NULL: no cluster options */
+    uint64_t cluster_write_deadline_ns; /* as given; 0: routes have the server's */
+    const struct rb_config_dpdk *dpdk;  /* NULL: another transport */
+    struct rb_config_leaf *leaf;        /* NULL: none */
+    struct rb_config_gateway *gateway;  /* NULL: none */
     const struct rb_config_resolver *resolver; /* NULL: no operator mode */
     struct rb_config_mqtt mqtt;
     /** default_js_domain: accounts, and the domain of each. */

@@ -306,9 +306,9 @@ bool rb_config_settle_cluster(struct rb_config *config)
         options->ping_interval_ns = RB_ROUTE_PING_MAX_NS;
     }
     options->ping_max = options->ping_max == 0 ? config->ping_max : options->ping_max;
-    if (options->write_deadline_ns == 0) {
-        options->write_deadline_ns = config->write_deadline_ns;
-    }
+    lists->cluster_write_deadline_ns = options->write_deadline_ns;
+    options->write_deadline_ns =
+        rb_or_default(options->write_deadline_ns, config->write_deadline_ns);
     options->permissions_bytes =
         subjects_bytes(&options->import) + subjects_bytes(&options->export);
     options->pool_size = options->pool_size == 0 ? POOL_SIZE_DEFAULT : options->pool_size;

@@ -94,10 +94,15 @@ void rb_doc_empty(struct rb_out *json, const char *key)
     rb_json_object_end(json);
 }
 
+static void opt_seconds(struct rb_out *json, const char *key, uint64_t ns)
+{
+    rb_json_opt_float(json, key, (double)ns / RB_SECOND_NS);
+}
+
 static void set_seconds_time(struct rb_out *json, const char *key, int64_t seconds)
 {
     if (seconds > 0) {
-        rb_json_set_time(json, key, (uint64_t)seconds * UINT64_C(1000000000));
+        rb_json_set_time(json, key, (uint64_t)seconds * RB_SECOND_NS);
     }
 }
 
@@ -132,10 +137,9 @@ static void set_mqtt(const struct rb_monitor_view *view, struct rb_out *json)
         rb_json_set_text(json, "host", mqtt->host);
         rb_json_opt_uint(json, "port", view->mqtt_port);
         set_no_auth_user(json, policy, &policy->mqtt_login);
-        rb_json_opt_float(json, "auth_timeout",
-                          (double)policy->mqtt_login.timeout_ns / RB_SECOND_NS);
+        opt_seconds(json, "auth_timeout", (uint64_t)policy->mqtt_login.timeout_ns);
         rb_json_opt_bool(json, "tls_map", policy->mqtt_tls_map);
-        rb_json_opt_float(json, "tls_timeout", (double)mqtt->tls.timeout_ns / RB_SECOND_NS);
+        opt_seconds(json, "tls_timeout", (uint64_t)mqtt->tls.timeout_ns);
         set_texts(json, "tls_pinned_certs", mqtt->tls.pinned, mqtt->tls.pinned_count);
         rb_json_opt_string(json, "js_domain", mqtt->options.js_domain);
         rb_json_opt_uint(json, "ack_wait", mqtt->options.ack_wait_ns);
@@ -161,7 +165,7 @@ static void set_websocket(const struct rb_monitor_view *view, struct rb_out *jso
         rb_json_opt_text(json, "jwt_cookie", lists->ws_jwt_cookie);
         rb_json_opt_uint(json, "handshake_timeout", config->ws_handshake_timeout_ns);
         if (login->overrides) {
-            rb_json_opt_float(json, "auth_timeout", (double)login->timeout_ns / RB_SECOND_NS);
+            opt_seconds(json, "auth_timeout", (uint64_t)login->timeout_ns);
         }
         rb_json_opt_bool(json, "no_tls", config->ws_no_tls);
         rb_json_opt_bool(json, "tls_map", policy->websocket_tls_map);
@@ -200,7 +204,7 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_out *json)
         rb_json_set_text(json, "name", view->cluster_name);
         rb_json_opt_text(json, "addr", options->host);
         rb_json_opt_uint(json, "cluster_port", view->cluster_port);
-        rb_json_opt_float(json, "auth_timeout", (double)options->auth_timeout_ns / RB_SECOND_NS);
+        opt_seconds(json, "auth_timeout", options->auth_timeout_ns);
         set_urls(json, options->routes, options->route_count);
         rb_json_set_float(json, "tls_timeout",
                           options->tls_timeout_ns == 0
@@ -209,20 +213,13 @@ static void set_cluster(const struct rb_monitor_view *view, struct rb_out *json)
         rb_json_opt_bool(json, "tls_required", tls->set);
         rb_json_opt_bool(json, "tls_verify", tls->set);
         rb_json_set_int(json, "pool_size", options->pool_size);
-        if (options->write_deadline_ns != view->config->write_deadline_ns) {
-            rb_json_opt_uint(json, "write_deadline", options->write_deadline_ns);
-        }
+        rb_json_opt_uint(json, "write_deadline", view->config->lists->cluster_write_deadline_ns);
         rb_json_opt_text(json, "write_timeout", options->close_on_write_timeout ? "close" : "");
         set_seconds_time(json, "tls_cert_not_after", view->cluster_tls_not_after_s);
     } else if (view->config->lists->gateway != NULL) {
         rb_json_set_text(json, "name", view->config->lists->gateway->options.name);
     }
     rb_json_object_end(json);
-}
-
-static void opt_seconds(struct rb_out *json, const char *key, uint64_t ns)
-{
-    rb_json_opt_float(json, key, (double)ns / RB_SECOND_NS);
 }
 
 static void set_other_clusters(struct rb_out *json, const struct rb_config_gateway *gateway)
