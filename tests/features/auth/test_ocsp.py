@@ -165,6 +165,16 @@ def test_clock_skew(binary, ca):
         until("the route", lambda: one.page("/routez")["num_routes"] > 0)
 
 
+def test_reloaded_staple(binary, ca):
+    plain, early = ca.issue("plain", url=""), ca.issue("early")
+    early.this_update = 1800
+    with node(binary, ca.tls(plain, FIRST)) as server:
+        for cert, option in ((plain, 'url: "%s/"' % ca.url), (early, 'allowed_clockskew: "1h"')):
+            expect(server.reload(node(binary, ca.tls(cert, FIRST) + ALWAYS).config).startswith("Failed"), "a staple without " + option)
+            server.reload(node(binary, ca.tls(cert, FIRST) + "ocsp { mode: always, %s }" % option).config)
+            expect(cert.requests and staple(server.port) == "good", "no staple with " + option)
+
+
 def test_redirected_post(binary, ca):
     seen = []
 
@@ -278,6 +288,30 @@ def test_responses(binary, ca):
         for name in ("early", "undated-old"):
             vars(cert).update(defaults | kinds[name][0])
             expect(gets_in(server, ca, cert), name + " with longer times")
+
+
+def test_reloaded_peer(binary, ca):
+    cert = ca.issue("client")
+    cert.status = "revoked"
+    server = checking(binary, ca, cache="type: none")
+    checked, server.config = server.config, server.config.replace("ocsp_peer { verify: true", "ocsp_peer { verify: false")
+    with server:
+        expect(gets_in(server, ca, cert), "the peer is checked before the reload")
+        server.reload(checked)
+        expect(not gets_in(server, ca, cert), "the peer is not checked")
+        cert.gate.clear()
+        server.reload(checked.replace(PATIENT, "ca_timeout: 0.1"))
+        expect(not gets_in(server, ca, cert), "a peer gets in without an answer")
+        logged(server, "exhausted OCSP responders")
+
+
+def test_reloaded_cache(binary, ca):
+    cert, moved = ca.issue("client"), ca.folder + "/moved"
+    with checking(binary, ca, cache="type: none") as server:
+        expect(gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 2, "without a cache")
+        server.reload(checking(binary, ca, cache='type: local, save_interval: 1, local_store: "%s"' % moved).config)
+        expect(gets_in(server, ca, cert) and gets_in(server, ca, cert) and cert.requests == 3, "with a cache")
+        until("the cache's file", lambda: "good" in (servers.text_of(moved + "/cache.json") or ""))
 
 
 def test_weak_responses(binary, ca):

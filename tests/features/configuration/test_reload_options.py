@@ -5,6 +5,7 @@ connected clients, and tests/unit/server/config/test_config_transport.c has the 
 """
 
 import collections
+import contextlib
 import copy
 import dataclasses
 import json
@@ -16,7 +17,7 @@ import time
 
 import pytest
 
-from harness import ROOT, natsclient, probes, timing, tokens
+from harness import ROOT, TESTS, jetstream, mqtt_wire, natsclient, probes, route_rules, timing, tokens
 from harness import server as servers
 from harness.checks import expect
 from harness.marks import each
@@ -41,9 +42,10 @@ def rows_in_source():
 
 @dataclasses.dataclass
 class Change:
-    """`shows` is false for the scene before the change, and true after it. Without it, the log's line about the change has to do."""
+    """`shows` is false for the scene before the change, and true after it."""
     value: object
     shows: object = None
+    shown_by: str = ""  # instead: "FOLDER/FILE::TEST", which reloads the option beside the peers that it needs
     refusal: str = ""  # a word of it, where a function compares the option
     given: dict = dataclasses.field(default_factory=dict)  # options of the same block that a reload sets before
     beside: dict = dataclasses.field(default_factory=dict)  # and those that change with it
@@ -81,9 +83,16 @@ class Scene:
     def client(self, **options):
         return natsclient.Client(self.server.address, **options)
 
-    def info(self):
-        with self.client() as client:
+    def info(self, kind="client"):
+        """The INFO of the listener for this kind of connections."""
+        with natsclient.Client(self.listener(kind)) as client:
             return client.info
+
+    def listener(self, kind):
+        return probes.listener(self.server, "Listening for %s connections on" % kind)
+
+    def mqtt(self):
+        return contextlib.closing(mqtt_wire.Client(probes.listener(self.server, "Listening for MQTT clients on")[1], 4))
 
     def answer(self, data=b"", **login):
         with self.client() as client:
@@ -171,6 +180,75 @@ def has_file(pattern):
     return lambda scene: any(scene.places["folder"].glob(pattern))
 
 
+def never_stalls(scene):
+    """Whether a subscriber that does not read becomes a slow consumer without a wait of its publisher."""
+    before = scene.page("/varz")
+    with scene.client(receive_bytes=4096) as subscriber, scene.client() as publisher:
+        subscriber.connect()
+        subscriber.send(b"SUB a 1\r\n")
+        subscriber.ping()
+        publisher.connect()
+        while (now := scene.page("/varz"))["slow_consumers"] == before["slow_consumers"]:
+            publisher.send(b"PUB a 16384\r\n%s\r\n" % bytes(16384) * 16)
+            publisher.ping()
+    return now["stalled_clients"] == before["stalled_clients"]
+
+
+def acks_name_account(scene):
+    scene.consumer()
+    with jetstream.Js(scene) as js:
+        js.request("S", b"x")
+        return js.fetch("S", "C")[0].reply.startswith("$JS.ACK._.")
+
+
+def drops_requests(subject):
+    """Of many requests in one write, the server drops some, and says so in an advisory."""
+    def shows(scene):
+        with scene.client() as client, scene.client() as admin:
+            client.connect()
+            admin.connect(user="u", **{"pass": "p"})
+            admin.send(b"SUB $JS.EVENT.ADVISORY.API.LIMIT_REACHED 1\r\n")
+            admin.ping()
+            client.send(b"SUB answer 1\r\n" + b"".join(b"PUB $JS.API.%s answer 2\r\n{}\r\n" % subject.format(at).encode() for at in range(20)))
+            return admin.receive_until(lambda stream: b"LIMIT_REACHED" in stream, 0.2)
+    return shows
+
+
+def refuses_qos2(scene):
+    with scene.mqtt() as client:
+        return client.connect("will", will={"topic": "a", "qos": 2}) != 0
+
+
+def downgrades_qos2(scene):
+    with scene.mqtt() as client:
+        return client.connect("downgraded") == 0 and client.try_subscribe([("a", 2)]) == [1]
+
+
+def mqtt_consumer_has(key, value):
+    def shows(scene):
+        with scene.mqtt() as client:
+            client.connect("kept%d" % time.monotonic_ns(), clean=False)
+            client.subscribe("a", 1)
+            return any(one["config"].get(key) == value for one in scene.request("CONSUMER.LIST.$MQTT_msgs", {})["consumers"])
+    return shows
+
+
+def silent_route_gets(text, count=1):
+    """A route logs in and then answers nothing."""
+    def shows(scene):
+        with natsclient.Client(scene.listener("route")) as route:
+            route.send(route_rules.peer_connect(cluster="A") + b'INFO {"server_id":"PEER","name":"PEER","cluster":"A"}\r\n')
+            limit = time.monotonic() + 2  # the first PING comes after a second
+            route.receive_until(lambda stream: stream.count(text) >= count or time.monotonic() > limit, 2)
+            return route.stream.count(text) >= count
+    return shows
+
+
+def refuses_unknown_route(scene):
+    context = natsclient.tls(cert=scene.places["certs"] + "/client.pem")
+    return "Authorization Violation" in route_rules.said(scene.listener("route")[1], route_rules.peer_connect(cluster="A"), context)
+
+
 S = 1_000_000_000
 TLS12 = ssl.TLSVersion.TLSv1_2
 PEER = {"cert_file": "<certs>/peer.pem", "key_file": "<certs>/peer-key.pem", "ca_file": "<certs>/ca.pem"}
@@ -179,6 +257,8 @@ LOGIN = {"user": "u", "password": "p"}
 LONG_CONNECT = {"name": "n" * 300}
 HPUB = probes.hpub("a", [b"Key: value"], b"body")
 ELSEWHERE = object()  # the option has a table of its own below, or another test
+OCSP, RESOLVERS, LEAFS = "auth/test_ocsp.py::", "operator_mode/test_resolvers.py::", "leafnodes/test_leaf_rules.py::"
+MQTT, ROUTES, ROUTE_RULES = "mqtt/test_mqtt311.py::", "routes/test_route_reloads.py::", "routes/test_route_rules.py::"
 
 # (file, table): the scene, the block's place in it, and a value or a Change for each option
 TABLES = {
@@ -201,14 +281,15 @@ TABLES = {
         "max_connect_line": Change(200, answers("maximum control line", **LONG_CONNECT)),
         "max_payload": Change(4, answers("Maximum Payload", b"PUB a 5\r\n12345\r\n")), "max_pending": 1 << 30, "max_closed_clients": 5,
         "ping_interval": Change("7m", varz("ping_interval", 420 * S)), "ping_max": Change(7, varz("ping_max", 7)),
-        "write_deadline": Change("7m", varz("write_deadline", 420 * S)), "no_fast_producer_stall": Change(True),
+        "write_deadline": Change("7m", varz("write_deadline", 420 * S)),
+        "no_fast_producer_stall": Change(True, never_stalls, scene="narrow"),
         "lame_duck_duration": "40s", "lame_duck_grace_period": "5s", "proxy_protocol": True,
         "proxies": Change({"trusted": [{"key": NKEY}]}, lambda scene: "nonce" in scene.info()),
         "no_header_support": True, "allow_non_tls": True, "no_system_account": True,
         "system_account": Change("A", refusal="SystemAccount", beside={"accounts": {"A": {}}}),
         "no_auth_user": Change("u", refusal="NoAuthUser", beside={"authorization": {"users": [LOGIN]}}),
         "default_js_domain": {"$G": ""},
-        "feature_flags": Change({"js_ack_fc_v2": True}),
+        "feature_flags": Change({"js_ack_fc_v2": True}, acks_name_account),
         "unix_socket": "<folder>/socket", "pin_shards": True, "shards": 3, "memory_budget": 1 << 30,
         "transport": Change("epoll", refusal="transport"),
         "operator": Change(STRANGER.jwt, refusal="operator", beside={"resolver_preload": None}, scene="operator"),
@@ -225,7 +306,9 @@ TABLES = {
         "max_mem_store": Change(1 << 27, varz("jetstream.config.max_memory", 1 << 27), alone=True),
         "max_file_store": Change(1 << 27, varz("jetstream.config.max_storage", 1 << 27), alone=True),
         "sync_interval": "1m", "domain": "d", "unique_tag": "az:", "limits": ELSEWHERE, "max_buffered_size": 1 << 20,
-        "max_index_mem": 1 << 20, "max_buffered_msgs": 5, "request_queue_limit": Change(5), "info_queue_limit": Change(5),
+        "max_index_mem": 1 << 20, "max_buffered_msgs": 5,
+        "request_queue_limit": Change(1, drops_requests("STREAM.CREATE.Q{}"), scene="system", alone=True),
+        "info_queue_limit": Change(1, drops_requests("STREAM.LIST"), scene="system"),
         "key": "k" * 32, "prev_key": "k" * 32, "cipher": "aes"}),
     ("jetstream", "limit_options"): ("plain", ("jetstream", "limits"), {
         "max_ack_pending": Change(5, lambda scene: "error" in scene.consumer(max_ack_pending=6)),
@@ -249,56 +332,74 @@ TABLES = {
     ("mqtt", "mqtt_options"): ("plain", ("mqtt",), {
         "port": 1, "host": "localhost", "tls": Change(PEER, refusal="tls"), "authorization": LOGIN, "no_auth_user": Change("u", scene="users"),
         "js_domain": "d",
-        "ack_wait": Change("7s", varz("mqtt.ack_wait", 7 * S)), "js_api_timeout": Change("7s"),
-        "max_ack_pending": Change(7, varz("mqtt.max_ack_pending", 7)), "stream_replicas": Change(1), "consumer_memory_storage": Change(True),
-        "consumer_inactive_threshold": Change("7m"), "reject_qos2_publish": Change(True), "downgrade_qos2_subscribe": Change(True)}),
+        "ack_wait": Change("7s", varz("mqtt.ack_wait", 7 * S)), "js_api_timeout": Change("7s", shown_by=MQTT + "test_reloaded_timeout"),
+        "max_ack_pending": Change(7, varz("mqtt.max_ack_pending", 7)), "stream_replicas": Change(1, shown_by=MQTT + "test_reloaded_replicas"),
+        "consumer_memory_storage": Change(True, mqtt_consumer_has("mem_storage", True)),
+        "consumer_inactive_threshold": Change("7m", mqtt_consumer_has("inactive_threshold", 420 * S)),
+        "reject_qos2_publish": Change(True, refuses_qos2), "downgrade_qos2_subscribe": Change(True, downgrades_qos2)}),
     ("tls", "tls_options"): ("tls", ("tls",), {
         "cert_file": Change(RSA["cert_file"], serves_rsa, beside=RSA), "key_file": Change(RSA["key_file"], serves_rsa, beside=RSA),
         "certs": Change([RSA], serves_rsa, beside={"cert_file": None, "key_file": None}),
         "ca_file": Change("<certs>/other-ca.pem", tls_refuses(), given={"verify": True}),
         "verify": Change(True, tls_refuses(certificate=None)), "verify_and_map": True,
-        "verify_cert_and_check_known_urls": Change(True, given=PEER, scene="secure", path=("cluster", "tls")),
-        "insecure": Change(True), "timeout": Change(700, varz("tls_timeout", 700)),
+        "verify_cert_and_check_known_urls": Change(True, refuses_unknown_route, given=PEER, scene="secure", path=("cluster", "tls")),
+        "insecure": Change(True, shown_by=ROUTE_RULES + "test_insecure"), "timeout": Change(700, varz("tls_timeout", 700)),
         "cipher_suites": Change(["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"], tls_refuses(version=TLS12, suite="ECDHE-ECDSA-AES128-GCM-SHA256")),
         "curve_preferences": Change(["CurveP384"], tls_refuses(curve="prime256v1")), "min_version": Change("1.3", tls_refuses(version=TLS12)),
         "pinned_certs": Change(["0" * 64], tls_refuses(), given={"verify": True}), "connection_rate_limit": 5,
         "handshake_first": Change(True, speaks_tls_first), "ocsp_peer": Change(True, varz("tls_ocsp_peer_verify", True), given={"verify": True})}),
     ("ocsp", "peer_options"): ("verifying", ("tls", "ocsp_peer"), {
-        "verify": Change(True), "ca_timeout": Change(7), "allowed_clockskew": Change(7), "cache_ttl_when_next_update_unset": Change(7),
-        "warn_only": Change(True), "unknown_is_good": Change(True), "allow_when_ca_unreachable": Change(True)}),
+        "verify": Change(True, shown_by=OCSP + "test_reloaded_peer"), "ca_timeout": Change(7, shown_by=OCSP + "test_reloaded_peer"),
+        **dict.fromkeys(("allowed_clockskew", "cache_ttl_when_next_update_unset"), Change(7, shown_by=OCSP + "test_responses")),
+        **dict.fromkeys(("warn_only", "unknown_is_good", "allow_when_ca_unreachable"), Change(True, shown_by=OCSP + "test_responses"))}),
     ("ocsp", "staple_options"): ("tls", ("ocsp",), {
-        "mode": Change("never"), "url": Change("http://<nobody>"), "allowed_clockskew": Change("7s")}),
+        "mode": Change("never", shown_by=OCSP + "test_modes"), "url": Change("http://<nobody>", shown_by=OCSP + "test_reloaded_staple"),
+        "allowed_clockskew": Change("7s", shown_by=OCSP + "test_reloaded_staple")}),
     ("ocsp", "cache_options"): ("tls", ("ocsp_cache",), {
-        "type": Change("none"), "local_store": Change("<folder>/other"), "preserve_revoked": Change(True), "save_interval": Change(7)}),
+        "type": Change("none", shown_by=OCSP + "test_reloaded_cache"), "local_store": Change("<folder>/other", shown_by=OCSP + "test_reloaded_cache"),
+        "preserve_revoked": Change(True, shown_by=OCSP + "test_preserve_revoked"), "save_interval": Change(7, shown_by=OCSP + "test_reloaded_cache")}),
     ("cluster", "cluster_options"): ("links", ("cluster",), {
-        "host": "localhost", "port": 1, "name": Change("other", scene="secure"), "authorization": Change({**LOGIN, "timeout": 7}, varz("cluster.auth_timeout", 7)),
+        "host": "localhost", "port": 1, "name": Change("other", scene="secure"),
+        "authorization": Change({**LOGIN, "timeout": 7}, varz("cluster.auth_timeout", 7)),
         "routes": Change(["nats://<nobody>"], lambda scene: scene.page("/varz")["cluster"].get("urls")),
-        "tls": Change(PEER, varz("cluster.tls_required", True)), "cluster_advertise": Change("h.example:99"), "no_advertise": Change(True),
-        "connect_retries": Change(7), "connect_backoff": Change(True), "permissions": Change({"import": "a"}),
-        "pool_size": Change(7, varz("cluster.pool_size", 7)), "accounts": Change(["A"]), "compression": Change("s2_fast"),
-        "ping_interval": Change("7s"), "ping_max": Change(7), "write_deadline": Change("7s", varz("cluster.write_deadline", 7 * S)),
+        "tls": Change(PEER, varz("cluster.tls_required", True)),
+        "cluster_advertise": Change("h.example:99", lambda scene: "h.example:99" in scene.info("route").get("ip", "")),
+        "no_advertise": Change(True, lambda scene: not scene.info("route").get("connect_urls")),
+        "connect_retries": Change(7, shown_by=ROUTES + "test_retries"), "connect_backoff": Change(True, shown_by=ROUTES + "test_retries"),
+        "permissions": Change({"import": "a"}, shown_by=ROUTES + "test_permissions"),
+        "pool_size": Change(7, varz("cluster.pool_size", 7)), "accounts": Change(["A"], shown_by=ROUTES + "test_own_route"),
+        "compression": Change("s2_fast", lambda scene: scene.info("route")["compression"] == "s2_fast"),
+        "ping_interval": Change("20ms", silent_route_gets(b"\nPING\r", 4), given={"ping_max": 100000, "pool_size": -1}),
+        "ping_max": Change(1, silent_route_gets(b"Stale Connection"), given={"ping_interval": "20ms", "ping_max": 100000, "pool_size": -1}),
+        "write_deadline": Change("10s", varz("cluster.write_deadline", 10 * S), given={"write_deadline": "7s"}),
         "write_timeout": Change("close", varz("cluster.write_timeout", "close"))}),
     ("gateway", "gateway_options"): ("links", ("gateway",), {
-        "port": 1, "name": "other", "host": "localhost", "authorization": Change(LOGIN), "tls": Change(PEER, varz("gateway.tls_required", True)),
+        "port": 1, "name": "other", "host": "localhost", "authorization": Change(LOGIN, shown_by="gateways/test_gateways.py::test_reload"),
+        "tls": Change(PEER, varz("gateway.tls_required", True)),
         "advertise": "h.example:99", "connect_retries": 7, "connect_backoff": True,
         "gateways": Change([{"name": "B", "url": "nats://<nobody>"}], lambda scene: scene.page("/varz")["gateway"].get("gateways")),
         "reject_unknown_cluster": True, "write_deadline": "7s", "write_timeout": "close", "ping_interval": "7s", "ping_max": 7}),
     ("leaf", "leaf_options"): ("links", ("leafnodes",), {
-        "port": 1, "host": "localhost", "authorization": Change(LOGIN), "reconnect": "7s",
+        "port": 1, "host": "localhost", "authorization": Change(LOGIN, shown_by=LEAFS + "test_reload_passwords"), "reconnect": "7s",
         "remotes": Change([], lambda scene: not scene.page("/varz")["leaf"].get("remotes")),
         "tls": Change(PEER, varz("leaf.tls_required", True)), "advertise": "h.example:99", "no_advertise": True, "min_version": "2.9.0",
-        "compression": Change("s2_best"), "isolate_leafnode_interest": True, "write_deadline": "7s", "write_timeout": "close",
+        "compression": Change("s2_best", lambda scene: scene.info("leafnode")["compression"] == "s2_best"),
+        "isolate_leafnode_interest": True, "write_deadline": "7s", "write_timeout": "close",
         "ping_interval": "7s", "ping_max": 7}),
     ("leaf_remote", "remote_options"): ("links", ("leafnodes", "remotes", 0), {
-        "url": Change("nats://u:other@<nobody>"), "no_randomize": True, "tls": Change(PEER), "hub": True, "deny_imports": ["a"],
+        "url": Change("nats://u:other@<nobody>", shown_by=LEAFS + "test_reload_passwords"), "no_randomize": True,
+        "tls": Change(PEER, shown_by=LEAFS + "test_reload_certificate"), "hub": True, "deny_imports": ["a"],
         "deny_exports": ["a"], "ws_compression": True, "ws_no_masking": True, "jetstream_cluster_migrate": True,
-        "isolate_leafnode_interest": True, "request_isolation": True, "compression": Change("s2_best"), "first_info_timeout": "7s",
-        "dial_timeout": "7s", "disabled": Change(True), "proxy": Change({"url": "http://<nobody>"}, refusal="proxy"),
+        "isolate_leafnode_interest": True, "request_isolation": True, "first_info_timeout": "7s", "dial_timeout": "7s",
+        "compression": Change("s2_best", shown_by=LEAFS + "test_reload_remotes"), "disabled": Change(True, shown_by=LEAFS + "test_reload_remotes"),
+        "proxy": Change({"url": "http://<nobody>"}, refusal="proxy"),
         "ignore_discovered_servers": True}),
     ("resolver", "resolver_options"): ("operator", ("resolver",), {
-        "type": "cache", "dir": "<folder>/other", "limit": Change(7), "ttl": Change("7m", scene="cache"),
-        "interval": Change("7m"), "timeout": Change("7s"),
-        "allow_delete": Change(True), "hard_delete": Change(True, given={"allow_delete": True})}),
+        "type": "cache", "dir": "<folder>/other", "limit": Change(7, shown_by=RESOLVERS + "test_reloaded_full"),
+        "interval": Change("7m", shown_by=RESOLVERS + "test_reloaded_full"), "allow_delete": Change(True, shown_by=RESOLVERS + "test_reloaded_full"),
+        "hard_delete": Change(True, shown_by=RESOLVERS + "test_reloaded_full", given={"allow_delete": True}),
+        "ttl": Change("7m", shown_by=RESOLVERS + "test_reloaded_cache", scene="cache"),
+        "timeout": Change("7s", shown_by=RESOLVERS + "test_reloaded_cache")}),
 }
 
 
@@ -307,6 +408,11 @@ def configuration(kind):
     if kind == "plain":
         return {**common, "jetstream": {"store_dir": "<folder>/store", "max_mem_store": 1 << 26, "max_file_store": 1 << 26},
                 "websocket": {**LOCAL, "no_tls": True}, "mqtt": LOCAL}
+    if kind == "system":
+        accounts = {"A": {"jetstream": True, "users": [{"user": "a", "password": "a"}]}, "SYS": {"users": [LOGIN]}}
+        return {**configuration("plain"), "accounts": accounts, "system_account": "SYS", "no_auth_user": "a"}
+    if kind == "narrow":
+        return {**common, "max_pending": 1 << 20}
     if kind == "users":
         return {**configuration("plain"), "authorization": {"users": [LOGIN]}}
     if kind == "without":
@@ -345,7 +451,10 @@ def fault_of(scene, path, name, kind, words, change):
         return None if lines and re.match(wanted, lines[-1], re.I) else "it is not refused by name: %s" % lines
     if not lines or lines[-1].startswith("Failed"):
         return "no change is logged: %s" % lines
-    return None if not change.shows or timing.until(lambda: change.shows(scene)) else "it is logged, but not in force"
+    if change.shows:
+        return None if timing.until(lambda: change.shows(scene)) else "it is logged, but not in force"
+    file, _, test = change.shown_by.partition("::")
+    return None if file and "def %s(" % test in (TESTS / "features" / file).read_text(encoding="utf-8") else "no test shows it in force"
 
 
 def test_every_row_has_a_value():

@@ -17,7 +17,7 @@ from harness import route_dials, timing
 from harness.checks import expect
 from harness.leaves import ACCOUNTS, Node, Site, block, bodies, cluster, remote, url
 from harness.marks import each, mixtures
-from harness.peers import sync
+from harness.peers import sync, tls_block
 from harness.routes import HASH
 
 pytestmark = pytest.mark.paired
@@ -507,6 +507,18 @@ def test_reload_passwords(binary):
         hub.wait_leafs(2)
         other.lines()
         expect(other.error is None, "a leaf node with the same password was closed")
+
+
+def test_reload_certificate(binary, certs):
+    def leaf_text(name):
+        return block(remotes=[remote(url(site.ports[0], scheme="tls"), more=tls_block(certs, name))])
+
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0], more=tls_block(certs, more="verify: true")))
+        leaf = site.node(binary, "leaf", leaf_text("other-client"))
+        hub.wait_log("handshake error")
+        leaf.rewrite(ACCOUNTS + leaf_text("client"))
+        hub.wait_leafs(1)
 
 
 def test_reload_account(binary):

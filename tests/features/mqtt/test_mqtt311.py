@@ -562,6 +562,25 @@ def test_consumer_options(stage):
     same(sub.subscribe("end", 1).rest(pub, "end", 1), [])
 
 
+def test_reloaded_replicas(stage):
+    stage.only_ringbus("it waits before it tries an account's streams again")
+    node = stage.serve()
+    node.rewrite(node.text(mqtt='stream_replicas: 3, js_api_timeout: "100ms"'))
+    expect(stage.raw().connect("c") != 0, "a single server makes three replicas")
+    node.wait_log("replicas > 1 not supported")
+
+
+def test_reloaded_timeout(stage):
+    """Somebody listens for the other domain's API, and does not answer."""
+    stage.only_ringbus("the words of its log")
+    node, silent = stage.serve(mqtt='js_domain: far, js_api_timeout: "1h"'), stage.nats()
+    silent.subscribe("$JS.far.API.>")
+    silent.flush()
+    node.rewrite(node.text(mqtt='js_domain: far, js_api_timeout: "100ms"'))
+    expect(stage.raw().connect("c") != 0, "a client gets in without streams")
+    node.wait_log("no answer within js_api_timeout")
+
+
 # the mqtt block, the rest of the file: each is refused
 WRONG_CONFIGS = [("max_ack_pending: 65536", "jetstream {}"), ("max_ack_pending: -1", "jetstream {}"), ('ack_wait: "-1s"', "jetstream {}"),
                  ('js_api_timeout: "-1s"', "jetstream {}"), ("unknown: 1", "jetstream {}"), ("no_auth_user: nobody", "jetstream {}\n" + USERS),

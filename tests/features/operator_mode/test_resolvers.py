@@ -106,6 +106,34 @@ def test_deletion(binary):
             same(os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), account.public)), kept)
 
 
+def test_reloaded_full(binary):
+    with Site() as site:
+        first, second = site.account(), site.account()
+        node = site.serve(binary, options='interval: "1h"')
+        admin = site.admin(node)
+        admin.sub("packs", "$SYS.REQ.CLAIMS.PACK")
+        site.push(node, first)
+        node.rewrite(site.config("one", options='limit: 2, allow_delete: true, hard_delete: true, interval: "50ms"'))
+        expect("jwt store is full" in outcome(admin.ask(UPDATE, second.jwt)), "the limit is not in force")
+        same(outcome(site.delete(node, first)), "deleted 1 accounts")
+        expect(not os.path.exists("%s/%s.jwt.deleted" % (site.directory("one"), first.public)), "the deleted JWT is kept")
+        expect(admin.wait(lambda _: len(admin.bodies("packs")) > 3), "the interval is not in force")
+
+
+def test_reloaded_cache(binary):
+    """A client of the system account stands in for the servers that have all JWTs."""
+    with Site() as site:
+        account = site.account()
+        node = site.serve(binary, account, kind="cache", options='timeout: "1h"')
+        admin = site.admin(node)
+        admin.sub("lookups", "$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP")
+        admin.flush()
+        expect(timing.until(lambda: account.public in files(site)), "the preloaded JWT is not stored")
+        node.rewrite(site.config("one", kind="cache", options='timeout: "100ms", ttl: "100ms"'))
+        site.refuses(node, site.account().user(), "timed out")
+        expect(timing.until(lambda: account.public not in files(site)), "the JWT outlives its ttl")
+
+
 def test_bootstrap(binary):
     """Without a preload, the system account's own user may push its JWT."""
     with Site() as site:

@@ -6,13 +6,15 @@ that nothing is lost where that is promised; the other runs also check how long 
 """
 
 import itertools
+import json
 import signal
+import socket
 import threading
 import time
 
 import pytest
 
-from harness import peers, route_rules, timing
+from harness import natsclient, peers, route_rules, timing
 from harness import server as servers
 from harness.checks import expect
 from harness.marks import each, mixtures
@@ -181,3 +183,20 @@ def test_change(binaries, change):
 @pytest.mark.bounded
 def test_change_of_accounts_on_nats_server(binaries, change):
     check_change(binaries, *change)
+
+
+@pytest.mark.timed
+def test_retries(binary):
+    """A peer tells of a server that hangs up. It is dialled five times, and the last pause is above the 4 s that hold without backoff."""
+    with Cluster([binary], cluster="pool_size: -1") as cluster, socket.create_server(("127.0.0.1", 0)) as told:
+        cluster.start()
+        cluster[0].rewrite(block(cluster, 0, "pool_size: -1, connect_retries: 4, connect_backoff: true"))
+        with natsclient.Client(("127.0.0.1", cluster.ports[0])) as peer:
+            port, times = told.getsockname()[1], []
+            other = {"server_id": "TOLD", "cluster": "C", "host": "127.0.0.1", "port": port, "ip": "nats-route://127.0.0.1:%d/" % port}
+            peer.send(route_rules.peer_connect() + b'INFO {"server_id":"PEER","name":"PEER","cluster":"C"}\r\nINFO %s\r\n' % json.dumps(other).encode())
+            told.settimeout(20)
+            for _ in range(5):
+                told.accept()[0].close()
+                times.append(time.monotonic())
+        expect(times[-1] - times[-2] > 5, "the attempts come at %s" % times)

@@ -316,6 +316,9 @@ def check_insecure(binary, other, certs):
             else:
                 expect(dials.wait_line(lambda line: "TLS route handshake error" in line), dials.log())
                 expect(warning not in dials.log(), dials.log())
+                if dials.ringbus:
+                    dials.reload(dials.config.replace("insecure: false", "insecure: true"))
+                    sync([Client(dials), Client(dialled)])
         finally:
             dials.stop()
             dialled.stop()
