@@ -13,11 +13,14 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "ringbus/check.h"
 #include "storage/disk/sim_inside.h"
 
 #define OP_MAX_DEFAULT 1024
+#define LARGE_BYTES (256u << 10)
 
 /* ---- the table ---- */
 
@@ -145,7 +148,9 @@ static void *sim_alloc(struct rb_disk *base, size_t bytes)
     if (posix_memalign(&ptr, RB_DISK_ALIGN, bytes) != 0) {
         return NULL;
     }
-    return memset(ptr, 0, bytes);
+    /* Most of a large buffer is never used, and the kernel zeroes only the pages that are. */
+    const bool large = bytes >= LARGE_BYTES && bytes % (size_t)getpagesize() == 0;
+    return large && madvise(ptr, bytes, MADV_DONTNEED) == 0 ? ptr : memset(ptr, 0, bytes);
 }
 
 static void sim_free(struct rb_disk *base, void *ptr, size_t bytes)

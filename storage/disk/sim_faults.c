@@ -67,7 +67,7 @@ static void cut_inode(struct rb_sim_disk *d, struct rb_sim_disk_inode *inode)
     if (inode->stable_size != inode->size && rb_sim_disk_coin(d)) {
         inode->stable_size = inode->size;
     }
-    for (uint64_t at = 0; at < inode->stable_size; at += SECTOR) {
+    for (uint64_t at = 0; at < inode->stable_size && at < inode->zero_from; at += SECTOR) {
         uint64_t len = inode->stable_size - at < SECTOR ? inode->stable_size - at : SECTOR;
         if (memcmp(inode->bytes + at, inode->stable + at, len) != 0) {
             /* a truncated part may reappear */
@@ -82,8 +82,8 @@ static void cut_inode(struct rb_sim_disk *d, struct rb_sim_disk_inode *inode)
     }
     inode->size = inode->stable_size;
     if (inode->cap > 0) {
-        memset(inode->stable + inode->size, 0, inode->cap - inode->size);
-        memcpy(inode->bytes, inode->stable, inode->cap);
+        memset(inode->stable + inode->size, 0, rb_sim_disk_touched(inode, inode->size, inode->cap));
+        memcpy(inode->bytes, inode->stable, inode->zero_from);
     }
 }
 
@@ -114,6 +114,7 @@ uint8_t *rb_sim_disk_bytes(struct rb_disk *disk, const char *name, uint64_t *ret
     if (ret_size != NULL) {
         *ret_size = inode->size;
     }
+    rb_sim_disk_touch(inode, inode->size);
     return inode->bytes;
 }
 
@@ -123,6 +124,7 @@ bool rb_sim_disk_flip(struct rb_disk *disk, const char *name, uint64_t offset, u
     if (inode == NULL || offset >= inode->size) {
         return false;
     }
+    rb_sim_disk_touch(inode, offset + 1);
     inode->bytes[offset] ^= mask;
     inode->stable[offset] = inode->bytes[offset];
     return true;
@@ -134,8 +136,9 @@ void rb_sim_disk_plant(struct rb_disk *disk, const char *name, const void *bytes
     struct rb_sim_disk_inode *inode = rb_sim_disk_new_inode(false);
     rb_sim_disk_inode_resize(inode, size);
     rb_sim_disk_hold_pages(inode, 0, size, true);
+    rb_sim_disk_touch(inode, rb_sim_disk_used_of(bytes, size));
     if (size > 0) {
-        memcpy(inode->bytes, bytes, size);
+        memcpy(inode->bytes, bytes, inode->zero_from);
     }
     rb_sim_disk_sync_inode(inode);
     rb_sim_disk_name_set(&d->now, name, inode);

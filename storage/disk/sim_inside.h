@@ -23,6 +23,9 @@ struct rb_sim_disk_inode {
     uint8_t *bytes, *stable;
     bool *held; /* pages that take space; others are holes */
     uint64_t size, stable_size, cap, held_bytes;
+    /* From here on `bytes` and `stable` are zero, and nobody touches their pages. Log files are mostly zeroes, whose page
+     * faults would be half of a simulator's time. */
+    uint64_t zero_from;
     bool directory;
     uint32_t uses; /* names, stable names, journal entries and open files */
 };
@@ -104,6 +107,20 @@ uint64_t rb_sim_disk_page_up(uint64_t bytes);
 void rb_sim_disk_hold_pages(struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end,
                             bool held);
 void rb_sim_disk_inode_resize(struct rb_sim_disk_inode *inode, uint64_t size);
+/* Call it when bytes below `end` change. */
+static inline void rb_sim_disk_touch(struct rb_sim_disk_inode *inode, uint64_t end)
+{
+    inode->zero_from = end > inode->zero_from ? end : inode->zero_from;
+}
+/* How many bytes of from..end may differ from zero; they are the first ones. */
+static inline uint64_t rb_sim_disk_touched(const struct rb_sim_disk_inode *inode, uint64_t from,
+                                           uint64_t end)
+{
+    const uint64_t touched_end = end < inode->zero_from ? end : inode->zero_from;
+    return touched_end > from ? touched_end - from : 0;
+}
+/* The length of these bytes without the pages of zeroes at their end. */
+uint64_t rb_sim_disk_used_of(const uint8_t *bytes, uint64_t size);
 /* Bytes of holes in the pages of from..end. */
 uint64_t rb_sim_disk_holes_in(const struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end);
 struct rb_sim_disk_inode *rb_sim_disk_name_find(const struct rb_sim_disk_names *names,

@@ -7,17 +7,41 @@
 
 #include "ringbus/check.h"
 
-#define HUGE_PAGE_BYTES (2u << 20)
-
 void rb_sim_disk_drop_inode(struct rb_sim_disk_inode *inode)
 {
     rb_assert(inode->uses > 0);
     if (--inode->uses == 0) {
-        free(inode->bytes);
-        free(inode->stable);
+        if (inode->cap > 0) {
+            (void)munmap(inode->bytes, inode->cap);
+            (void)munmap(inode->stable, inode->cap);
+        }
         free(inode->held);
         free(inode);
     }
+}
+
+static uint8_t *grow_zeroed(uint8_t *old, uint64_t old_bytes, uint64_t bytes)
+{
+    uint8_t *grown =
+        old == NULL ? mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0)
+                    : mremap(old, old_bytes, bytes, MREMAP_MAYMOVE);
+    rb_assert(grown != MAP_FAILED);
+    return grown;
+}
+
+static void grow_inode(struct rb_sim_disk_inode *inode, uint64_t size)
+{
+    if (size <= inode->cap) {
+        return;
+    }
+    const uint64_t cap = rb_sim_disk_page_up(inode->cap * 2 > size ? inode->cap * 2 : size);
+    inode->bytes = grow_zeroed(inode->bytes, inode->cap, cap);
+    inode->stable = grow_zeroed(inode->stable, inode->cap, cap);
+    inode->held = realloc(inode->held, cap / RB_DISK_ALIGN * sizeof(*inode->held));
+    rb_assert(inode->held != NULL);
+    memset(inode->held + inode->cap / RB_DISK_ALIGN, 0,
+           (cap - inode->cap) / RB_DISK_ALIGN * sizeof(*inode->held));
+    inode->cap = cap;
 }
 
 struct rb_sim_disk_inode *rb_sim_disk_new_inode(bool directory)
@@ -33,34 +57,6 @@ uint64_t rb_sim_disk_page_up(uint64_t bytes)
     return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
 }
 
-/* Log files are mostly zeroes. Touching them page by page would be half of a simulator's time. */
-static void *grow_zeroed(void *old, uint64_t old_bytes, uint64_t bytes)
-{
-    uint8_t *grown = calloc(1, bytes);
-    rb_assert(grown != NULL);
-    if (bytes >= HUGE_PAGE_BYTES) {
-        (void)madvise(grown - (uintptr_t)grown % RB_DISK_ALIGN, bytes, MADV_HUGEPAGE);
-    }
-    if (old_bytes > 0) {
-        memcpy(grown, old, old_bytes);
-    }
-    free(old);
-    return grown;
-}
-
-static void rb_sim_disk_grow_inode(struct rb_sim_disk_inode *inode, uint64_t size)
-{
-    if (size <= inode->cap) {
-        return;
-    }
-    uint64_t cap = rb_sim_disk_page_up(inode->cap * 2 > size ? inode->cap * 2 : size);
-    inode->bytes = grow_zeroed(inode->bytes, inode->cap, cap);
-    inode->stable = grow_zeroed(inode->stable, inode->cap, cap);
-    inode->held = grow_zeroed(inode->held, inode->cap / RB_DISK_ALIGN * sizeof(*inode->held),
-                              cap / RB_DISK_ALIGN * sizeof(*inode->held));
-    inode->cap = cap;
-}
-
 void rb_sim_disk_hold_pages(struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end, bool held)
 {
     for (uint64_t page = from / RB_DISK_ALIGN; page * RB_DISK_ALIGN < end; page++) {
@@ -72,12 +68,22 @@ void rb_sim_disk_hold_pages(struct rb_sim_disk_inode *inode, uint64_t from, uint
 
 void rb_sim_disk_inode_resize(struct rb_sim_disk_inode *inode, uint64_t size)
 {
-    rb_sim_disk_grow_inode(inode, size);
+    grow_inode(inode, size);
     if (size < inode->size) {
-        memset(inode->bytes + size, 0, inode->size - size);
+        memset(inode->bytes + size, 0, rb_sim_disk_touched(inode, size, inode->size));
         rb_sim_disk_hold_pages(inode, rb_sim_disk_page_up(size), inode->size, false);
     }
     inode->size = size;
+}
+
+uint64_t rb_sim_disk_used_of(const uint8_t *bytes, uint64_t size)
+{
+    static const uint8_t zeroes[RB_DISK_ALIGN];
+    while (size >= sizeof(zeroes) &&
+           memcmp(bytes + size - sizeof(zeroes), zeroes, sizeof(zeroes)) == 0) {
+        size -= sizeof(zeroes);
+    }
+    return size;
 }
 
 uint64_t rb_sim_disk_holes_in(const struct rb_sim_disk_inode *inode, uint64_t from, uint64_t end)

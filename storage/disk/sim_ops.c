@@ -39,7 +39,9 @@ uint64_t rb_sim_disk_copy_out(const struct rb_sim_disk_inode *inode, uint64_t of
     uint64_t left = offset < inode->size ? inode->size - offset : 0;
     uint64_t size = left < len ? left : len;
     if (size > 0) {
-        memcpy(bytes, inode->bytes + offset, size);
+        const uint64_t touched = rb_sim_disk_touched(inode, offset, offset + size);
+        memcpy(bytes, inode->bytes + offset, touched);
+        memset((uint8_t *)bytes + touched, 0, size - touched);
     }
     return size;
 }
@@ -67,9 +69,12 @@ static enum rb_err do_write(struct rb_sim_disk *d, struct rb_disk_op *op)
     if (!take_space(d, inode, op->offset, end)) {
         return RB_ERR_SPACE;
     }
-    memcpy(inode->bytes + op->offset, op->bytes, op->len);
+    const uint64_t used = rb_sim_disk_used_of(op->bytes, op->len);
+    rb_sim_disk_touch(inode, used == 0 ? 0 : op->offset + used);
+    const uint64_t len = rb_sim_disk_touched(inode, op->offset, end);
+    memcpy(inode->bytes + op->offset, op->bytes, len);
     if (op->file->durable) {
-        memcpy(inode->stable + op->offset, op->bytes, op->len);
+        memcpy(inode->stable + op->offset, op->bytes, len);
         inode->stable_size = end > inode->stable_size ? end : inode->stable_size;
     }
     return RB_OK;
@@ -84,6 +89,7 @@ void rb_sim_disk_tear(struct rb_sim_disk *d, struct rb_disk_op *op)
         return;
     }
     inode->stable_size = longer && end > inode->stable_size ? end : inode->stable_size;
+    rb_sim_disk_touch(inode, end);
     uint32_t likely = rb_env_below(&d->draw, 1001); /* from no sector to all of them */
     for (uint32_t at = 0; at < op->len; at += SECTOR) {
         if (rb_env_below(&d->draw, 1000) < likely) {
@@ -102,7 +108,7 @@ static enum rb_err do_preallocate(struct rb_sim_disk *d, struct rb_disk_op *op)
         return RB_ERR_SPACE;
     }
     if (inode->cap > 0) { /* what the file grows by is zero already */
-        memset(inode->stable, 0, op->size < inode->cap ? op->size : inode->cap);
+        memset(inode->stable, 0, rb_sim_disk_touched(inode, 0, op->size));
     }
     rb_sim_disk_inode_resize(inode, op->size);
     rb_sim_disk_hold_pages(inode, 0, op->size, true);
@@ -191,10 +197,11 @@ static enum rb_err do_list(struct rb_sim_disk *d, struct rb_disk_op *op)
 void rb_sim_disk_sync_inode(struct rb_sim_disk_inode *inode)
 {
     if (inode->size > 0) {
-        memcpy(inode->stable, inode->bytes, inode->size);
+        memcpy(inode->stable, inode->bytes, rb_sim_disk_touched(inode, 0, inode->size));
     }
     if (inode->size < inode->stable_size) {
-        memset(inode->stable + inode->size, 0, inode->stable_size - inode->size);
+        memset(inode->stable + inode->size, 0,
+               rb_sim_disk_touched(inode, inode->size, inode->stable_size));
     }
     inode->stable_size = inode->size;
 }
