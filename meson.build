@@ -17,6 +17,11 @@ endif
 if get_option('sanitizers') == 'address'
   args += ['-fsanitize=address,undefined', '-fno-sanitize-recover=all', '-DRB_SLOW_CHECKS']
   link_args += ['-fsanitize=address,undefined']
+  if not get_option('fuzz')
+    # UBSan's messages are 7 MB of data in each program, and AddressSanitizer finds the use of a bad pointer, too.
+    args += ['-fsanitize-undefined-trap-on-error', '-fno-sanitize=object-size,pointer-overflow']
+    link_args += ['-fsanitize-undefined-trap-on-error']
+  endif
 elif get_option('sanitizers') == 'thread'
   args += ['-fsanitize=thread', '-DRB_SLOW_CHECKS']
   link_args += ['-fsanitize=thread']

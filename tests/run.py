@@ -12,6 +12,7 @@ import pathlib
 import re
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -219,7 +220,11 @@ SUITES = {
         "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
         **untimed_parts("asan"),
     },
-    "coverage": untimed_parts("coverage"),
+    "coverage": {
+        **untimed_parts("coverage"),
+        "migration": (["coverage"], lambda: [pytest("migration", "migration", str(ROOT / "build-coverage/ringbus"), "features/takeover",
+                                                    env=with_nats_server(), workers=2)]),
+    },
     "system": {
         "release": (["release"], lambda: meson_tests("build", "unit", ALL) + compat(ALL)),
         "timed": (["checks"], lambda: by_marks("timed", "interop", CHECKS, env=TIMED)),
@@ -265,7 +270,7 @@ def build(variants, done, results, logs):
 
 
 def scratch_folder():
-    """For the stores of the gate, in memory where there is room: a shared disk can stall for seconds, and leads then move."""
+    """For the stores of the gate, in memory where there is room: a shared disk can stall for seconds, and leaders then change."""
     memory = os.statvfs("/dev/shm") if os.access("/dev/shm", os.W_OK) else None
     fits = memory and memory.f_bavail * memory.f_frsize >= GATE_SCRATCH_BYTES and not memory.f_flag & os.ST_NOEXEC
     return tempfile.TemporaryDirectory(prefix="rb-", dir="/dev/shm" if fits else None, ignore_cleanup_errors=True)
@@ -294,6 +299,9 @@ def main():
             else:
                 results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)
     with scratch_folder() as os.environ["TMPDIR"]:
+        if together:
+            subprocess.run(["sh", "tests/support/certs.sh", certs := os.environ["TMPDIR"] + "/certs"], check=True)
+            os.environ["RINGBUS_CERTS"] = certs
         results += jobs.run(together, 2 * CORES, logs)  # programs with real processes mostly wait
     return 0 if jobs.summarize(results, time.monotonic() - began, GATE_SKIPS if suite == "gate" else re.compile("")) else 1
 

@@ -3,13 +3,13 @@
  * 1. A reader that came short stands at its end with `ok` false: every later read comes short as
  *    well and yields 0, so callers decode first and check once. A writer that overran behaves
  *    alike.
- * 2. Bytes are put together by shifts, which compilers turn into one load or store: no alignment or
- *    byte order of the machine is assumed.
+ * 2. No alignment or byte order of the machine is assumed.
  * 3. Quoting emits whole units (a character or an escape) or stops, so a cut text is still
  *    well-formed.
  */
 #include "ringbus/slice.h"
 
+#include <endian.h>
 #include <xxhash.h>
 
 #include "base/utf8.h"
@@ -108,9 +108,9 @@ uint64_t rb_read_u64(struct rb_reader *reader)
     if (p == NULL) {
         return 0;
     }
-    return (uint64_t)p[0] | (uint64_t)p[1] << 8 | (uint64_t)p[2] << 16 | (uint64_t)p[3] << 24 |
-           (uint64_t)p[4] << 32 | (uint64_t)p[5] << 40 | (uint64_t)p[6] << 48 |
-           (uint64_t)p[7] << 56;
+    uint64_t little;
+    memcpy(&little, p, sizeof(little));
+    return le64toh(little);
 }
 
 struct rb_slice rb_read_slice(struct rb_reader *reader, size_t len)
@@ -163,9 +163,8 @@ void rb_write_u64(struct rb_writer *writer, uint64_t value)
 {
     uint8_t *p = write_bytes(writer, 8);
     if (p != NULL) {
-        for (int i = 0; i < 8; i++) {
-            p[i] = (uint8_t)(value >> 8 * i);
-        }
+        const uint64_t little = htole64(value);
+        memcpy(p, &little, sizeof(little));
     }
 }
 

@@ -16,7 +16,7 @@
 #   other-ca, other-client    nobody the server knows
 #   encrypted-key.pem the key of server-rsa behind the pass phrase "secret"
 #
-# NAME.pem is the certificate, NAME-key.pem its key.
+# NAME.pem is the certificate, NAME-key.pem its key. If RINGBUS_CERTS names a folder that this script has filled, it copies that.
 set -eu
 
 if [ $# -ne 1 ]; then
@@ -24,6 +24,7 @@ if [ $# -ne 1 ]; then
     exit 2
 fi
 mkdir -p "$1"
+[ -z "${RINGBUS_CERTS:-}" ] || exec cp -pR "$RINGBUS_CERTS/." "$1"
 cd "$1"
 
 # quiet COMMAND...: shows what it said only when it fails.

@@ -61,6 +61,7 @@ static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
     *(lane->first == NULL ? &lane->first : &lane->last->next) = packet;
     lane->last = packet;
     lane->bytes += packet->len;
+    all->end[other].coming_count++;
     return RB_OK;
 }
 
@@ -73,12 +74,13 @@ struct rb_replication js_lanes_add(struct js_lanes *all, uint64_t node, struct j
     return (struct rb_replication){ end, send };
 }
 
-static struct js_packet *take(struct js_lane *lane)
+static struct js_packet *take(struct js_lanes_end *receiver, struct js_lane *lane)
 {
     struct js_packet *packet = lane->first;
     lane->first = packet->next;
     lane->last = lane->first == NULL ? NULL : lane->last;
     lane->bytes -= packet->len;
+    receiver->coming_count--;
     return packet;
 }
 
@@ -92,7 +94,7 @@ void js_lanes_deliver(struct js_lanes *all, uint32_t to)
         for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !all->cut[from][to]; i++) {
             struct js_lane *lane = &all->lanes[from][to][i];
             while (lane->first != NULL && lane->first->at <= *all->seed->now_ns) {
-                struct js_packet *packet = take(lane);
+                struct js_packet *packet = take(&all->end[to], lane);
                 seed_stir(all->seed, packet->len);
                 user.take(user.ctx, (struct rb_home_id){ all->end[from].node, 0 },
                           (enum rb_channel)i, rb_slice_of(packet->bytes, packet->len));
@@ -113,7 +115,7 @@ void js_lanes_deliver(struct js_lanes *all, uint32_t to)
 uint64_t js_lanes_due(const struct js_lanes *all, uint32_t to)
 {
     uint64_t due = UINT64_MAX;
-    for (uint32_t from = 0; from < all->count; from++) {
+    for (uint32_t from = 0; from < all->count && all->end[to].coming_count > 0; from++) {
         for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !all->cut[from][to]; i++) {
             const struct js_packet *first = all->lanes[from][to][i].first;
             due = first != NULL && first->at < due ? first->at : due;
@@ -136,7 +138,7 @@ static void lose(struct js_lanes *all, uint32_t from, uint32_t to)
     for (uint32_t i = 0; i < RB_CHANNEL_COUNT; i++) {
         struct js_lane *lane = &all->lanes[from][to][i];
         while (lane->first != NULL) {
-            free(take(lane));
+            free(take(&all->end[to], lane));
         }
         bool told_full = lane->told_full;
         lane->told_full = false;

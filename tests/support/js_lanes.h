@@ -21,7 +21,8 @@ struct js_lanes_end {
     uint32_t number;
     uint64_t node;
     struct js_rig *rig;
-    uint64_t *due; /* of its next turn: 0 when something has come */
+    uint64_t *due;         /* of its next turn: 0 when something has come */
+    uint32_t coming_count; /* packets on their way to it */
 };
 
 /** Zeroed but for `seed` and delay_max_ns. */

@@ -52,6 +52,13 @@ static uint32_t index_of(uint64_t number)
     return at;
 }
 
+static uint8_t counting[RB_REPLICATION_FRAME_MAX + 256];
+
+static const uint8_t *filling_of(uint32_t number)
+{
+    return counting + number % 256;
+}
+
 static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct rb_slice frame)
 {
     const struct lane_home *home = ctx;
@@ -70,11 +77,9 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct
         blame("a frame of another lane");
         return;
     }
-    for (size_t i = sizeof(body); i < frame.len; i++) {
-        if (frame.ptr[i] != (uint8_t)(body.number + i)) {
-            blame("a changed frame");
-            return;
-        }
+    if (memcmp(frame.ptr + sizeof(body), filling_of(body.number), frame.len - sizeof(body)) != 0) {
+        blame("a changed frame");
+        return;
     }
     struct flow *flow = &flows[server][from.home][to][home->index][lane];
     uint32_t last = atomic_load(&flow->last);
@@ -95,14 +100,10 @@ static uint32_t filler_of(uint32_t number)
 /* False: refused, room() follows. */
 static bool send_one(struct lane_home *home, struct body *body)
 {
-    static _Thread_local uint8_t bytes[RB_REPLICATION_FRAME_MAX];
     uint32_t filler = filler_of(body->number);
     body->len = (uint32_t)sizeof(*body) + filler;
-    for (uint32_t i = 0; i < filler; i++) {
-        bytes[i] = (uint8_t)(body->number + sizeof(*body) + i);
-    }
     const struct rb_slice parts[] = { rb_slice_of(body, sizeof(*body)),
-                                      rb_slice_of(bytes, filler) };
+                                      rb_slice_of(filling_of(body->number), filler) };
     struct rb_home_id to = { servers[body->to].number, body->to_home };
     enum rb_err err = home->lanes.send(home->lanes.ctx, to, (enum rb_channel)body->lane, parts, 2);
     if (err != RB_OK && err != RB_ERR_STALE && err != RB_ERR_FULL) {
@@ -429,6 +430,9 @@ static void others_hear_of_the_end(void **state)
 
 int main(void)
 {
+    for (size_t i = 0; i < sizeof(counting); i++) {
+        counting[i] = (uint8_t)i;
+    }
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(meets),
         cmocka_unit_test(all_arrive_in_order),

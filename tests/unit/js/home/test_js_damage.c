@@ -20,6 +20,7 @@
 
 struct kept {
     struct disk_copy copy;
+    uint64_t used_of[DISK_COPY_FILES_MAX];
     uint64_t used; /* bytes that are not zero, in all files */
 };
 
@@ -62,9 +63,11 @@ static void keep(struct js_rig *rig, struct kept *kept)
     kept->used = 0;
     for (uint32_t i = 0; i < kept->copy.count; i++) {
         const struct disk_copy_file *file = &kept->copy.files[i];
+        kept->used_of[i] = 0;
         for (uint64_t k = 0; k < file->size; k++) {
-            kept->used += file->bytes[k] != 0;
+            kept->used_of[i] += file->bytes[k] != 0;
         }
+        kept->used += kept->used_of[i];
     }
 }
 
@@ -74,6 +77,10 @@ static const struct disk_copy_file *find_place(const struct kept *kept, uint64_t
 {
     for (uint32_t i = 0; i < kept->copy.count; i++) {
         const struct disk_copy_file *file = &kept->copy.files[i];
+        if (n >= kept->used_of[i]) {
+            n -= kept->used_of[i];
+            continue;
+        }
         for (uint64_t k = 0; k < file->size; k++) {
             if (file->bytes[k] != 0 && n-- == 0) {
                 *ret_at = k;
