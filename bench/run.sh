@@ -43,6 +43,7 @@ scenarios="core jetstream waits cluster links operator users heavy mqtt apps"
 count=
 store=
 beside=
+crowded=
 
 usage() {
     cat <<END
@@ -55,6 +56,7 @@ usage: bench/run.sh [options]
   -t, --threads N       receiving threads of the generator (default $threads)
       --shards LIST     shards of ringbus; several are measured side by side (default $shards).
                         Beside more shards than cores, nats-server gets as many threads
+      --crowded REGEX   only scenarios that match it run with more shards than cores (default: all)
       --beside DIR      also measures each program in DIR, such as other builds of ringbus
   -c, --count N         messages stored, or consumers, in js_ scenarios; those measured in cli_ and
                         paced_ scenarios; leaf nodes in hub_ scenarios; sessions in mqtt_mem_ scenarios;
@@ -64,7 +66,6 @@ usage: bench/run.sh [options]
   -q, --quick           one short round, for a look
   -n, --name NAME       results go to bench/results/<date>-NAME.md (default: <cores>cores, or quick)
       --record          also writes the project's figures, bench/results/README.md
-      --append          adds them to that page as the section NAME instead, or replaces that section
 environment: RINGBUS, RINGBUS_LOAD, RINGBUS_APPS, NATS_SERVER, NATS_TOOL (nats), MOSQUITTO: the programs, when not in
   build/, PATH, build-tools/bin, ~/go/bin or /usr/sbin
 END
@@ -77,7 +78,7 @@ fail() {
 
 while [ $# -gt 0 ]; do
     case $1 in
-    -s|-r|-d|-t|-n|-c|--scenarios|--rounds|--seconds|--threads|--shards|--name|--count|--store|--beside)
+    -s|-r|-d|-t|-n|-c|--scenarios|--rounds|--seconds|--threads|--shards|--name|--count|--store|--beside|--crowded)
         [ $# -ge 2 ] || fail "$1 needs a value" ;;
     esac
     case $1 in
@@ -87,11 +88,11 @@ while [ $# -gt 0 ]; do
     -t|--threads) threads=$2; shift ;;
     --shards) shards=$2; shift ;;
     -c|--count) count=$2; shift ;;
+    --crowded) crowded=$2; shift ;;
     --beside) beside=$2; shift ;;
     --store) store=$2; shift ;;
     -n|--name) name=$2; shift ;;
-    --record) record=page ;;
-    --append) record=section ;;
+    --record) record=yes ;;
     -q|--quick) quick=-q; rounds=1; seconds=0.3; warmup=0.1 ;;
     -h|--help) usage; exit 0 ;;
     *) usage >&2; exit 2 ;;
@@ -456,6 +457,13 @@ lacks() {
     [ "$round" -gt 1 ] || printf '{"scenario":"%s","skipped":"%s"}\n' "$scenario" "$2" >>"$work/results"
 }
 
+is_crowded() {
+    case $1 in
+    */*) set -- "${1#*/}" && [ "${1%%:*}" -gt "$(nproc)" ] ;;
+    *) false ;;
+    esac
+}
+
 case $scenarios in
 *tls*) sh "$root/tests/support/certs.sh" "$work/certs" || fail "no certificates (openssl is needed)" ;;
 esac
@@ -489,6 +497,7 @@ while [ $round -lt "$rounds" ]; do
         *app_*) ! lacks "$apps_tool" "needs Go, with which ./dev bench builds bench/apps" || continue ;;
         esac
         for label in $labels; do
+            ! is_crowded "$label" || echo "$scenario" | grep -qE -e "$crowded" || continue
             case "$label $scenario $round" in
             nats-server*" hub_wait_join "*) ;;
             nats-server*" jwt_"*) [ $round -gt 1 ] || run_one "$label" "$scenario" ;; # it takes minutes
@@ -530,14 +539,9 @@ describe_run() {
 } >"$work/report.md"
 if [ -n "$record" ]; then
     {
-        if [ "$record" = section ]; then
-            awk -v own="## Another run: $name" '/^## Another run: / { old = $0 == own } !old' "$root/bench/results/README.md"
-            printf '## Another run: %s\n\n' "$name"
-        else
-            printf '# Figures\n\n%s\n%s\n\n' \
-                "This is one run of the [benchmark](../README.md), whose page has the scenarios, the method and the targets." \
-                "Ratios to nats-server stand in parentheses, and figures that miss their target in bold. Machines differ, so compare ratios."
-        fi
+        printf '# Figures\n\n%s\n%s\n\n' \
+            "This is one run of the [benchmark](../README.md), whose page has the scenarios, the method, the targets and the [limits](../README.md#where-targets-are-missed)." \
+            "Ratios to nats-server stand in parentheses, and figures that miss their target in bold. Machines differ, so compare ratios."
         describe_run
         awk -v page=1 -f "$root/bench/report.awk" "$work/results"
     } >"$work/page.md" && cp "$work/page.md" "$root/bench/results/README.md"
