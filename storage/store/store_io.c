@@ -105,9 +105,7 @@ static void opened(struct rb_msgstore_home *home, struct store_segment *segment)
         rb_store_hold_writes(home, segment->op.err);
         rb_store_stage_fail(store);
     } else if (rb_store_is_shortage(segment->op.err)) {
-        if (!close_idle_file(home)) {
-            store->retry_ns = home->open_ns = rb_env_now(home->env) + STORE_RETRY_NS;
-        }
+        store->retry_ns = home->open_ns = rb_env_now(home->env) + STORE_RETRY_NS;
     } else if (segment->op.err == RB_ERR_MISSING || ++segment->tries >= STORE_READ_TRIES) {
         give_up_file(segment, segment->op.err);
     }
@@ -479,6 +477,8 @@ void rb_store_pump(struct rb_msgstore_home *home)
     }
     if (home->open_ns != 0 && rb_env_now(home->env) >= home->open_ns) {
         home->open_ns = 0;
+        while (close_idle_file(home)) { /* only now, since those that did open have had their use */
+        }
     }
     start_writes(home);
     rb_store_parts_pump(home);
