@@ -229,16 +229,16 @@ def test_loopback_beside(port):
         expect(far.receive()[2] == b"x" * MIB, "another message")
 
 
-def no_other_interface(f):
+def test_no_other_interface(port):
     """With a port of its own the server listens on none of the kernel's other interfaces."""
-    if not f.has_port:
+    if not port.has_port:
         raise Skipped("0.0.0.0 is every interface of the kernel")
-    for port in (4222, 8080):
+    for number in (4222, 8080):
         try:
-            network.inside(f.server.pid, lambda port=port: servers.connect((OTHER, port), 2)).close()
+            network.inside(port.server.pid, lambda number=number: servers.connect((OTHER, number), 2)).close()
         except ConnectionRefusedError:
             continue
-        expect(False, "%s:%d takes connections" % (OTHER, port))
+        expect(False, "%s:%d takes connections" % (OTHER, number))
 
 
 def test_reload(port):
@@ -342,6 +342,12 @@ def test_churn(port):
     print("     %d connections came and went; in use before and after: %s, %s" % (sum(counts), before, used()))
 
 
+def test_payloads_of_a_mebibyte(port):
+    payloads_of_a_mebibyte(port)
+
+
+# ---------------------------------------------------------------- these come last, since they stop the shared server
+
 def test_stops(port):
     """SIGTERM with clients connected ends it as always."""
     with port.peer() as peer:
@@ -371,11 +377,3 @@ def test_lossy(binary, port):
         payloads_of_a_mebibyte(f, 1)
         found = server.metrics()
         expect(found["retransmits_total"] > 0, "nothing was sent again: %s" % found)
-
-
-def test_payloads_of_a_mebibyte(port):
-    payloads_of_a_mebibyte(port)
-
-
-def test_no_other_interface(port):
-    no_other_interface(port)
