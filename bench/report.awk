@@ -296,6 +296,10 @@ function print_cells(other, scenario, key, unit, kind,    s, ours, ratio, cell) 
             ratio = ratio_of(ours, median(beside, scenario, key))
             target_of(servers[s], scenario, key, kind, ours, ratio)
             cell = failed[servers[s], scenario] > 0 ? "failed" : number(ours) " (" ratio_text(ratio) ")"
+            if (ours == "" && cell != "failed") {
+                printf " |"
+                continue
+            }
             printf (met == "no" || (other == "relay" && ratio > RELAY_TARGET) ? " **%s** |" : " %s |"), cell
         }
     }
