@@ -40,6 +40,7 @@ GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
     "system": ("system", "21..23", "24..80"),
+    "wide": ("wide", "1..2", "3..60"),
     "cluster": ("cluster", "1..6", "7..60"),
     "links": ("links", "1..6", "7..60"),
     "meta": ("meta", "1..4", "5..60"),
@@ -231,6 +232,8 @@ SUITES = {
         "clients": (["checks"], lambda: [*clients(CHECKS, "build-checks", ALL),
                                          pytest("migration", "migration", CHECKS, env=with_nats_server(), workers=2)]),
         "crash": (["release"], lambda: [wal_kill("--rounds", "20"), *by_marks("crash", "crash", RELEASE, "--rounds=6", env=ALL)[1:]]),
+        "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),
+                                       simulator("wide", "128_servers", "--seed", "9000000", build="build")]),
         "keys": (["asan"], lambda: with_keys(1)),
         "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
         "epoll": (["release"], epoll),

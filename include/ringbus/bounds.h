@@ -2,6 +2,7 @@
 #pragma once
 
 #define RB_SHARDS_MAX 64             /* core/sublist/dests.h */
+#define RB_JS_SERVERS_MAX 128u       /* of one JetStream, in all its clusters */
 #define RB_PEERS_MAX 64              /* other servers of a cluster */
 #define RB_GATEWAYS_MAX 64           /* other clusters of a super-cluster */
 #define RB_CONTROL_LINE_DEFAULT 4096 /* bytes of arguments, the verb not counted */

@@ -64,6 +64,7 @@ enum rb_err rb_cluster_create(struct rb_core *core, struct rb_members *members,
     port->admit = admit_link;
     port->accept_bytes = route_bytes > replication_bytes ? route_bytes : replication_bytes;
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;
+    core->on_timer[RB_TIMER_TUNNEL] = rb_tunnel_timer;
     core->cluster.accept = accept_link;
     core->cluster.replicate = replicate;
     core->cluster.frame = mail_frame;
@@ -100,7 +101,7 @@ void rb_cluster_turn(struct rb_cluster *cluster)
 void rb_cluster_changed(struct rb_cluster *cluster)
 {
     rb_link_revalidate_all(&cluster->routes.port.anonymous);
-    rb_link_revalidate_all(&cluster->replicator.links);
+    rb_replicator_changed(&cluster->replicator);
     rb_routes_changed(&cluster->routes);
 }
 

@@ -38,6 +38,7 @@ enum {
     RB_TIMER_REPLIES,
     RB_TIMER_LOGIN,
     RB_TIMER_MQTT,
+    RB_TIMER_TUNNEL,
     RB_TIMER_KINDS
 };
 

@@ -15,6 +15,7 @@ enum {
     RB_MSG_JS_REPLY = 2, /* an import replaced its reply subject, which was one of JetStream's */
     /** Only for the queue groups sent along: plain subscribers have the message. */
     RB_MSG_QUEUES_ONLY = 4,
+    RB_MSG_OF_SYSTEM = 8, /* its reply subject is one of the system account (deliver/extension.h) */
 };
 
 enum rb_origin_kind {

@@ -191,6 +191,8 @@ struct rb_core_gateways {
     uint64_t live;
     /** Takes a connection to the gateway port. */
     void (*accept)(void *ctx, const struct rb_event *event);
+    /** True if another cluster has that name. */
+    bool (*knows)(void *ctx, struct rb_slice name);
     /** Returns the shards with inbound connections. */
     uint64_t (*listeners)(void *ctx);
     /** This cluster has got its first interest in a key, or has lost some. */

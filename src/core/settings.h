@@ -80,6 +80,9 @@ struct rb_core_settings {
     /** default_js_domain: accounts, and for each the domain that its "$JS.API." goes to, or "". */
     const struct rb_slice *js_domain_accounts, *js_domains;
     uint32_t js_domain_count;
+    /* A JetStream that extends over leaf node links (server/config/config_extension.h). */
+    uint32_t extension; /* a hash of the domain; 0: this server is no part of one */
+    bool offers_extension;
     /* For requests to an auth callout service. */
     const struct rb_server_keys *keys; /* the node's */
     const struct rb_slice *tags;

@@ -47,6 +47,7 @@ struct rb_info {
 
     /* Only ringbus sends the rest. */
     struct rb_slice ringbus_version;
+    uint32_t extension; /* to a leaf node: as rb_core_settings.extension */
     /** The latest version of frames that the server takes, and the number of its homes
      * (core/replication.h); 0: it takes none. */
     uint32_t lanes, homes;

@@ -261,7 +261,8 @@ static enum rb_err change_member(struct step *step, struct rb_raft_members *memb
     if (same ? slot->member.voter == wanted.voter : wanted.voter) {
         return RB_ERR_INVALID;
     }
-    if (wanted.voter && !learners_are_current(step)) {
+    if (wanted.voter &&
+        !(step->event->alone ? is_current(step, slot) : learners_are_current(step))) {
         return RB_ERR_BUSY;
     }
     members->member[slot - step->raft->slots] = wanted;

@@ -34,7 +34,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/slice.h"
 
-#define RB_RAFT_MEMBERS_MAX 64
+#define RB_RAFT_MEMBERS_MAX 128
 #define RB_RAFT_IN_FLIGHT_MAX 16 /* messages with entries, per follower */
 #define RB_RAFT_MEMBERS_BYTES (4 + 2 * RB_RAFT_MEMBERS_MAX * 17)
 #define RB_RAFT_NO_TIMER UINT64_MAX
@@ -153,6 +153,7 @@ struct rb_raft_event {
     uint64_t now_ns; /* monotonic */
     uint32_t random; /* any number: the ns that an election waits longer, modulo their most */
     bool passive;    /* the member follows and votes, but does not campaign */
+    bool alone;      /* a promotion does not wait for the other learners */
     const struct rb_raft_message *message;
     struct rb_raft_entry *entries;
     uint32_t entry_count;

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import urllib.error
 import urllib.request
 
 from harness import natsclient, peers, timing
@@ -55,8 +56,11 @@ class Node(peers.Node):
 
     def page(self, path):
         address = "http://127.0.0.1:%s%s" % (MONITOR.search(self.log()).group(1), path)
-        with urllib.request.urlopen(address, timeout=timing.LIMIT) as answer:
-            return json.loads(answer.read())
+        try:
+            with urllib.request.urlopen(address, timeout=timing.LIMIT) as answer:
+                return json.load(answer)
+        except urllib.error.HTTPError as error:
+            return json.load(error)
 
     def leafs(self):
         return self.page("/leafz?subs=1")["leafs"] or []

@@ -70,7 +70,12 @@ uint64_t rb_sim_net_due(const struct rb_sim_net *net)
 
 uint64_t rb_sim_net_advance(struct rb_sim_net *net, uint64_t limit_ns)
 {
-    net->now_ns = rb_sim_min_ns(rb_sim_net_due(net), net->now_ns + limit_ns);
+    return rb_sim_net_leap(net, rb_sim_min_ns(rb_sim_net_due(net) - net->now_ns, limit_ns));
+}
+
+uint64_t rb_sim_net_leap(struct rb_sim_net *net, uint64_t ns)
+{
+    net->now_ns += ns;
     rb_sim_settle_net(net);
     return net->now_ns;
 }

@@ -28,9 +28,11 @@ uint64_t rb_sim_net_now(const struct rb_sim_net *net);
 uint64_t rb_sim_net_due(const struct rb_sim_net *net);
 /** Moves virtual time to the next event (or by at most `limit_ns`); returns the new time. */
 uint64_t rb_sim_net_advance(struct rb_sim_net *net, uint64_t limit_ns);
+/** Moves it by `ns` at once; what was due meanwhile happens then. Returns the new time. */
+uint64_t rb_sim_net_leap(struct rb_sim_net *net, uint64_t ns);
 /** An env whose clocks are the net's and whose entropy comes from the seed. */
 void rb_sim_env_init(struct rb_env *env, struct rb_sim_net *net, uint64_t seed);
-#define RB_SIM_NODES_MAX 16 /* nodes that connect to each other */
+#define RB_SIM_NODES_MAX 136 /* nodes that connect to each other */
 /** The address with which connect() reaches `port` of `node`: 10.0.0.<node + 1>. */
 struct rb_addr rb_sim_addr(uint32_t node, uint16_t port);
 

@@ -199,6 +199,8 @@ void rb_gateways_take_reply(void *ctx, struct rb_account *account, const struct 
 /** Fills in what INFO says of JetStream, and returns a hash of that. `roster` NULL: no servers. */
 uint64_t rb_gateways_describe_jetstream(const struct rb_gateways *gateways,
                                         struct rb_roster *roster, struct rb_info *info);
+/** As rb_core_gateways.knows. */
+bool rb_gateways_knows(void *ctx, struct rb_slice name);
 bool rb_gateways_is_apart(const struct rb_gateways *gateways, const struct rb_gateway_about *about);
 /** Notes what an INFO or a subscription on an outbound connection says of JetStream there. */
 void rb_gateway_note_jetstream(struct rb_gateway *gateway, const struct rb_info *info);

@@ -176,6 +176,7 @@ enum rb_err rb_gateways_create(struct rb_core *core, struct rb_gateway_table *ta
                                                 .reply = rb_gateways_take_reply,
                                                 .ctx = gateways };
     rb_gateways_hook_messages(&core->gateways);
+    core->gateways.knows = rb_gateways_knows;
     core->beyond_cluster = true;
     rb_node_hash(core->options.info.server_name, core->cluster.node_hash);
     core->on_timer[RB_TIMER_CLUSTER] = rb_dialer_timer;

@@ -43,6 +43,16 @@ uint64_t rb_gateways_describe_jetstream(const struct rb_gateways *gateways,
 
 /* Other clusters */
 
+bool rb_gateways_knows(void *ctx, struct rb_slice name)
+{
+    const struct rb_gateways *gateways = ctx;
+    bool found = false;
+    for (uint32_t i = 0; i < RB_GATEWAYS_MAX && !found; i++) {
+        found = rb_is_text(gateways->slots[i].about.name, name);
+    }
+    return found;
+}
+
 bool rb_gateways_is_apart(const struct rb_gateways *gateways, const struct rb_gateway_about *about)
 {
     const struct rb_gateway_outbound *theirs = &about->outbound;

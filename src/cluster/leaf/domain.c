@@ -1,16 +1,22 @@
-/* domain.c - keeps the JetStream of both sides of a leaf node connection apart.
+/* domain.c - keeps the JetStream of both sides of a leaf node connection apart, or lets it extend.
  *
- * 1. Requests without a domain never cross, nor do the subjects of key-value and object stores.
- * 2. Between two system accounts with equal domains nats-server stretches one meta group over both
- *    sides, and the side that dials gives up its own. ringbus cannot be part of that group, so such a
- *    connection is refused.
+ * 1. Requests without a domain never cross in their account, nor do the subjects of key-value and
+ *    object stores.
+ * 2. Between two system accounts with equal domains a nats-server of a cluster stretches one meta group
+ *    over both sides, and the side that dials gives up its own. ringbus cannot be part of that group, so
+ *    such a connection is refused. Single servers do not do that, and link.
  * 3. CONNECT does not say whether a nats-server has JetStream, and one without it does no harm. So
  *    a server with JetStream and no domain shows a domain that no other has, which keeps the
  *    nats-server's meta group as it is. It then asks, and refuses the connection if the answer is yes.
+ * 4. Between ringbus servers such a link carries the tunnel (replication/replicator.h), and the edge
+ *    joins its hub's meta group. Once it has, the subjects of streams cross the links that bind
+ *    accounts of one name.
  */
 #include "cluster/leaf/leaf_inside.h"
 
 #include "base/duration.h"
+#include "cluster/members/members.h"
+#include "core/deliver/extension.h"
 #include "json/tree.h"
 
 #define NO_DOMAIN RB_S("ringbus without a domain") /* a domain has no blanks */
@@ -42,8 +48,8 @@ static void refuse(struct rb_leaf *leaf)
     rb_leaf_refuse(
         leaf, RB_CLOSE_PROTOCOL,
         "set jetstream { domain: \"%s\" } on the leaf node: it shares the system account and the "
-        "JetStream domain \"%.*s\" with its hub, and ringbus does not extend a domain over a leaf "
-        "node",
+        "JetStream domain \"%.*s\" with its hub, and ringbus shares no JetStream with "
+        "nats-server",
         value, RB_S_ARG(leaf->domain));
 }
 
@@ -59,20 +65,61 @@ static bool is_open_account(const struct rb_account *account)
     return false;
 }
 
+/* Invariant 4. */
+static bool extends(const struct rb_leaf *leaf, const struct rb_account *account)
+{
+    const struct rb_core_settings *settings = account->core->settings;
+    const struct rb_leaf_connect *connect = leaf->connect;
+    const bool agreed = connect != NULL ? connect->extension == settings->extension
+                                        : leaf->info->extension == settings->extension &&
+                                              settings->offers_extension;
+    const bool system = connect != NULL ? connect->ringbus_system : leaf->info->acc_is_sys;
+    return agreed && settings->extension != 0 &&
+           (rb_account_is_system(account)
+                ? system
+                : !system && rb_slice_equal(account->name, leaf->remote_account));
+}
+
+/* Invariants 2 and 3, for a link of the system account with equal domains. */
+static bool harms(struct rb_leaf *leaf)
+{
+    const struct rb_core *core = leaf->link.conn.core;
+    const struct rb_leaf_connect *connect = leaf->connect;
+    if (connect == NULL) {
+        return leaf->info->ringbus_version.len == 0 && leaf->info->jetstream &&
+               leaf->info->acc_is_sys && core->settings->offers_extension;
+    }
+    /* A single server gives its own name as that of its cluster. */
+    leaf->probes = !connect->ringbus && connect->cluster.len > 0 &&
+                   !rb_slice_equal(connect->cluster, connect->login.name);
+    return leaf->probes && (core->options.info.domain.len > 0 ||
+                            rb_leaf_table_is_barred(leaf->leafs->table, connect->server_id));
+}
+
+/* Tells JetStream what a dialled link of the system account has found. */
+static void note_hub(const struct rb_leaf *leaf)
+{
+    const bool shares = (leaf->keeps & RB_LEAF_EXTENDS) != 0;
+    if (leaf->leafs->members != NULL) {
+        rb_members_set_hub(leaf->leafs->members, shares ? RB_HUB_SHARES : RB_HUB_APART);
+    }
+}
+
 bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account)
 {
     const struct rb_info *own = &account->core->options.info;
     const struct rb_leaf_connect *connect = leaf->connect;
-    bool equal = own->jetstream && rb_slice_equal(own->domain, leaf->domain);
-    bool system = rb_account_is_system(account);
+    const bool equal = own->jetstream && rb_slice_equal(own->domain, leaf->domain);
+    const bool system = rb_account_is_system(account), extended = extends(leaf, account);
     if (!system && is_open_account(account)) {
         return true;
     }
-    leaf->keeps = RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0);
+    leaf->keeps =
+        RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0) | (extended ? RB_LEAF_EXTENDS : 0);
     if (own->domain.len > 0) {
         bool both = equal && (connect != NULL ? connect->jetstream : leaf->info->jetstream);
         leaf->keeps |= RB_LEAF_KEEPS_DOMAIN | (both ? RB_LEAF_REFUSES_DOMAIN : 0);
-        if (both && !system) {
+        if (both && !system && !extended) {
             rb_conn_log(
                 &leaf->link.conn, RB_LOG_WRN,
                 "Both sides have the JetStream domain \"%.*s\", so neither can reach the other's "
@@ -80,19 +127,20 @@ bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account
                 RB_S_ARG(own->domain));
         }
     }
-    if (!system || !equal) {
-        return true;
-    }
-    bool harms = connect == NULL ? leaf->info->jetstream && leaf->info->acc_is_sys
-                 : connect->ringbus
-                     ? connect->ringbus_system
-                     : own->domain.len > 0 ||
-                           rb_leaf_table_is_barred(leaf->leafs->table, connect->server_id);
-    if (harms) {
+    if (system && equal && harms(leaf)) {
         refuse(leaf);
+        return false;
     }
-    leaf->probes = connect != NULL && !connect->ringbus;
-    return !harms;
+    if (system && extended) {
+        rb_conn_log(
+            &leaf->link.conn, RB_LOG_INF,
+            "Extending JetStream domain \"%.*s\" as System Account connected from server %s",
+            RB_S_ARG(own->domain), leaf->link.peer_name);
+    }
+    if (system && connect == NULL) {
+        note_hub(leaf);
+    }
+    return true;
 }
 
 /* Invariant 3. The answer comes on the subject for loops, in which the other side knows interest. */
@@ -132,9 +180,18 @@ static bool is_own_domain(const struct rb_leaf *leaf, struct rb_slice subject)
                RB_S(".API."));
 }
 
+static bool is_of_stream(struct rb_slice subject)
+{
+    return rb_slice_starts(subject, RB_S("$KV.")) || rb_slice_starts(subject, RB_S("$OBJ.")) ||
+           rb_extension_is_direct(subject);
+}
+
 bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out)
 {
-    if (leaf->keeps == 0) {
+    const bool system = (leaf->keeps & RB_LEAF_KEEPS_CLUSTER) != 0;
+    if (leaf->keeps == 0 ||
+        ((leaf->keeps & RB_LEAF_EXTENDS) != 0 &&
+         (system ? rb_slice_starts(subject, RB_S(RB_TUNNEL_PREFIX)) : is_of_stream(subject)))) {
         return false;
     }
     if (rb_slice_starts(subject, RB_S("$JS."))) {
@@ -142,7 +199,17 @@ bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out
                ((leaf->keeps & (out ? RB_LEAF_KEEPS_DOMAIN : RB_LEAF_REFUSES_DOMAIN)) != 0 &&
                 is_own_domain(leaf, subject));
     }
-    return rb_slice_starts(subject, RB_S("$KV.")) || rb_slice_starts(subject, RB_S("$OBJ.")) ||
-           ((leaf->keeps & RB_LEAF_KEEPS_CLUSTER) != 0 &&
-            (rb_slice_starts(subject, RB_S("$JSC.")) || rb_slice_starts(subject, RB_S("$NRG."))));
+    return is_of_stream(subject) || (system && (rb_slice_starts(subject, RB_S("$JSC.")) ||
+                                                rb_slice_starts(subject, RB_S("$NRG."))));
+}
+
+bool rb_leaf_holds_back(const struct rb_leaf *leaf, struct rb_slice subject)
+{
+    const struct rb_members *members = leaf->leafs->members;
+    if ((leaf->keeps & RB_LEAF_EXTENDS) == 0 || !leaf->link.dialled || members == NULL ||
+        !leaf->link.conn.core->options.info.jetstream || rb_members_is_joined(members)) {
+        return false;
+    }
+    return is_of_stream(subject) || (rb_slice_starts(subject, RB_S(RB_TUNNEL_PREFIX)) &&
+                                     memmem(subject.ptr, subject.len, ".API.", 5) != NULL);
 }

@@ -78,6 +78,7 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.cluster = rb_leafs_cluster(leaf->leafs, cluster);
     info.domain = rb_leaf_shown_domain(core);
     info.compression = rb_link_compression_offered(&leaf->link);
+    info.extension = core->settings->extension;
     info.info_on_connect = true;
     info.leafnode_urls.items = urls;
     info.leafnode_urls.count = list_urls(leaf->leafs, info.ip, urls);
@@ -306,7 +307,8 @@ static void send_connect(struct rb_leaf *leaf)
         .isolate = remote->request_isolation,
         .jetstream = own->jetstream && !rb_account_is_system(account),
         .ringbus = true,
-        .ringbus_system = own->jetstream && rb_account_is_system(account),
+        .ringbus_system = rb_account_is_system(account) && core->settings->offers_extension,
+        .extension = core->settings->offers_extension ? core->settings->extension : 0,
     };
     set_state(leaf, RB_LEAF_AWAITS_ACCOUNT);
     rb_leaf_log_in(leaf, &connect);

@@ -35,6 +35,8 @@ enum {
     RB_LEAF_KEEPS_CLUSTER = 2,  /* $JSC.> and $NRG.> */
     RB_LEAF_KEEPS_DOMAIN = 4,   /* requests to the own domain do not leave */
     RB_LEAF_REFUSES_DOMAIN = 8, /* nor do they come in */
+    RB_LEAF_EXTENDS =
+        16, /* both sides may be one JetStream: stores, pulls, gets and the tunnel pass */
 };
 
 struct rb_leaf {
@@ -162,7 +164,7 @@ bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject);
 /** True if the permissions of the user, who has some, name a queue group. */
 bool rb_leaf_names_queues(const struct rb_leaf *leaf);
 
-/* domain.c - keeps the JetStream of both sides apart */
+/* domain.c - keeps the JetStream of both sides apart, or lets it extend */
 
 /** Returns the domain for the INFO of an accepted connection. */
 struct rb_slice rb_leaf_shown_domain(const struct rb_core *core);
@@ -176,6 +178,9 @@ void rb_leaf_probe(struct rb_leaf *leaf);
 bool rb_leaf_take_probe(struct rb_leaf *leaf, const struct rb_route_op *op);
 /** True if `keeps` covers all that matches `subject`; `out`: on its way to the other side. */
 bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out);
+
+/** True for a message that passes only while the edge has joined its hub's JetStream, which it has not. */
+bool rb_leaf_holds_back(const struct rb_leaf *leaf, struct rb_slice subject);
 
 /* announce.c - this side's interest */
 

@@ -126,7 +126,9 @@ void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
 
 static bool permits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue)
 {
-    return rb_leaf_may_send(rb_leaf_of(conn), subject, queue) == RB_LEAF_PERMITTED;
+    struct rb_leaf *leaf = rb_leaf_of(conn);
+    return rb_leaf_may_send(leaf, subject, queue) == RB_LEAF_PERMITTED &&
+           !rb_leaf_holds_back(leaf, subject);
 }
 
 static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
@@ -250,7 +252,9 @@ static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct
     if (leaf->probes && rb_leaf_take_probe(leaf, op)) {
         return false;
     }
-    if (exceeds_payload(&leaf->link.conn, msg)) {
+    /* The parser's room for headers also holds a piece of the tunnel. */
+    if (exceeds_payload(&leaf->link.conn, msg) &&
+        !((leaf->keeps & RB_LEAF_EXTENDS) != 0 && rb_account_is_system(leaf->link.conn.account))) {
         rb_leaf_refuse(leaf, RB_CLOSE_MAX_PAYLOAD, "Maximum Payload Violation");
         return false;
     }
@@ -265,7 +269,7 @@ static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct
     for (uint32_t i = 0; i < op->queue_count; i++) {
         permit = rb_queue_is_handover(op->queues[i]) ? RB_LEAF_WITHHELD : permit;
     }
-    return permit == RB_LEAF_PERMITTED && fits(leaf, op);
+    return permit == RB_LEAF_PERMITTED && !rb_leaf_holds_back(leaf, op->subject) && fits(leaf, op);
 }
 
 void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)

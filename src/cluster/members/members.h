@@ -17,7 +17,8 @@
  *    nats-server keeps its own, so this server gives way. The route that ends has carried nothing.
   * 4. Each change is counted and wakes all shards, which then handle their part of it.
  * 5. Servers of other clusters that share this one's JetStream are *distant*. They have no routes,
- *    and their numbers begin at RB_PEERS_MAX.
+ *    and their numbers begin at RB_PEERS_MAX. Gateways list them; those behind a leaf node link
+ *    introduce themselves (replication/hello.c).
  */
 #pragma once
 
@@ -33,7 +34,8 @@
  */
 #define RB_ROUTE_SLOTS_MAX (RB_ROUTE_POOL_MAX + RB_ROUTE_PINNED_MAX)
 #define RB_NO_SHARD UINT32_MAX
-#define RB_MEMBERS_MAX (2 * RB_PEERS_MAX) /* peers and distant servers */
+#define RB_MEMBERS_MAX (RB_PEERS_MAX + RB_JS_SERVERS_MAX) /* peers and distant servers */
+#define RB_BEHIND_LEAF RB_GATEWAYS_MAX /* in place of the number of a server's cluster */
 
 struct rb_gateway_table;
 struct rb_members;
@@ -252,6 +254,26 @@ size_t rb_members_roster(struct rb_members *members, uint32_t homes, struct rb_s
 /** Replaces the servers of the cluster with that number. `tls_host`: its certificates' name. */
 void rb_members_set_distant(struct rb_members *members, uint32_t gateway,
                             const struct rb_slice *roster, uint32_t count, const char *tls_host);
+/**
+ * Adds a server behind a leaf node link. It replaces another one with its name, unless that was heard
+ * from `quiet_ns` on. False: nothing has changed.
+ */
+bool rb_members_meet(struct rb_members *members, const struct rb_member *about, uint64_t now_ns,
+                     uint64_t quiet_ns);
+/** Removes such a server. Harmless when it has left. */
+void rb_members_part(struct rb_members *members, struct rb_member_ref ref);
+/** When a distant server was heard last. These two take no lock. */
+uint64_t rb_members_heard(const struct rb_members *members, uint32_t peer);
+void rb_members_set_heard(struct rb_members *members, uint32_t peer, uint64_t now_ns);
+
+/** What this server's links of the system account have found out; it only grows. These four take no lock. */
+enum rb_hub { RB_HUB_UNKNOWN, RB_HUB_APART, RB_HUB_SHARES };
+enum rb_hub rb_members_hub(const struct rb_members *members);
+void rb_members_set_hub(struct rb_members *members, enum rb_hub hub);
+/** True if this server's meta group has a server that is no edge. */
+bool rb_members_is_joined(const struct rb_members *members);
+void rb_members_set_joined(struct rb_members *members, bool joined);
+
 /** True if a distant server has that number. */
 bool rb_members_is_distant(const struct rb_members *members, uint32_t peer);
 

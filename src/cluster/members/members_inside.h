@@ -34,6 +34,7 @@ struct member {
 struct distant {
     struct rb_member about;
     _Atomic uint32_t generation; /* odd: the server is there */
+    _Atomic uint64_t heard_ns;
 };
 
 /** A configured route (discovery.c). */
@@ -61,7 +62,9 @@ struct rb_members {
     char refuser[RB_MEMBER_TEXT_MAX];
     struct rb_dedicated dedicated;
     struct member members[RB_PEERS_MAX];
-    struct distant distant[RB_PEERS_MAX];
+    struct distant distant[RB_JS_SERVERS_MAX];
+    _Atomic enum rb_hub hub;
+    _Atomic bool joined;
     uint32_t target_count;
     struct target targets[RB_PEERS_MAX];
 };

@@ -21,6 +21,7 @@ struct rb_cluster_subjects {
 
 struct rb_cluster_options {
     bool set;         /* there is a cluster block or flag, with a port */
+    bool is_edge;     /* there is none, but the server is a cluster in its hub's JetStream */
     const char *name; /* NULL: a random one, which gives way to a configured name */
     const char *host;
     int32_t port;          /* -1: any free one */

@@ -116,7 +116,9 @@ static void receive_data(struct rb_replication_link *self, const struct rb_frame
     peer->stats[self->source.channel].in_bytes += frame->body.len;
     if (frame->home >= self->home->core->options.shard_count) {
         fail_frame(&self->link, "for a home that does not exist");
-    } else if (!rb_replicator_receive(self->home, &self->source, frame)) {
+    } else if (!rb_replicator_pass(self->home, frame->home,
+                                   &(struct rb_frame_mark){ .source = self->source },
+                                   frame->body)) {
         /* The link must not go on without this frame. */
         rb_conn_want_end(&self->link.conn, RB_CLOSE_MEMORY, true);
     }
@@ -205,7 +207,8 @@ static const struct rb_replication_peer *find_peer(const struct rb_replicator *h
                                                    const struct rb_link *link)
 {
     for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
-        if (home->peers[i] != NULL && home->peers[i]->port->type == link->conn.type &&
+        if (home->peers[i] != NULL && !home->peers[i]->behind_leaf &&
+            home->peers[i]->port->type == link->conn.type &&
             strcmp(home->peers[i]->id, link->peer_id) == 0) {
             return home->peers[i];
         }

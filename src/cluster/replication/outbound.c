@@ -9,6 +9,7 @@
  *    knows no frames, never gets a CONNECT that it would take for a route's.
  * 2. send() dials at once. After a failure or a loss the sender pauses and dials again, as long as
  *    it is used. The pause is a tenth of a second at first; a link that lasted sets it back.
+ * 3. While the tunnel serves, dialling is rare, and its failure is no error.
  */
 #include "cluster/replication/replicator_inside.h"
 
@@ -16,6 +17,7 @@
 
 #define PAUSE_NS (RB_SECOND_NS / 10)
 #define PAUSE_MAX_NS (4 * RB_SECOND_NS)
+#define TUNNEL_PAUSE_NS (60 * RB_SECOND_NS)
 #define LASTED_NS (10 * RB_SECOND_NS)
 #define FIRST_IDLE_NS (600 * RB_SECOND_NS) /* home 0 carries frames of the others, too */
 /** Failures in a row before the log says so: the first may be due to a server that joins and does
@@ -34,18 +36,21 @@ static bool is_idle(const struct rb_sender *sender)
            (core->options.shard_index == 0 ? FIRST_IDLE_NS : RB_REPLICATION_IDLE_NS);
 }
 
-/* Tells the user that the link has room, if it waits for that. */
-static void report_room(struct rb_link *link)
+void rb_sender_report_room(struct rb_sender *sender)
 {
-    struct rb_sender *sender = sender_of(link->dialer);
     uint64_t waiting = sender->waiting;
-    if (waiting == 0 || rb_conn_pending(&link->conn) > RB_REPLICATION_PENDING_MAX / 2) {
-        return;
-    }
     sender->waiting = 0; /* the user may be refused again at once */
     for (; waiting != 0 && !sender->dialer.ended; waiting &= waiting - 1) {
         struct rb_home_id to = { sender->peer->node, (uint32_t)__builtin_ctzll(waiting) };
         sender->home->user.room(sender->home->user.ctx, to, sender->channel);
+    }
+}
+
+static void report_room(struct rb_link *link)
+{
+    if (rb_replication_link_of(link)->state == RB_REPLICATION_READY &&
+        rb_conn_pending(&link->conn) <= RB_REPLICATION_PENDING_MAX / 2) {
+        rb_sender_report_room(sender_of(link->dialer));
     }
 }
 
@@ -110,6 +115,8 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
         } else if (op.kind == RB_ROUTE_OK && self->state == RB_REPLICATION_AWAITS_OK) {
             rb_replication_link_set_state(self, RB_REPLICATION_READY);
             link->dialer->misdirected = 0;
+            sender_of(link->dialer)->peer->tunnelled = false;
+            rb_outflow_clear(sender_of(link->dialer));
             report_room(link);
         } else if (op.kind == RB_ROUTE_ERR) {
             text[rb_format_line((uint8_t *)text, sizeof(text) - 1, op.text)] = '\0';
@@ -144,6 +151,13 @@ static const struct rb_link_kind outbound = {
 
 /* Dialling */
 
+/* Invariant 3. */
+static bool has_tunnel(const struct rb_sender *sender)
+{
+    return sender->peer->tunnelled && sender->peer->shortest.both_ns != 0 &&
+           rb_tunnel_reaches(sender->home, sender->peer->address);
+}
+
 static bool prepare(struct rb_dialer *dialer)
 {
     const struct rb_sender *sender = sender_of(dialer);
@@ -163,7 +177,8 @@ static void dialled(struct rb_dialer *dialer)
 {
     const struct rb_sender *sender = sender_of(dialer);
     /* The log has the details once. */
-    dialer->link->conn.quiet = dialer->attempts != LOG_FROM - 1 || dialer->misdirected > 0;
+    dialer->link->conn.quiet =
+        dialer->attempts != LOG_FROM - 1 || dialer->misdirected > 0 || has_tunnel(sender);
     rb_replication_link_init(dialer->link, sender->home,
                              (struct rb_frame_source){ .channel = sender->channel });
 }
@@ -172,7 +187,11 @@ static void dialled(struct rb_dialer *dialer)
 static void back_off(struct rb_sender *sender)
 {
     if (sender->waiting != 0 || !is_idle(sender)) {
-        rb_dialer_back_off(&sender->dialer, PAUSE_NS, PAUSE_MAX_NS);
+        rb_dialer_back_off(&sender->dialer, PAUSE_NS,
+                           has_tunnel(sender) ? TUNNEL_PAUSE_NS : PAUSE_MAX_NS);
+    }
+    if (sender->waiting != 0) {
+        rb_outflow_watch(sender);
     }
 }
 
@@ -183,10 +202,18 @@ static void failed(struct rb_dialer *dialer, const char *why)
     uint64_t skipped;
     if (dialer->attempts >= LOG_FROM &&
         rb_log_limit_pass(&sender->home->fail_limit, core->now_ns, &skipped)) {
-        rb_log_err(core->log,
-                   "Error trying to connect to %s for frames (attempt %u): %s (%llu more since the "
-                   "last line)",
-                   sender->peer->name, dialer->attempts, why, (unsigned long long)skipped);
+        if (has_tunnel(sender)) {
+            rb_log_inf(core->log,
+                       "JetStream replicates with %s through the system account, since its own "
+                       "address cannot be reached: %s",
+                       sender->peer->name, why);
+        } else {
+            rb_log_err(
+                core->log,
+                "Error trying to connect to %s for frames (attempt %u): %s (%llu more since the "
+                "last line)",
+                sender->peer->name, dialer->attempts, why, (unsigned long long)skipped);
+        }
     }
     back_off(sender);
 }
@@ -201,6 +228,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     } else {
         bool lasted = link->conn.core->now_ns - self->ready_ns >= LASTED_NS;
         dialer->attempts = lasted ? 1 : dialer->attempts + 1;
+        rb_outflow_init(sender_of(dialer)); /* under a newer number than that link's */
         back_off(sender_of(dialer));
     }
 }

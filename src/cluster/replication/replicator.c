@@ -12,6 +12,9 @@ void rb_replicator_init(struct rb_replicator *home, struct rb_link_port *port,
     *home = (struct rb_replicator){ .core = port->core, .members = members, .port = port };
     home->fail_limit.interval_ns = 60 * RB_SECOND_NS;
     rb_list_init(&home->links);
+    rb_list_init(&home->tunnel.watched);
+    rb_timer_init(&home->tunnel.timer, RB_TIMER_TUNNEL);
+    home->tunnel.address = rb_tunnel_address(port->core->options.info.server_id);
 }
 
 /* Peers */
@@ -72,7 +75,14 @@ static void add_peer(struct rb_replicator *home, uint32_t index)
     peer->ref = member.ref;
     peer->node = node_of(member.name);
     peer->homes = member.replication.homes;
-    peer->port = index < RB_PEERS_MAX ? home->port : home->gateway_ports[member.gateway];
+    peer->address = rb_tunnel_address(rb_slice_text(member.id));
+    peer->tunnelled = peer->behind_leaf = index >= RB_PEERS_MAX && member.gateway == RB_BEHIND_LEAF;
+    peer->port = index < RB_PEERS_MAX || peer->behind_leaf ? home->port
+                                                           : home->gateway_ports[member.gateway];
+    rb_list_init(&peer->inflows);
+    if (peer->behind_leaf && home->core->options.shard_index == 0) {
+        rb_tunnel_arm(home); /* hello.c notices when it leaves */
+    }
     memcpy(peer->id, member.id, sizeof(peer->id));
     memcpy(peer->name, member.name, sizeof(peer->name));
     home->peers[index] = peer;
@@ -87,6 +97,7 @@ static void remove_peer(struct rb_replicator *home, uint32_t index)
     home->peers[index] = NULL;
     for (uint32_t i = 0; i < RB_CHANNEL_COUNT; i++) {
         if (peer->senders[i] != NULL) {
+            rb_outflow_clear(peer->senders[i]);
             rb_dialer_abort(&peer->senders[i]->dialer, true);
         }
     }
@@ -96,6 +107,7 @@ static void remove_peer(struct rb_replicator *home, uint32_t index)
             rb_conn_want_end(&link->conn, RB_CLOSE_ROUTE_REMOVED, true);
         }
     }
+    rb_inflows_free(home, peer);
     rb_free(home->core->budget, peer, sizeof(*peer));
     if (home->used) {
         home->user.changed(home->user.ctx, node, 0);
@@ -134,6 +146,19 @@ static struct rb_replication_link *ready_link(const struct rb_sender *sender)
     return self != NULL && self->state == RB_REPLICATION_READY ? self : NULL;
 }
 
+static enum rb_err write_frame(struct rb_replication_link *link, uint32_t to,
+                               const struct rb_slice *parts, size_t len)
+{
+    const uint64_t pending = rb_conn_pending(&link->link.conn);
+    if (!rb_conn_open(&link->link.conn)) {
+        return RB_ERR_STALE;
+    }
+    if (pending > 0 && pending + len > RB_REPLICATION_PENDING_MAX) {
+        return RB_ERR_FULL;
+    }
+    return rb_replication_link_write(link, RB_FRAME_DATA, to, parts, len) ? RB_OK : RB_ERR_MEMORY;
+}
+
 static enum rb_err send_frame(void *ctx, struct rb_home_id to, enum rb_channel channel,
                               const struct rb_slice *parts, uint32_t part_count)
 {
@@ -158,26 +183,24 @@ static enum rb_err send_frame(void *ctx, struct rb_home_id to, enum rb_channel c
         sender->home = home;
         sender->peer = peer;
         sender->channel = channel;
+        rb_outflow_init(sender);
     }
     sender->used_ns = home->core->now_ns;
     struct rb_replication_link *ready = ready_link(sender);
-    if (ready == NULL || !rb_conn_open(&ready->link.conn)) {
-        sender->waiting |= UINT64_C(1) << to.home;
+    if (ready == NULL && !peer->behind_leaf) {
         rb_dialer_dial(&sender->dialer);
-        return RB_ERR_STALE;
     }
-    uint64_t pending = rb_conn_pending(&ready->link.conn);
-    if (pending > 0 && pending + bytes > RB_REPLICATION_PENDING_MAX) {
+    /* The tunnel's number is lower than that of a link which has yet to end. */
+    const enum rb_err err = ready != NULL ? write_frame(ready, to.home, parts, bytes)
+                                          : rb_outflow_send(sender, to.home, parts, bytes);
+    if (err == RB_ERR_STALE || err == RB_ERR_FULL) {
         sender->waiting |= UINT64_C(1) << to.home;
-        peer->stats[channel].refused++;
-        return RB_ERR_FULL;
+        peer->stats[channel].refused += err == RB_ERR_FULL;
+    } else if (err == RB_OK) {
+        peer->stats[channel].out_frames++;
+        peer->stats[channel].out_bytes += bytes;
     }
-    if (!rb_replication_link_write(ready, RB_FRAME_DATA, to.home, parts, bytes)) {
-        return RB_ERR_MEMORY;
-    }
-    peer->stats[channel].out_frames++;
-    peer->stats[channel].out_bytes += bytes;
-    return RB_OK;
+    return err;
 }
 
 void rb_replicator_use(struct rb_replicator *home, const struct rb_replication_user *user,
@@ -190,9 +213,11 @@ void rb_replicator_use(struct rb_replicator *home, const struct rb_replication_u
     if (user != NULL) {
         home->user = *user;
         home->seen = NOT_SEEN;
+        rb_tunnel_open(home);
         rb_replicator_update(home);
         return;
     }
+    rb_tunnel_close(home);
     for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
         if (home->peers[i] != NULL) {
             remove_peer(home, i);
@@ -200,23 +225,40 @@ void rb_replicator_use(struct rb_replicator *home, const struct rb_replication_u
     }
 }
 
+void rb_replicator_changed(struct rb_replicator *home)
+{
+    rb_link_revalidate_all(&home->links);
+    if (home->used) {
+        rb_tunnel_open(home);
+    }
+}
+
 /* Frames that arrive */
 
-static struct rb_replication_peer *peer_of(const struct rb_replicator *home,
-                                           struct rb_member_ref ref)
+struct rb_replication_peer *rb_replicator_find(struct rb_replicator *home, uint64_t address)
+{
+    for (uint32_t i = 0; i < RB_MEMBERS_MAX; i++) {
+        if (home->peers[i] != NULL && home->peers[i]->address == address) {
+            return home->peers[i];
+        }
+    }
+    return NULL;
+}
+
+static struct rb_replication_peer *peer_of(struct rb_replicator *home, struct rb_member_ref ref)
 {
     struct rb_replication_peer *peer = home->peers[ref.peer];
+    if (peer == NULL || peer->ref.generation != ref.generation) {
+        rb_replicator_update(home); /* mail may overtake the news that the server has come */
+        peer = home->peers[ref.peer];
+    }
     return peer != NULL && peer->ref.generation == ref.generation ? peer : NULL;
 }
 
-static void deliver(struct rb_replicator *home, const struct rb_frame_source *source,
-                    struct rb_slice body)
+void rb_replicator_deliver(struct rb_replicator *home, const struct rb_frame_source *source,
+                           struct rb_slice body)
 {
     struct rb_replication_peer *peer = peer_of(home, source->ref);
-    if (peer == NULL) { /* mail may overtake the news that the server has come */
-        rb_replicator_update(home);
-        peer = peer_of(home, source->ref);
-    }
     if (peer == NULL || source->serial < peer->serials[source->home][source->channel]) {
         return; /* invariant 3: its link has ended */
     }
@@ -225,24 +267,37 @@ static void deliver(struct rb_replicator *home, const struct rb_frame_source *so
                     (enum rb_channel)source->channel, body);
 }
 
-bool rb_replicator_receive(struct rb_replicator *home, const struct rb_frame_source *source,
-                           const struct rb_frame *frame)
+static void take(struct rb_replicator *home, const struct rb_frame_mark *mark, struct rb_slice body)
+{
+    if (mark->piece.kind == RB_PIECE_NONE) {
+        rb_replicator_deliver(home, &mark->source, body);
+        return;
+    }
+    struct rb_replication_peer *peer = peer_of(home, mark->source.ref);
+    if (peer != NULL && mark->piece.kind != RB_PIECE_ACK) {
+        rb_inflow_take(home, peer, mark, body);
+    } else if (peer != NULL && peer->senders[mark->source.channel] != NULL) {
+        rb_outflow_take_ack(peer->senders[mark->source.channel], &mark->piece);
+    }
+}
+
+bool rb_replicator_pass(struct rb_replicator *home, uint32_t to, const struct rb_frame_mark *mark,
+                        struct rb_slice body)
 {
     struct rb_core *core = home->core;
-    if (frame->home == core->options.shard_index) {
-        deliver(home, source, frame->body);
+    if (to == core->options.shard_index) {
+        take(home, mark, body);
         return true;
     }
-    return core->shards.frame(core->shards.ctx, frame->home, rb_slice_of(source, sizeof(*source)),
-                              frame->body);
+    return core->shards.frame(core->shards.ctx, to, rb_slice_of(mark, sizeof(*mark)), body);
 }
 
 void rb_replicator_mail(struct rb_replicator *home, struct rb_slice mark, struct rb_slice body)
 {
-    struct rb_frame_source source;
-    rb_assert(mark.len == sizeof(source));
-    memcpy(&source, mark.ptr, sizeof(source));
-    deliver(home, &source, body);
+    struct rb_frame_mark copy;
+    rb_assert(mark.len == sizeof(copy));
+    memcpy(&copy, mark.ptr, sizeof(copy));
+    take(home, &copy, body);
 }
 
 /* Monitoring */
@@ -268,10 +323,16 @@ bool rb_replicator_report(const struct rb_replicator *home, uint32_t *at,
             .peer_name = rb_slice_text(peer->name),
             .channel = channel,
             .stats = peer->stats[channel],
-            .connected = ready != NULL,
-            .pending_bytes = ready == NULL ? 0 : rb_conn_pending(&ready->link.conn),
-            .rtt_ns = ready == NULL ? 0 : ready->link.conn.rtt_ns,
         };
+        if (ready != NULL) {
+            ret_report->connected = true;
+            ret_report->pending_bytes = rb_conn_pending(&ready->link.conn);
+            ret_report->rtt_ns = ready->link.conn.rtt_ns;
+        } else if (peer->tunnelled && peer->senders[channel] != NULL) {
+            ret_report->connected = rb_tunnel_reaches(home, peer->address);
+            ret_report->pending_bytes = peer->senders[channel]->outflow.queued_bytes;
+            ret_report->rtt_ns = peer->senders[channel]->outflow.rtt_ns;
+        }
         return true;
     }
     return false;

@@ -100,6 +100,9 @@ static bool is_listener(const struct rb_route *route)
     const struct rb_addr *dialled = &route->link.conn.peer;
     const struct rb_addr own = rb_members_listener(route->members);
     static const uint8_t any[sizeof(own.ip)];
+    if (memcmp(dialled->ip, any, sizeof(any)) == 0) { /* the kernel takes it for this machine */
+        return own.port == dialled->port;
+    }
     if (memcmp(own.ip, any, sizeof(any)) != 0) {
         return rb_addr_same(&own, dialled);
     }

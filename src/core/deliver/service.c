@@ -376,6 +376,22 @@ static struct rb_response *await_response(struct rb_account *requestor, struct r
     return response;
 }
 
+struct rb_slice rb_service_await(struct rb_account *account,
+                                 const struct rb_service_import *service,
+                                 struct rb_account *exporter, struct rb_slice reply,
+                                 char out[RB_SERVICE_REPLY_MAX])
+{
+    const struct rb_response *response =
+        reply.len > SUBJECT_MAX ? NULL
+                                : await_response(account, exporter, service, reply, RB_S(""));
+    if (response == NULL) {
+        return RB_S("");
+    }
+    (void)snprintf(out, RB_SERVICE_REPLY_MAX, "_R_.%.*s.%.*s", TOKEN_LEN,
+                   account->core->reply_token, TOKEN_LEN, response->token);
+    return rb_slice_text(out);
+}
+
 /* Requests */
 
 /* Puts "Nats-Request-Info" into the headers. NULL: memory refused; then nothing is sent. */

@@ -14,6 +14,15 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
  */
 bool rb_service_request(struct rb_account *account, const struct rb_service_import *service,
                         struct rb_account *exporter, const struct rb_msg *request);
+#define RB_SERVICE_REPLY_MAX 24
+/**
+ * Returns a subject of `exporter` whose first message goes to `reply` in `account`, as the answer to a
+ * request of `service` does. Empty: no memory.
+ */
+struct rb_slice rb_service_await(struct rb_account *account,
+                                 const struct rb_service_import *service,
+                                 struct rb_account *exporter, struct rb_slice reply,
+                                 char out[RB_SERVICE_REPLY_MAX]);
 /**
  * False if `subject` is the reply subject of an imported request that awaits no more answers. True
  * for every other subject.

@@ -1,6 +1,7 @@
 /* way.c - messages from other servers and shards, before they are matched: see way.h. */
 #include "core/deliver/way.h"
 
+#include "core/deliver/extension.h"
 #include "core/account/replies.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
@@ -41,6 +42,14 @@ static bool send_mapped(struct rb_account *account, const struct rb_msg *msg, st
     return sent;
 }
 
+/* True on one server of an extended JetStream for each message. */
+static bool enters_here(const struct rb_core *core, const struct rb_way *way)
+{
+    return core->settings->extension != 0 &&
+           (way->from == RB_FROM_HUB ? (core->cluster.lower & core->cluster.live) == 0
+                                     : way->from < RB_FROM_HUB);
+}
+
 bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way)
 {
     if (rb_reply_is_mapped(msg->subject)) {
@@ -55,7 +64,10 @@ bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, str
             return true;
         }
     }
-    return rb_delivery_match_on_way(account, msg, way);
+    const bool delivered = rb_delivery_match_on_way(account, msg, way);
+    return (msg->subject.ptr[0] == '$' && enters_here(account->core, way) &&
+            rb_extension_forward(account, msg)) ||
+           delivered;
 }
 
 /* Takes the reply apart. That of a JetStream delivery carries the subject for the client:

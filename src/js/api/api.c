@@ -119,6 +119,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     if (request == NULL) {
         return true;
     }
+    request->of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0;
     if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
         !rb_slice_equal(request->rest, account->name)) {
         rb_js_request_free(request); /* about another account */

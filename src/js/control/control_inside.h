@@ -1,6 +1,7 @@
 /* control_inside.h - a request that the meta leader validates, as the files of this room share it. */
 #pragma once
 
+#include "core/deliver/extension.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 
@@ -15,10 +16,11 @@ struct rb_js_validation {
     struct rb_js_assignment_origin origin;
     struct rb_js_servers servers;
     struct rb_js_error error;
-    uint64_t version;             /* of the assignment when its leader was asked */
-    struct rb_doc_strings probed; /* of a new stream: its other servers that were online */
-    bool withdrawn;               /* one of those is not */
-    uint32_t ended;               /* servers that have ended a deleted stream */
+    uint64_t version;                 /* of the assignment when its leader was asked */
+    struct rb_doc_strings probed;     /* of a new stream: its other servers that were online */
+    bool withdrawn;                   /* one of those is not */
+    uint32_t ended;                   /* servers that have ended a deleted stream */
+    char reply[RB_SERVICE_REPLY_MAX]; /* of `answer`, in the system account */
     struct rb_slice members[RB_JS_MEMBERS_MAX], leaving[2 * RB_JS_MEMBERS_MAX],
         kept[RB_JS_MEMBERS_MAX];
 };

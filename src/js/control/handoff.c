@@ -20,14 +20,15 @@ void rb_js_request_pack(const struct rb_js_request *request, struct rb_slice alt
     rb_js_put_text(out,
                    rb_slice_of(request->headers.ptr, request->headers.len + request->body.len));
     rb_js_put_text(out, alternates);
-    const uint64_t numbers[] = { request->headers.len, request->since_ns, request->elected };
+    const uint64_t numbers[] = { request->headers.len, request->since_ns, request->elected,
+                                 request->of_system };
     rb_out_put(out, rb_slice_of(numbers, sizeof(numbers)));
 }
 
 struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct rb_slice packed)
 {
     struct rb_reader in = rb_reader_over(packed);
-    uint64_t numbers[3];
+    uint64_t numbers[4];
     struct rb_js_request_parts parts = { .path = rb_js_get_text(&in) };
     parts.reply = rb_js_get_text(&in);
     parts.client = rb_js_get_text(&in);
@@ -41,6 +42,7 @@ struct rb_js_request *rb_js_request_unpack(struct rb_js_account *account, struct
         uint64_t now_ns = account->js->now_ns; /* may be a turn behind the other shard's */
         request->since_ns = numbers[1] < now_ns ? numbers[1] : now_ns;
         request->elected = numbers[2] != 0;
+        request->of_system = numbers[3] != 0;
     }
     return request;
 }

@@ -48,10 +48,12 @@ static bool has_tags(const struct rb_js_server *server, const struct rb_doc_stri
     return true;
 }
 
-/* `members` NULL: the meta group. */
-static bool is_member(const struct rb_js_server *server, const struct rb_doc_strings *members)
+/* `members` NULL: the meta group, which no edge leads for its hub. */
+static bool is_member(const struct rb_js_server *own, const struct rb_js_server *server,
+                      const struct rb_doc_strings *members)
 {
-    return members == NULL ? server->member : rb_js_is_among(members, rb_slice_text(server->name));
+    return members == NULL ? server->member && (!server->is_edge || own->is_edge)
+                           : rb_js_is_among(members, rb_slice_text(server->name));
 }
 
 static const struct rb_js_server *preferred(const struct rb_js_servers *servers,
@@ -59,7 +61,7 @@ static const struct rb_js_server *preferred(const struct rb_js_servers *servers,
                                             struct rb_slice name, struct rb_js_error *error)
 {
     const struct rb_js_server *server = rb_js_server_named(servers, name);
-    bool known = server != NULL && is_member(server, members);
+    bool known = server != NULL && is_member(servers->items, server, members);
     if (!known || server == &servers->items[0]) {
         rb_js_error_format(error, RB_JS_E_NO_PEERS, "preferred server \"%.*s\" %s", RB_S_ARG(name),
                            known ? "is already leader" : "not known");
@@ -88,8 +90,8 @@ static bool choose(struct rb_js_request *request, const struct rb_js_placement *
             const struct rb_js_server *server = &servers->items[i];
             bool there = placement->cluster.len == 0 ||
                          rb_slice_equal(placement->cluster, rb_slice_text(server->cluster));
-            if (there && server->online && !server->lame_duck && is_member(server, members) &&
-                has_tags(server, &placement->tags)) {
+            if (there && server->online && !server->lame_duck &&
+                is_member(servers->items, server, members) && has_tags(server, &placement->tags)) {
                 suitable[count++] = server;
             }
         }

@@ -145,6 +145,22 @@ struct rb_js_validation *rb_js_validation_outcome(struct rb_js_proposal *proposa
     return NULL;
 }
 
+/* The stream's leader answers. At an edge it may have no link of the client's account. */
+static void route_answer(struct rb_js_validation *v)
+{
+    const struct rb_slice *name;
+    bool at_edge = false;
+    for (uint32_t i = 0; (name = rb_js_holder(&v->doc, i)) != NULL; i++) {
+        const struct rb_js_server *server = rb_js_server_named(&v->servers, *name);
+        at_edge |= server != NULL && server->is_edge;
+    }
+    if (at_edge && !v->answer.of_system && v->answer.reply.len > 0) {
+        v->answer.reply =
+            rb_extension_await(v->request->account->account, v->answer.reply, v->reply);
+        v->answer.of_system = true;
+    }
+}
+
 void rb_js_validation_end(struct rb_js_validation *v, bool valid,
                           void (*done)(struct rb_js_proposal *, enum rb_err))
 {
@@ -153,6 +169,7 @@ void rb_js_validation_end(struct rb_js_validation *v, bool valid,
         rb_js_answer_error(request, &v->error);
         return;
     }
+    route_answer(v);
     v->proposal.done = done;
     request->proposes = true; /* done() may come before the call returns */
     enum rb_err err = rb_js_meta_propose(request->account, &v->doc, &v->proposal);

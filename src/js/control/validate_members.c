@@ -33,13 +33,17 @@ bool rb_js_choose_members(struct rb_js_validation *v)
     static const struct rb_doc_type type = RB_DOC_TYPE("ClientInfo", struct rb_slice, fields);
     struct rb_slice cluster = v->request->js->settings->cluster;
     struct rb_arena *const client = rb_doc_parse(&type, v->request->client, &cluster);
-    bool known =
-        false; /* the client may be one of a leaf node, or of a cluster without JetStream */
+    /* The client may be one of a leaf node, or of a cluster without JetStream. */
+    bool known = false, joins = false;
     for (uint32_t i = 0; client != NULL && i < v->servers.count; i++) {
-        known |= rb_slice_equal(rb_slice_text(v->servers.items[i].cluster), cluster);
+        const struct rb_js_server *server = &v->servers.items[i];
+        const bool there = rb_slice_equal(rb_slice_text(server->cluster), cluster);
+        known |= there;
+        joins |= there && server->online && !server->member;
     }
+    /* A cluster that is about to have space does not lose its stream to another one. */
     bool chosen =
-        choose_in(v, known ? cluster : v->request->js->settings->cluster, true, NULL, NULL);
+        choose_in(v, known ? cluster : v->request->js->settings->cluster, !joins, NULL, NULL);
     rb_arena_destroy(client);
     return chosen;
 }

@@ -17,7 +17,7 @@ struct rb_js_assignment_answer {
     struct rb_slice client; /* who asked, as JSON; empty: not known */
     bool existed;           /* "stream_create": the stream was there, just as requested */
     bool denies_letters;    /* "stream_restore": as in the request */
-    bool of_system;         /* the system account asked, and gets the answer */
+    bool of_system;         /* `reply` is a subject of the system account */
 };
 
 /** A stream as it was before its servers began to change: a cancel goes back there. */

@@ -31,9 +31,10 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, facts->cluster);
     rb_write_u64(&writer, facts->term);
     rb_write_u64(&writer, facts->records);
-    rb_write_u8(&writer, (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
-                                   facts->rescues << 3 | server->lame_duck << 4 |
-                                   server->raised << 5 | server->takes_over << 6));
+    rb_write_u8(&writer,
+                (uint8_t)(facts->complete | facts->ends << 1 | facts->votes << 2 |
+                          facts->rescues << 3 | server->lame_duck << 4 | server->raised << 5 |
+                          server->takes_over << 6 | server->is_edge << 7));
     rb_write_u64(&writer, (uint64_t)server->storage_max);
     rb_write_u64(&writer, (uint64_t)server->storage_used);
     rb_write_u64(&writer, (uint64_t)server->storage_reserved);
@@ -42,7 +43,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u64(&writer, (uint64_t)server->memory_reserved);
     rb_write_u32(&writer, server->replicas);
     rb_write_u32(&writer, server->streams);
-    put_numbers(&writer, facts->founders.numbers, facts->founders.count);
+    put_numbers(&writer, facts->founders.numbers, facts->cluster == 0 ? facts->founders.count : 0);
     put_numbers(&writer, server->incarnations, server->home_count);
     put_text(&writer, server->id);
     rb_write_u64(&writer, facts->log_term);
@@ -50,6 +51,8 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     rb_write_u32(&writer, server->incomplete);
     rb_write_u32(&writer, server->known_version);
     put_text(&writer, server->cluster);
+    rb_write_u8(&writer, (uint8_t)facts->stake);
+    rb_write_u64(&writer, facts->left);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -105,6 +108,7 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     server->lame_duck = (flags & 16) != 0;
     server->raised = (flags & 32) != 0;
     server->takes_over = (flags & 64) != 0;
+    server->is_edge = (flags & 128) != 0;
     server->storage_max = (int64_t)rb_read_u64(&reader);
     server->storage_used = (int64_t)rb_read_u64(&reader);
     server->storage_reserved = (int64_t)rb_read_u64(&reader);
@@ -128,6 +132,11 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
     }
     if (reader.at != reader.end && !get_text(&reader, server->cluster, sizeof(server->cluster))) {
         return RB_ERR_CORRUPT;
+    }
+    server->spans = reader.at != reader.end; /* those of 0.3.0 end here */
+    if (server->spans) {
+        facts.stake = (enum rb_js_stake)rb_read_u8(&reader);
+        facts.left = rb_read_u64(&reader);
     }
     if (!rb_reader_ok(&reader)) {
         return RB_ERR_CORRUPT;

@@ -15,8 +15,10 @@
 
 #define PERIOD_NS UINT64_C(1000000000)
 #define REMEMBERED_MAX 32u /* other servers; beyond that, new ones displace those that are gone */
-#define SILENT_NS UINT64_C(3500000000)    /* three facts were lost */
-#define CHANGE_NS UINT64_C(20000000)      /* between two changes of members */
+#define SILENT_NS UINT64_C(3500000000) /* three facts were lost */
+#define MANY 8u                      /* other servers, from which on their news share one answer: */
+#define NEWS_NS UINT64_C(2000000)    /* facts follow each other this late, for each of them */
+#define CHANGE_NS UINT64_C(20000000) /* between two changes of members */
 #define PATIENCE_NS UINT64_C(10000000000) /* before the log says why there is no cluster */
 #define APART_NS UINT64_C(2500000000)     /* one of two clusters may still give way */
 #define OFFER_MAX (1 + 8 + RB_RAFT_MEMBERS_BYTES)
@@ -70,7 +72,7 @@ static struct rb_js_other *need(struct rb_js_meta *meta, uint64_t node)
             *other = (struct rb_js_other){ .node = node };
         }
     }
-    if (other == NULL && form->other_count < RB_PEERS_MAX) {
+    if (other == NULL && form->other_count < RB_JS_SERVERS_MAX - 1) {
         other = rb_alloc(meta->js->budget, sizeof(*other));
         if (other != NULL) {
             other->node = node;
@@ -118,6 +120,7 @@ static void learn_own(struct rb_js_meta *meta)
     struct rb_js_facts *own = &meta->form->own;
     struct rb_js_server *server = &own->server;
     own->founders.count = 0;
+    own->stake = rb_js_found_stake(meta);
     own->complete = rb_js_feed_self(meta->feed, server) &&
                     options->founders(options->ctx, &own->founders) && own->founders.count > 0;
     own->cluster = meta->identity.cluster;
@@ -129,6 +132,8 @@ static void learn_own(struct rb_js_meta *meta)
     (void)snprintf(server->cluster, sizeof(server->cluster), "%.*s",
                    RB_S_ARG(js->settings->cluster));
     server->takes_over = js->homes->takes_over;
+    server->is_edge = options->is_edge != NULL && options->is_edge(options->ctx);
+    server->spans = true;
     server->storage_max = js->settings->max_storage;
     server->storage_used = count_of(&js->shared->storage);
     server->storage_reserved = count_of(&js->shared->reserved_storage);
@@ -259,6 +264,17 @@ static void offer(struct rb_js_meta *meta, const struct rb_js_other *other)
     send(meta, other->node, rb_slice_of(bytes, len));
 }
 
+/* A founder that has left a cluster has forgotten its votes there, and must not begin as a voter again. */
+static bool is_founder(const struct rb_js_meta *meta, const struct rb_raft_members *founders)
+{
+    const struct rb_raft_id self = { meta->js->node, meta->js->incarnation };
+    bool found = false;
+    for (uint32_t i = 0; i < founders->count; i++) {
+        found |= rb_raft_same(founders->member[i].id, self);
+    }
+    return found;
+}
+
 static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice body)
 {
     const struct rb_js_other *other = rb_js_other_of(meta, node);
@@ -268,7 +284,8 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     struct rb_slice list = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (!rb_reader_ok(&reader) || (cluster & RB_JS_META_BIT) == 0 ||
         rb_raft_members_decode(list, &founders) != RB_OK ||
-        meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside) {
+        meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->identity.set_aside ||
+        (other != NULL && rb_js_found_at_edge(meta, other))) {
         return;
     }
     if (rb_js_rescued_from(cluster, meta->identity.cluster)) {
@@ -278,12 +295,13 @@ static void take_offer(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->due_ns = 0;
     } else if (other != NULL && other->facts.cluster == cluster &&
-               rb_js_found_gives_way(meta, other)) {
+               rb_js_found_gives_way(meta, other) && !is_founder(meta, &founders)) {
         rb_log_wrn(meta->js->text_log,
                    "JetStream cluster: this server's cluster holds nothing, so it joins that of "
                    "server \"%s\"",
                    other->facts.server.name);
         meta->identity.raised = other->facts.server.raised;
+        meta->form->own.left = meta->identity.cluster;
         rb_js_identity_join(meta, cluster, &founders);
         meta->form->founded = false;
         meta->form->leader = meta->form->due_ns = 0;
@@ -345,7 +363,7 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
     }
     bool news = !other->heard || other->facts.cluster != facts.cluster ||
                 other->facts.ends != facts.ends || other->facts.complete != facts.complete ||
-                other->facts.rescues != facts.rescues ||
+                other->facts.rescues != facts.rescues || other->facts.stake != facts.stake ||
                 other->facts.server.raised != facts.server.raised ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
                 strcmp(other->facts.server.tags, facts.server.tags) != 0;
@@ -483,7 +501,12 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     begin_cluster(meta);
     rb_js_name_record(meta);
     form->own.cluster = meta->identity.cluster;
-    tell_facts(meta);
+    if (now_ns >= form->told_ns + form->other_count * NEWS_NS || form->other_count < MANY) {
+        form->told_ns = now_ns;
+        tell_facts(meta);
+    } else {
+        form->due_ns = form->told_ns + form->other_count * NEWS_NS;
+    }
     struct rb_js_stream *stream = rb_js_meta_stream(meta);
     if (meta->group.told_term != 0 && stream != NULL) {
         form->due_ns = rb_js_members_tend(meta, stream) ? now_ns + CHANGE_NS : form->due_ns;

@@ -12,8 +12,10 @@
  *    may have a cluster.
  * 4. A server that has met a nats-server with JetStream founds none until its next start: both would answer the
  *    same requests, and this one would say that the other's streams do not exist.
- * 5. That wait may have been too short: a seed that lost its disk can start long before the others. So a cluster
- *    that one server founded, and that holds nothing, gives way to another. Of two such, only one does. */
+ * 5. That wait may have been too short: a seed that lost its disk can start long before the others. And gateways
+ *    may join clusters later. So a cluster that holds nothing gives way to another. Of two such, only one does:
+ *    an edge's, else one of a single server, else that with the greater number.
+ * 6. Its leader goes first, since only it knows that no record is under way. The others follow. */
 #include <stdio.h>
 #include <string.h>
 
@@ -95,29 +97,47 @@ static bool circle_of(const struct rb_js_meta *meta, uint64_t node, struct circl
     return true;
 }
 
-/* Invariant 2. All of them are in this server's circle already. */
+static bool leads_into(const struct rb_js_founders *list, const struct circle *circle)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < list->count && !found; i++) {
+        found = has(circle, list->numbers[i]);
+    }
+    return found;
+}
+
+/* Invariant 2: the lists of all in this server's circle lead back to it. */
 static bool is_closed(const struct rb_js_meta *meta, const struct circle *circle,
                       struct reason *reason)
 {
-    struct circle other;
-    for (uint32_t i = 0; i < circle->count; i++) {
-        if (!circle_of(meta, circle->nodes[i], &other, reason)) {
-            return false;
-        }
-        if (other.count < circle->count) {
-            (void)snprintf(reason->text, sizeof(reason->text),
-                           "servers to which its routes lead have to found one first");
-            return false;
+    struct circle back = { 1, { circle->nodes[0] } };
+    for (uint32_t before = 0; back.count > before && back.count < circle->count;) {
+        before = back.count;
+        for (uint32_t i = 1; i < circle->count; i++) {
+            if (!has(&back, circle->nodes[i]) &&
+                leads_into(list_of(meta, circle->nodes[i], reason), &back)) {
+                back.nodes[back.count++] = circle->nodes[i];
+            }
         }
     }
-    return true;
+    if (back.count < circle->count) {
+        (void)snprintf(reason->text, sizeof(reason->text),
+                       "servers to which its routes lead have to found one first");
+    }
+    return back.count == circle->count;
+}
+
+bool rb_js_found_at_edge(const struct rb_js_meta *meta, const struct rb_js_other *other)
+{
+    return other->facts.server.is_edge && other->facts.votes && !meta->form->own.server.is_edge;
 }
 
 static bool others_have_one(const struct rb_js_meta *meta, struct reason *reason)
 {
     const struct rb_js_meta_form *form = meta->form;
     for (uint32_t i = 0; i < form->other_count; i++) {
-        if (form->others[i]->heard && form->others[i]->facts.cluster != 0) {
+        if (form->others[i]->heard && form->others[i]->facts.cluster != 0 &&
+            !rb_js_found_at_edge(meta, form->others[i])) {
             (void)snprintf(reason->text, sizeof(reason->text),
                            "server \"%s\" has one, but does not let this one in",
                            form->others[i]->facts.server.name);
@@ -179,26 +199,71 @@ static bool holds_nothing(const struct rb_js_meta *meta, const struct rb_js_stre
 {
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
-    return state.messages == 0 && stream->group.applied == stream->group.last &&
-           meta->form->own.server.streams == 0;
+    return state.messages == 0 && meta->form->own.server.streams == 0;
 }
 
-/* Invariant 5. A server that does not lead has others in its cluster, or gives no way itself. */
+enum rb_js_stake rb_js_found_stake(const struct rb_js_meta *meta)
+{
+    const struct rb_js_stream *stream = rb_js_meta_stream(meta);
+    if (stream == NULL || meta->group.told_term == 0 || !rb_js_stream_leads(stream)) {
+        return RB_JS_STAKE_UNKNOWN;
+    }
+    if (!holds_nothing(meta, stream)) {
+        return RB_JS_STAKE_RECORDS;
+    }
+    if (stream->group.applied != stream->group.last || !rb_list_empty(&meta->group.waiting)) {
+        return RB_JS_STAKE_UNKNOWN;
+    }
+    return meta->identity.founders.count == 1 && !rb_js_stream_has_other_replicas(stream)
+               ? RB_JS_STAKE_ALONE
+               : RB_JS_STAKE_EMPTY;
+}
+
+/* Invariant 6, for a server that was away meanwhile. */
+static bool majority_is_in(const struct rb_js_meta *meta, const struct rb_js_stream *stream,
+                           uint64_t cluster)
+{
+    struct rb_raft_progress member;
+    uint32_t voters = 0, there = 0;
+    for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
+        const struct rb_js_other *other = rb_js_other_of(meta, member.member.id.node);
+        voters += member.member.voter;
+        there += member.member.voter && other != NULL && other->facts.cluster == cluster;
+    }
+    return there > voters / 2;
+}
+
+/* Invariants 5 and 6. */
 bool rb_js_found_gives_way(const struct rb_js_meta *meta, const struct rb_js_other *other)
 {
     const struct rb_js_identity *own = &meta->identity;
     const struct rb_js_facts *theirs = &other->facts;
     const struct rb_js_stream *stream = rb_js_meta_stream(meta);
-    if (theirs->cluster == 0 || theirs->cluster == own->cluster || own->founders.count != 1 ||
+    if (meta->form->own.ends || theirs->cluster == 0 || theirs->cluster == own->cluster ||
         own->phase != RB_JS_IDENTITY_KNOWN || stream == NULL || !rb_js_other_lives(meta, other) ||
         rb_js_stream_group_number(stream) != own->cluster ||
         rb_js_rescued_from(theirs->cluster, own->cluster) ||
-        rb_js_rescued_from(own->cluster, theirs->cluster) || !holds_nothing(meta, stream)) {
+        rb_js_rescued_from(own->cluster, theirs->cluster) || !holds_nothing(meta, stream) ||
+        rb_js_found_at_edge(meta, other)) {
         return false;
     }
-    bool alone = meta->group.told_term != 0 && !rb_js_stream_has_other_replicas(stream);
-    return theirs->server.streams > 0 ||
-           (alone && (theirs->term == 0 || theirs->cluster < own->cluster));
+    const bool yields = theirs->server.streams > 0 || theirs->stake == RB_JS_STAKE_RECORDS ||
+                        (meta->form->own.server.is_edge && !theirs->server.is_edge);
+    switch (rb_js_found_stake(meta)) {
+    case RB_JS_STAKE_ALONE:
+        return yields || theirs->stake == RB_JS_STAKE_EMPTY || theirs->term == 0 ||
+               theirs->cluster < own->cluster;
+    case RB_JS_STAKE_EMPTY:
+        return yields || (theirs->stake == RB_JS_STAKE_EMPTY && theirs->cluster < own->cluster);
+    case RB_JS_STAKE_UNKNOWN:
+        return meta->group.told_term == 0 &&
+               (theirs->left == own->cluster || majority_is_in(meta, stream, theirs->cluster) ||
+                (own->founders.count == 1 && theirs->server.streams > 0 &&
+                 stream->group.applied == stream->group.last));
+    case RB_JS_STAKE_RECORDS:
+        break;
+    }
+    return false;
 }
 
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members)

@@ -491,7 +491,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     }
     if (stream != NULL) {
         stream->group.options.apply = apply;
-        rb_js_replica_limit(&stream->group, RB_JS_META_VOTERS_MAX);
+        rb_js_members_limit(meta, stream);
         begin_lead(meta, stream);
     }
     bool all_posted =

@@ -2,6 +2,7 @@
  *
  * 1. Each server that belongs to the cluster is added, and votes when it has all records, unless seven do. A
  *    voter that is gone for ten minutes gives its place to a learner, if there is one.
+ *    An edge never votes in its hub's group, which so depends on no line to an edge.
  * 2. A learner that is gone would keep others from being promoted: it is removed, and added again when it
  *    is back. It has ten seconds, unless another server waits.
  * 3. A record removes a server, and the leader then removes it from the group. The record has the server's
@@ -57,7 +58,7 @@ void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body)
         }
         return;
     }
-    if (at == RB_PEERS_MAX) { /* the oldest may come back */
+    if (at == RB_JS_SERVERS_MAX) { /* the oldest may come back */
         at = --gone->count;
         memmove(gone->items, gone->items + 1, at * sizeof(server));
     }
@@ -108,6 +109,25 @@ static void end_emptying(struct rb_js_meta *meta)
 
 /* ---- the leader tends the list ---- */
 
+bool rb_js_members_may_vote(const struct rb_js_meta *meta, uint64_t node)
+{
+    const struct rb_js_other *other = rb_js_other_of(meta, node);
+    return other != NULL && other->facts.server.number != 0 &&
+           (!other->facts.server.is_edge || meta->form->own.server.is_edge);
+}
+
+static bool may_vote(const struct rb_js_franchise *franchise, uint64_t node)
+{
+    return rb_js_members_may_vote(RB_CONTAINER(franchise, struct rb_js_meta, members.franchise),
+                                  node);
+}
+
+void rb_js_members_limit(struct rb_js_meta *meta, struct rb_js_stream *stream)
+{
+    meta->members.franchise = (struct rb_js_franchise){ RB_JS_META_VOTERS_MAX, may_vote };
+    rb_js_replica_limit(&stream->group, &meta->members.franchise);
+}
+
 /* How long nothing was heard of a server, as far as this one knows. */
 static uint64_t silence_of(const struct rb_js_meta *meta, uint64_t node)
 {
@@ -126,7 +146,8 @@ static bool has_learner(const struct rb_js_meta *meta, const struct rb_js_stream
 {
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_js_group_member(&stream->group, i, &member); i++) {
-        if (!member.member.voter && silence_of(meta, member.member.id.node) == 0) {
+        if (!member.member.voter && silence_of(meta, member.member.id.node) == 0 &&
+            rb_js_members_may_vote(meta, member.member.id.node)) {
             return true;
         }
     }
@@ -156,7 +177,7 @@ static bool some_wait(struct rb_js_meta *meta, const struct rb_js_stream *stream
     struct rb_raft_progress member;
     for (uint32_t i = 0; i < meta->form->other_count; i++) {
         const struct rb_js_other *other = meta->form->others[i];
-        if (is_wanted(meta, other) &&
+        if (is_wanted(meta, other) && rb_js_members_may_vote(meta, other->node) &&
             (!rb_js_group_find(&stream->group, other->node, &member) ||
              (!member.member.voter && count_voters(stream) < RB_JS_META_VOTERS_MAX))) {
             return true;
@@ -202,6 +223,28 @@ static enum rb_err remove_one(struct rb_js_meta *meta, struct rb_js_stream *stre
     return RB_ERR_MISSING;
 }
 
+/* False: the group has no space for a further server; the log says so once. */
+static bool has_space(struct rb_js_meta *meta, const struct rb_js_stream *stream,
+                      const struct rb_js_other *joining)
+{
+    struct rb_raft_progress member;
+    uint32_t count = 0, max = joining->facts.server.spans ? RB_JS_SERVERS_MAX : RB_JS_MEMBERS_MAX;
+    for (; rb_js_group_member(&stream->group, count, &member); count++) {
+        const struct rb_js_other *other = rb_js_other_of(meta, member.member.id.node);
+        if (other != NULL && other->facts.server.number != 0 && !other->facts.server.spans) {
+            max = RB_JS_MEMBERS_MAX;
+        }
+    }
+    if (count >= max && !meta->members.told_full) {
+        meta->members.told_full = true;
+        rb_log_err(meta->js->text_log,
+                   "JetStream cluster: server \"%s\" cannot join: there are %u already%s",
+                   joining->facts.server.name, count,
+                   max < RB_JS_SERVERS_MAX ? ", and a release before 0.4.0 knows no more" : "");
+    }
+    return count < max;
+}
+
 bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_form *form = meta->form;
@@ -228,16 +271,11 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
             forget(meta, other->node); /* or another leader would remove it again */
             return false;
         }
-        if (rb_js_group_find(&stream->group, other->node, &member)) {
+        if (rb_js_group_find(&stream->group, other->node, &member) ||
+            !has_space(meta, stream, other)) {
             continue;
         }
         err = rb_js_replica_add(&stream->group, other->node);
-        if (err == RB_ERR_FULL && !members->told_full) {
-            members->told_full = true;
-            rb_log_err(meta->js->text_log,
-                       "JetStream cluster: server \"%s\" cannot join: there are %u already",
-                       other->facts.server.name, RB_JS_MEMBERS_MAX);
-        }
         return err == RB_OK || err == RB_ERR_BUSY; /* one at a time */
     }
     return rb_js_spread_voters(meta, &stream->group);
@@ -246,7 +284,8 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     return meta->group.current &&
-           (rb_js_group_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2);
+           (rb_js_group_status(&stream->group).voter || count_voters(stream) >= VOTERS_OF_0_2 ||
+            meta->form->own.server.is_edge);
 }
 
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node)

@@ -30,12 +30,14 @@ struct rb_js_server {
     char tags[RB_JS_TAGS_MAX]; /* separated by blanks, in lower case */
     bool online;               /* heard of lately, and not about to end */
     bool empties;              /* it gets no new replicas: rb_js_meta_empty() */
-    bool lame_duck;    /* it gets no leads, and new replicas only as one that is offline does */
-    bool takes_over;   /* it has streams of nats-server that the meta group may lack */
-    bool member;       /* of the meta group */
-    bool current;      /* has all records; only the leader knows it of others */
-    uint64_t lag;      /* records that it lacks; likewise */
-    uint64_t heard_ns; /* core's clock */
+    bool lame_duck;  /* it gets no leads, and new replicas only as one that is offline does */
+    bool takes_over; /* it has streams of nats-server that the meta group may lack */
+    bool is_edge;    /* it extends its hub's JetStream, and does not vote in the hub's meta group */
+    bool spans;      /* its release knows groups of more than RB_JS_MEMBERS_MAX */
+    bool member;     /* of the meta group */
+    bool current;    /* has all records; only the leader knows it of others */
+    uint64_t lag;    /* records that it lacks; likewise */
+    uint64_t heard_ns;                                   /* core's clock */
     int64_t storage_max, storage_used, storage_reserved; /* used: at least what streams have */
     int64_t memory_max, memory_used, memory_reserved;
     uint32_t replicas;   /* of streams with several */
@@ -50,7 +52,6 @@ struct rb_js_server {
     uint64_t incarnations[RB_SHARDS_MAX];
 };
 
-#define RB_JS_SERVERS_MAX (RB_PEERS_MAX + 1)
 /** The servers of the cluster, this one first. */
 struct rb_js_servers {
     struct rb_js_server *items;
@@ -85,6 +86,8 @@ struct rb_js_feed_options {
     void (*missing)(void *ctx, char *out, size_t cap);
     /** Copies the name of a nats-server with JetStream in the super-cluster. False: there is none. May be NULL. */
     bool (*foreign)(void *ctx, char out[256]);
+    /** True if a leaf node link of this server has extended its hub's JetStream. May be NULL. */
+    bool (*is_edge)(void *ctx);
     /** Takes the servers of the meta group, each second and when they change. May be NULL. */
     void (*servers)(void *ctx, const struct rb_js_servers *servers);
     /** Wakes the shard of a home. */

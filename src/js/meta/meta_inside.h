@@ -130,7 +130,7 @@ struct rb_js_gone_server {
 struct rb_js_gone_servers {
     uint64_t version; /* of this list, on this server */
     uint32_t count;
-    struct rb_js_gone_server items[RB_PEERS_MAX];
+    struct rb_js_gone_server items[RB_JS_SERVERS_MAX];
 };
 /** The place of that server in the list; gone->count: it has none. */
 uint32_t rb_js_gone_find(const struct rb_js_gone_servers *gone, uint64_t node);
@@ -265,6 +265,14 @@ enum rb_js_meta_note {
 /** Tells the server that leads how the restore of a stream ended; repeated until a newer record comes. */
 void rb_js_report_restored(struct rb_js_assignment *assignment, bool complete);
 
+/** What the server that leads a meta group would give up for another cluster (found.c). */
+enum rb_js_stake {
+    RB_JS_STAKE_UNKNOWN, /* it does not lead, or its release does not say */
+    RB_JS_STAKE_ALONE,   /* nothing; it has founded the cluster, and is the only member */
+    RB_JS_STAKE_EMPTY,   /* nothing */
+    RB_JS_STAKE_RECORDS,
+};
+
 /** Each server says this once a second, and when it changes. */
 struct rb_js_facts {
     struct rb_js_server server;
@@ -277,7 +285,9 @@ struct rb_js_facts {
     bool rescues; /* rb_js_meta_rescue() was called there */
     /** The end of its log of the meta group; index 0: it is empty; RB_JS_LOG_UNKNOWN: not open. */
     uint64_t log_term, log_index;
-    struct rb_js_founders founders; /* in any order */
+    struct rb_js_founders founders; /* in any order; told only while it has no cluster */
+    enum rb_js_stake stake;
+    uint64_t left; /* the cluster that it has left for this one since it started; 0: none */
 };
 /** Its length in `out`. */
 size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACTS_MAX]);
@@ -308,7 +318,7 @@ struct rb_js_other {
 };
 
 struct rb_js_meta_form {
-    uint64_t due_ns; /* of the next facts */
+    uint64_t due_ns, told_ns; /* of the next facts, and of the last */
     uint64_t begun_ns;
     uint64_t waits_ns; /* when the log says next why there is no cluster yet */
     uint64_t led_ns;   /* when there was a leader last */
@@ -322,7 +332,7 @@ struct rb_js_meta_form {
     struct rb_js_doubt doubt;
     struct rb_js_facts own;
     uint32_t other_count;
-    struct rb_js_other *others[RB_PEERS_MAX];
+    struct rb_js_other *others[RB_JS_SERVERS_MAX - 1];
 };
 void rb_js_meta_form_init(struct rb_js_meta *meta);
 void rb_js_meta_form_deinit(struct rb_js_meta *meta);
@@ -348,6 +358,9 @@ bool rb_js_other_lives(const struct rb_js_meta *meta, const struct rb_js_other *
 #define RB_JS_META_VOTERS_MAX 7u
 /** True: this server founds a cluster, whose group begins with these members. Call once a second. */
 bool rb_js_found(struct rb_js_meta *meta, struct rb_raft_members *ret_members);
+enum rb_js_stake rb_js_found_stake(const struct rb_js_meta *meta);
+/** True if the other one is an edge with a cluster of its own, which is nothing to its hub. */
+bool rb_js_found_at_edge(const struct rb_js_meta *meta, const struct rb_js_other *other);
 /** True if this server would leave its cluster for that of the other one. */
 bool rb_js_found_gives_way(const struct rb_js_meta *meta, const struct rb_js_other *other);
 
@@ -359,7 +372,7 @@ struct rb_js_rescue {
     uint64_t told_ns;  /* when the log says next that a majority lacks */
     char lacking[RB_JS_LACKING_MAX];
     uint32_t lost_count; /* members that were away during the rescue, until a record says so */
-    struct rb_raft_id lost[RB_JS_MEMBERS_MAX];
+    struct rb_raft_id lost[RB_JS_SERVERS_MAX];
     bool told_aside, more; /* any home: it has begun to stand aside; some streams still serve */
 };
 /** True if `cluster` came from `former` by rescues. */
@@ -380,6 +393,7 @@ bool rb_js_rescue_stand_aside(struct rb_js_meta *meta);
 
 struct rb_js_meta_members {
     struct rb_js_gone_servers gone;
+    struct rb_js_franchise franchise;
     uint64_t move_to, move_ns; /* the lead goes there; tried until then */
     bool told_full;
 };
@@ -389,6 +403,10 @@ RB_MUST_CHECK bool rb_js_members_propose(struct rb_js_meta *meta, uint64_t term,
                                          const struct rb_js_gone_server *server);
 /** Takes such a record, which the other homes do not need. */
 void rb_js_members_record(struct rb_js_meta *meta, struct rb_slice body);
+/** Tells the group which learners become voters. */
+void rb_js_members_limit(struct rb_js_meta *meta, struct rb_js_stream *stream);
+/** False for an edge in its hub's meta group, and for a server that was never heard. */
+bool rb_js_members_may_vote(const struct rb_js_meta *meta, uint64_t node);
 /** True if it was removed. `incarnation` 0: any. */
 bool rb_js_members_gone(struct rb_js_meta *meta, uint64_t node, uint64_t incarnation);
 bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_kind kind);
@@ -397,7 +415,7 @@ bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_ki
  * change is under way, and the next one may be due soon.
  */
 bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream);
-/** True if this server has all records, and votes unless five others do: the cluster can lose another one. */
+/** True if this server has all records, and votes unless five others do or it is an edge: the cluster can lose another one. */
 bool rb_js_members_ready(const struct rb_js_meta *meta, const struct rb_js_stream *stream);
 /** The lead goes to that server, or (0) to any, as soon as it can. */
 void rb_js_members_move(struct rb_js_meta *meta, uint64_t node);

@@ -39,7 +39,7 @@ static void set_bytes(struct rb_js_account *account, struct rb_js_remote_usage *
 void rb_js_remote_usage_take(struct rb_js_account *account, struct rb_home_id from, uint64_t memory,
                              struct rb_slice rest)
 {
-    const uint64_t max = INT64_MAX / (2 * RB_PEERS_MAX * RB_SHARDS_MAX);
+    const uint64_t max = INT64_MAX / (RB_JS_SERVERS_MAX * RB_SHARDS_MAX);
     struct rb_reader reader = rb_reader_over(rest);
     uint64_t storage = rb_read_u64(&reader);
     if (!rb_reader_ok(&reader) || memory > max || storage > max) {
@@ -114,8 +114,8 @@ static uint64_t total(const struct bytes *bytes, bool memory)
 
 static void report(struct rb_js_meta *meta, struct rb_js_account *account)
 {
-    uint64_t nodes[RB_PEERS_MAX];
-    struct bytes sums[RB_PEERS_MAX] = { 0 };
+    uint64_t nodes[RB_JS_SERVERS_MAX];
+    struct bytes sums[RB_JS_SERVERS_MAX] = { 0 };
     uint32_t count = 0;
     bool some = false;
     for (uint32_t i = 1; i < meta->view.servers.count; i++) {

@@ -123,6 +123,17 @@ static void name_lacking(const struct rb_js_meta *meta, uint64_t node, struct rb
     rb_out_put(out, facts_of(meta, node) == NULL ? RB_S(" is away") : RB_S(" has lost its store"));
 }
 
+/* True if another server says that it leads; it adds many new servers one by one. */
+static bool is_led(const struct rb_js_meta *meta)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < meta->form->other_count; i++) {
+        const struct rb_js_facts *facts = facts_of(meta, meta->form->others[i]->node);
+        found |= facts != NULL && facts->term != 0;
+    }
+    return found;
+}
+
 static void find_lacking(struct rb_js_meta *meta, const struct rb_js_stream *stream)
 {
     struct rb_raft_progress member;
@@ -138,7 +149,7 @@ static void find_lacking(struct rb_js_meta *meta, const struct rb_js_stream *str
             name_lacking(meta, member.member.id.node, &names);
         }
     }
-    if (voters == 0 && meta->form->own.log_index == 0) {
+    if (voters == 0 && meta->form->own.log_index == 0 && !is_led(meta)) {
         (void)snprintf(meta->rescue.lacking, sizeof(meta->rescue.lacking),
                        "this server has no records, and no leader sends it any");
     } else if (voters > 0 && there <= voters / 2) {

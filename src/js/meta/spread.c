@@ -28,20 +28,23 @@ static struct rb_slice zone_of(const char *tags, struct rb_slice prefix)
 
 /* Returns their number; 0: a member is away. */
 static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_group *group,
-                           struct seat seats[RB_JS_MEMBERS_MAX])
+                           struct seat seats[RB_JS_SERVERS_MAX])
 {
     struct rb_slice prefix = meta->js->settings->unique_tag;
     struct rb_raft_progress progress;
     uint32_t count = 0;
     bool several = false;
-    for (; count < RB_JS_MEMBERS_MAX && rb_js_group_member(group, count, &progress); count++) {
+    for (uint32_t i = 0; rb_js_group_member(group, i, &progress); i++) {
+        if (!progress.member.voter && !rb_js_members_may_vote(meta, progress.member.id.node)) {
+            continue;
+        }
         const struct rb_js_other *other = rb_js_other_of(meta, progress.member.id.node);
         bool self = progress.member.id.node == meta->js->node;
         if (!self && (other == NULL || !rb_js_other_lives(meta, other))) {
             return 0;
         }
         const struct rb_js_server *server = self ? &meta->form->own.server : &other->facts.server;
-        seats[count] =
+        seats[count++] =
             (struct seat){ .member = progress.member,
                            .zone = prefix.len == 0 ? RB_S("") : zone_of(server->tags, prefix),
                            .cluster = server->cluster };
@@ -61,7 +64,7 @@ static uint32_t list_seats(const struct rb_js_meta *meta, const struct rb_js_gro
 
 bool rb_js_spread_voters(struct rb_js_meta *meta, struct rb_js_group *group)
 {
-    struct seat seats[RB_JS_MEMBERS_MAX];
+    struct seat seats[RB_JS_SERVERS_MAX];
     const struct seat *crowded = NULL, *sparse = NULL;
     uint32_t count = list_seats(meta, group, seats), voters = 0;
     for (const struct seat *seat = seats; seat < seats + count; seat++) {

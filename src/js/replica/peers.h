@@ -36,7 +36,7 @@ struct rb_js_server_logs {
     _Atomic uint64_t unrenewed; /* homes, as bits, whose replicas have not drawn new incarnations */
     _Atomic bool asked;         /* a home waits for home 0 to hear some server */
     _Atomic uint64_t
-        heard[RB_PEERS_MAX]; /* servers whose home 0 has said what it knows of that log */
+        heard[RB_JS_SERVERS_MAX]; /* servers whose home 0 has said what it knows of that log */
 };
 
 struct rb_js_peers_options {

@@ -5,11 +5,14 @@
  *    for all homes (relay_carry.c); with an older release each pair of homes that share a group does.
  * 2. A home whose disk fails, is full or does not answer for a second gives its leads away, some in
  *    each heartbeat. So does one in lame duck mode, and one that is cut off to those that are not.
- * 3. A home has heartbeats only while one of them could have work. */
+ * 3. A home has heartbeats only while one of them could have work.
+ * 4. Of many servers, two get each other's heartbeats less often unless one leads a group of the other. */
 #include "js/replica/relay_inside.h"
 
 #define PATIENCE_NS UINT64_C(600000000000)
-#define MOVES_MAX 64u /* leads given away per heartbeat */
+#define MOVES_MAX 64u  /* leads given away per heartbeat */
+#define FEW_SERVERS 4u /* invariant 4: others */
+#define RARE_BEATS 5u  /* half the time of an election */
 
 /* ---------------------------------------------------------------- sums */
 
@@ -84,6 +87,16 @@ bool rb_js_difference_lasts(const struct rb_js_peers *p, struct rb_js_difference
 
 /* ---------------------------------------------------------------- other homes */
 
+/* Invariant 4. */
+bool rb_js_peers_beats_to(const struct rb_js_peers *p, uint64_t node, const struct rb_js_sums *sums)
+{
+    uint64_t shared = 0;
+    for (uint32_t i = 0; i < RB_JS_SUMS; i++) {
+        shared |= sums->leads[i] | sums->follows[i];
+    }
+    return shared != 0 || p->node_count <= FEW_SERVERS || (p->beat_count + node) % RARE_BEATS == 0;
+}
+
 /* Invariant 1. */
 static void watch_single(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
@@ -105,7 +118,10 @@ static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
                         (p->options.server != NULL && p->options.server->asked));
     remote->votes_full = remote->appends_full = false; /* only a frame dials a link again */
     if (first || (bundles ? remote->accused : remote->shares > 0)) {
-        remote_want_frame(remote);
+        if (!bundles || remote->accused ||
+            rb_js_peers_beats_to(p, remote->end.node, &remote->peer->sums)) {
+            remote_want_frame(remote);
+        }
         p->watches = true;
     }
     if (!bundles && remote->shares > 0) {
@@ -132,6 +148,7 @@ static void give_leads_away(struct rb_js_peers *p, bool must)
 void rb_js_peers_beat(struct rb_js_peers *p)
 {
     p->beat_ns = p->now_ns + p->options.heartbeat_ns;
+    p->beat_count++;
     bool healthy = rb_js_disk_beat(p);
     rb_js_known_beat(p);
     rb_js_clocks_beat(p);

@@ -89,10 +89,12 @@ static void write_known(struct rb_js_peers *p)
     struct rb_writer writer =
         rb_writer_over(body, p->body_max < sizeof(body) ? p->body_max : sizeof(body));
     rb_write_u64(&writer, VERSION);
-    for (uint32_t i = 0; i < p->node_count; i++) {
-        for (uint32_t home = 0; home < p->nodes[i].remote_count; home++) {
-            const struct rb_js_remote *remote = &p->nodes[i].remotes[home];
-            if (remote->known.position != 0 && (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {
+    for (uint32_t home = 0; home < RB_SHARDS_MAX; home++) { /* the homes 0 always have space */
+        for (uint32_t i = 0; i < p->node_count; i++) {
+            const struct rb_js_remote *remote =
+                home < p->nodes[i].remote_count ? &p->nodes[i].remotes[home] : NULL;
+            if (remote != NULL && remote->known.position != 0 &&
+                (size_t)(writer.end - writer.at) >= REMOTE_BYTES) {
                 rb_write_u64(&writer, p->nodes[i].node);
                 rb_write_u64(&writer, home);
                 rb_write_u64(&writer, remote->known.log);
@@ -139,7 +141,7 @@ bool rb_js_known_vouches(struct rb_js_peers *p, struct rb_js_peer *peer)
     if (peer->vouched || server == NULL) {
         return true;
     }
-    for (uint32_t i = 0; i < RB_PEERS_MAX; i++) {
+    for (uint32_t i = 0; i < RB_JS_SERVERS_MAX; i++) {
         peer->vouched |= server->heard[i] == peer->node;
     }
     server->asked = server->asked || !peer->vouched;

@@ -203,7 +203,7 @@ static enum put put_append(const struct rb_js_remote *remote, struct rb_js_appen
 {
     struct rb_js_replica *r = append->replica;
     struct rb_js_peers *p = r->peers;
-    const uint64_t bit = replica_bit(r, remote->peer);
+    const rb_js_node_set bit = replica_bit(r, remote->peer);
     const size_t before = rb_writer_len(writer);
     if (!replica_runs(r) || r->role != RB_RAFT_LEADER || r->term != append->message.term) {
         return PUT_GONE; /* invariant 2 */

@@ -1,6 +1,6 @@
 /* relay_carry.c - the carrier: sends the queues as bundles, deals out those that come, and watches other servers.
  *
- * 1. Each heartbeat sends a bundle to each server that takes them, with or without parcels.
+ * 1. Each heartbeat sends a bundle, with or without parcels, to each server that takes them (rb_js_peers_beats_to).
  * 2. Quiet groups of all homes wake when that server falls silent or is heard again, when it has another epoch or other
  *    homes that hang. When the groups that it leads are for long not those that follow it here, only the groups of that
  *    sum wake: a single sum would always differ while streams are made one after the other.
@@ -153,6 +153,9 @@ void rb_js_relay_pulse(struct rb_js_peers *p)
         }
         if (peer->news.way == RB_JS_WAY_BUNDLES) {
             homes |= watch(p, peer);
+        }
+        if (peer->news.way == RB_JS_WAY_BUNDLES &&
+            rb_js_peers_beats_to(p, peer->node, &peer->sums)) {
             (void)rb_js_relay_ask(p, &peer->queues[RB_CHANNEL_VOTES], false); /* invariant 1 */
         }
     }

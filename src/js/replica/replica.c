@@ -337,7 +337,9 @@ static uint64_t next_due(const struct rb_js_replica *r)
         uint64_t grid_ns = p->options.heartbeat_ns / 4; /* so that heartbeats share frames */
         due += grid_ns - due % grid_ns;
     }
-    if (replica_leads(r) && r->learner_count > 0 && r->change_ns < due) {
+    if (replica_leads(r) &&
+        (r->learner_count > 0 || (r->franchise != NULL && r->tended != r->group->last)) &&
+        r->change_ns < due) {
         due = r->change_ns;
     }
     if (r->heir != 0 && r->heir_ns < due) {

@@ -21,7 +21,7 @@
 
 struct rb_js_peers;
 
-/** Members that a group may have at once, learners included. */
+/** Members that a stream's group may have at once, learners included; the meta group has all servers. */
 #define RB_JS_MEMBERS_MAX 32u
 
 /** What the group's owner (options.owner of the group) is told, in a turn. */
@@ -124,8 +124,13 @@ RB_MUST_CHECK enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb
  * has confirmed the entry at `index`.
  */
 bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
-/** Further members stay learners while that many vote. */
-void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max);
+/** Which learners of a group become voters. */
+struct rb_js_franchise {
+    uint32_t voters_max; /* further members stay learners while that many vote */
+    bool (*may_vote)(const struct rb_js_franchise *franchise, uint64_t node);
+};
+/** Lends `franchise` to the group. Without one, all learners become voters. */
+void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise);
 /** The lead goes to this node; 0: to the member that is best off. */
 RB_MUST_CHECK enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node);
 

@@ -91,10 +91,10 @@ enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb_raft_id id, b
     return ask(group, (struct rb_raft_event){ .kind = RB_RAFT_CHANGE, .member = { id, voter } });
 }
 
-void rb_js_replica_limit(struct rb_js_group *group, uint32_t voters_max)
+void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise *franchise)
 {
     if (group->replica != NULL) {
-        group->replica->voters_max = voters_max;
+        group->replica->franchise = franchise;
     }
 }
 
@@ -148,14 +148,14 @@ bool rb_js_replica_has_old_member(const struct rb_js_group *group)
     return false;
 }
 
-static bool has_enough(const struct rb_js_replica *r)
+static uint32_t count_voters(const struct rb_js_replica *r)
 {
     struct rb_raft_progress member;
     uint32_t count = 0;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         count += member.member.voter;
     }
-    return r->voters_max != 0 && count >= r->voters_max;
+    return count;
 }
 
 /* The group goes quiet without a learner that does not answer. Nothing else would wake it for one whose
@@ -190,16 +190,26 @@ void rb_js_replica_tend_members(struct rb_js_replica *r)
     }
     r->change_ns = r->peers->now_ns + r->peers->options.election_ns;
     r->learner_count = 0;
-    for (uint32_t i = 0; !has_enough(r) && rb_raft_progress(r->raft, i, &member); i++) {
-        if (!member.member.voter) {
-            r->learner_count++;
-            member.member.voter = true;
-            struct rb_raft_event event = { .kind = RB_RAFT_CHANGE, .member = member.member };
-            if (rb_js_replica_step(r, event) == RB_OK) {
-                return;
-            }
-            wake_for(r, &member);
+    r->tended = r->group->last;
+    const struct rb_js_franchise *const franchise = r->franchise;
+    const uint32_t voters = count_voters(r);
+    for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
+        if (member.member.voter) {
+            continue;
         }
+        const bool is_due =
+            franchise == NULL || (voters < franchise->voters_max &&
+                                  franchise->may_vote(franchise, member.member.id.node));
+        r->learner_count += is_due || member.match_index < r->group->last;
+        member.member.voter = true;
+        /* Learners that will never vote may be far behind. Only a second voter needs a third. */
+        const struct rb_raft_event event = { .kind = RB_RAFT_CHANGE,
+                                             .member = member.member,
+                                             .alone = franchise != NULL && voters > 1 };
+        if (is_due && rb_js_replica_step(r, event) == RB_OK) {
+            return;
+        }
+        wake_for(r, &member);
     }
 }
 

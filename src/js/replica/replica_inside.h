@@ -20,7 +20,7 @@
 #include "js/replica/replica.h"
 
 #define RB_JS_MARKS_MAX 8u
-#define RB_JS_OWN_BODY_MAX (4 + 2 * RB_JS_MEMBERS_MAX * 17) /* of an entry that raft makes */
+#define RB_JS_OWN_BODY_MAX RB_RAFT_MEMBERS_BYTES /* of an entry that raft makes */
 #define RB_JS_READERS_MAX 8u
 #define RB_JS_READ_RECORDS 256u
 /** A group waits this long after a refusal of memory or of a read. */
@@ -119,6 +119,11 @@ struct rb_js_damage {
 
 struct rb_js_opening; /* replica_open.c */
 
+/** A bit for each other server, or each member. */
+__extension__ typedef unsigned __int128 rb_js_node_set;
+_Static_assert(RB_JS_SERVERS_MAX == RB_RAFT_MEMBERS_MAX && RB_RAFT_MEMBERS_MAX <= 128,
+               "one bit each");
+
 /** A replica as the other homes find it (relay.c). */
 struct rb_js_listing {
     uint64_t number; /* 0: it is not listed */
@@ -136,20 +141,22 @@ struct rb_js_replica {
     uint8_t
         homes[RB_RAFT_MEMBERS_MAX]; /* peers_homes.c: of other replicas, by place in peers->nodes */
     /* Likewise, as bits: a heartbeat has no answer; it had none at `looked_ns`; nor at the look before. */
-    uint64_t asked, overdue, missed, looked_ns;
+    rb_js_node_set asked, overdue, missed;
+    rb_js_node_set detours;       /* commands are in the relay; they count as lost at `detour_ns` */
+    rb_js_node_set heard_members; /* replica_watch.c: those that were heard of without a leader */
+    uint64_t looked_ns;
     struct rb_js_listing listing;
     /* peers_way.c */
     enum rb_js_haste haste;
     uint64_t haste_ns;     /* until when */
     uint64_t command_term; /* in which it has last sent a command */
-    uint64_t detours,
-        detour_ns; /* bits as above: commands are in the relay; they count as lost then */
+    uint64_t detour_ns;
     enum rb_js_replica_state state;
     enum rb_js_lead lead;
     struct rb_js_opening *opening;
     uint64_t state_min; /* it is STATELESS while it has applied less; 1: options.needs_state */
     struct rb_raft *raft;
-    size_t raft_bytes; /* less than for RB_JS_MEMBERS_MAX while the members stay */
+    size_t raft_bytes; /* less than for RB_RAFT_MEMBERS_MAX while the members stay */
     struct rb_js_tail tail;
     struct rb_js_damage damage;
     struct rb_slice term_ends; /* terms.c; from the budget */
@@ -163,6 +170,7 @@ struct rb_js_replica {
     uint64_t term, commit;
     uint64_t told_commit;    /* what leaders said is committed; this replica may lack it */
     uint64_t counted_commit; /* `commit` at the last rb_js_peers_incomplete() */
+    uint64_t tended;         /* the last entry when the learners were looked at */
     uint64_t own_index;      /* the first entry of the term that this replica leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
@@ -177,11 +185,10 @@ struct rb_js_replica {
     struct rb_list covered;        /* own commands that a snapshot has replaced */
     struct rb_list reads;          /* struct rb_js_read */
     struct rb_list follower_reads; /* those that the leader is asked about */
-    uint32_t learner_count;        /* to be promoted */
-    uint32_t voters_max;           /* 0: no limit */
-    uint64_t explain_ns;           /* replica_watch.c: when the owner is told why nobody leads */
-    uint32_t heard_members;        /* a bit for each that was heard of without a leader */
-    uint64_t blocked_pass;         /* peers_send.c: its entries are being read */
+    uint32_t learner_count;        /* to be promoted, or behind */
+    const struct rb_js_franchise *franchise; /* NULL: all learners become voters */
+    uint64_t explain_ns;   /* replica_watch.c: when the owner is told why nobody leads */
+    uint64_t blocked_pass; /* peers_send.c: its entries are being read */
 };
 
 static inline bool replica_runs(const struct rb_js_replica *r)
@@ -495,7 +502,7 @@ struct rb_js_peers {
     struct rb_pool appends;
     struct rb_js_peer nodes[RB_RAFT_MEMBERS_MAX];
     uint32_t node_count;
-    uint64_t now_ns, turn, pass, beat_ns, session;
+    uint64_t now_ns, turn, pass, beat_ns, beat_count, session;
     uint64_t found, durable; /* how far the log went when it was opened, and goes */
     struct rb_js_known known;
     struct rb_js_clocks clocks;
@@ -514,7 +521,7 @@ struct rb_js_peers {
     uint64_t tail_bytes;
     struct rb_js_entry *spare; /* for an entry that raft makes in a step */
     struct rb_raft_effects effects;
-    struct rb_raft_message messages[2 * RB_JS_MEMBERS_MAX + 1];
+    struct rb_raft_message messages[2 * RB_RAFT_MEMBERS_MAX + 1];
     struct rb_raft_entry proposed[RB_JS_MESSAGE_ENTRIES_MAX];
     struct rb_js_entry *made[RB_JS_MESSAGE_ENTRIES_MAX];
     struct rb_js_message received;
@@ -532,9 +539,10 @@ static inline bool peers_anew(const struct rb_js_peers *p)
     return p->went_back && p->known.loss >= RB_JS_LOSS_NOTED;
 }
 
-static inline uint64_t replica_bit(const struct rb_js_replica *r, const struct rb_js_peer *peer)
+static inline rb_js_node_set replica_bit(const struct rb_js_replica *r,
+                                         const struct rb_js_peer *peer)
 {
-    return UINT64_C(1) << (peer - r->peers->nodes);
+    return (rb_js_node_set)1 << (peer - r->peers->nodes);
 }
 
 /** The end of the turn sends what waits for it. */
@@ -585,6 +593,9 @@ void rb_js_replica_doubt_home(struct rb_js_replica *r, const struct rb_js_peer *
 
 /* peers_beat.c */
 void rb_js_peers_beat(struct rb_js_peers *p);
+/** True if this heartbeat goes to that server. `sums`: of the groups that both have. */
+bool rb_js_peers_beats_to(const struct rb_js_peers *p, uint64_t node,
+                          const struct rb_js_sums *sums);
 /** False: the home needs no heartbeat until something happens. */
 bool rb_js_peers_needs_beat(const struct rb_js_peers *p);
 /** Call once a heartbeat. True: it is time to wake the groups. */

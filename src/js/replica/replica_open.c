@@ -122,8 +122,7 @@ static bool read_members(struct rb_wal *log, uint64_t group, struct rb_slice bod
     uint64_t index = rb_read_u64(&reader);
     uint64_t term = rb_read_u64(&reader);
     struct rb_slice list = rb_read_slice(&reader, rb_reader_ok(&reader) ? body.len - 16 : 0);
-    if (rb_raft_members_decode(list, members) != RB_OK || members->count > RB_JS_MEMBERS_MAX ||
-        members->before_count > RB_JS_MEMBERS_MAX) {
+    if (rb_raft_members_decode(list, members) != RB_OK) {
         return false;
     }
     struct rb_wal_group_info info = { 0 };
@@ -320,7 +319,7 @@ static void start_raft(struct rb_js_replica *r)
         .self = r->self,
         .log = &rb_js_tail_log,
         .log_ctx = r,
-        .members_max = RB_JS_MEMBERS_MAX,
+        .members_max = RB_RAFT_MEMBERS_MAX,
         .election_ns = p->options.election_ns,
         .heartbeat_ns = p->options.heartbeat_ns,
         .message_bytes = 256u << 10,

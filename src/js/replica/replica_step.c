@@ -27,7 +27,7 @@ static bool resize(struct rb_js_replica *r, size_t bytes)
 
 bool rb_js_replica_grow(struct rb_js_replica *r)
 {
-    return resize(r, rb_raft_bytes(RB_JS_MEMBERS_MAX));
+    return resize(r, rb_raft_bytes(RB_RAFT_MEMBERS_MAX));
 }
 
 void rb_js_replica_shrink(struct rb_js_replica *r)

@@ -13,7 +13,7 @@ void rb_js_replica_heard(struct rb_js_replica *r, struct rb_raft_id from)
 {
     struct rb_raft_progress member;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
-        r->heard_members |= (uint32_t)rb_raft_same(member.member.id, from) << i;
+        r->heard_members |= (rb_js_node_set)rb_raft_same(member.member.id, from) << i;
     }
 }
 

@@ -36,26 +36,30 @@ static void advise_audit(struct rb_js_request *request, struct rb_slice response
     rb_js_send_advisory(request->js, account, AUDIT_SUBJECT, "api_audit", &members);
 }
 
-/* The body begins with the subject, whose length is the number. */
+/* The body begins with the subject. The number has its length, and that of the headers above it. */
 static void take_answer(struct rb_js *js, struct rb_js_call *call)
 {
-    rb_js_send_body(call->account, rb_slice_of(call->body.ptr, call->number),
-                    rb_slice_of(call->body.ptr + call->number, call->body.len - call->number));
+    const uint32_t subject_len = (uint32_t)call->number;
+    (void)rb_js_send(call->account, rb_slice_of(call->body.ptr, subject_len), RB_S(""), RB_S(""),
+                     (uint32_t)(call->number >> 32),
+                     rb_slice_of(call->body.ptr + subject_len, call->body.len - subject_len));
 }
 
 /* Only the system account's home is sure to know the client's inbox already. */
-static void forward_answer(const struct rb_js_request *request, struct rb_slice answer)
+static void forward_answer(const struct rb_js_request *request, struct rb_slice headers,
+                           struct rb_slice answer)
 {
     const struct rb_account *system = rb_account_system(request->js->core);
     struct rb_out out;
     rb_out_init(&out, request->js->budget);
     rb_out_put(&out, request->reply);
+    rb_out_put(&out, headers);
     rb_out_put(&out, answer);
     if (system != NULL && request->reply.len > 0 && !out.failed) {
         const struct rb_js_call call = { .take = take_answer,
                                          .to = rb_js_account_home(request->js->homes, system->name),
                                          .account_name = system->name,
-                                         .number = request->reply.len,
+                                         .number = (uint64_t)headers.len << 32 | request->reply.len,
                                          .body = rb_out_slice(&out) };
         (void)rb_js_call_send(request->js, &call); /* else the client's request times out */
     }
@@ -81,7 +85,7 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
     }
     struct rb_slice body = rb_out_slice(out);
     if (request->of_system) {
-        forward_answer(request, body);
+        forward_answer(request, headers, body);
     } else if (request->reply.len > 0 && headers.len == 0) {
         (void)rb_js_send(account, request->reply, RB_S(""), RB_S(""), 0, body);
     } else if (request->reply.len > 0) {
@@ -96,8 +100,7 @@ static void send(struct rb_js_request *request, struct rb_out *out, struct rb_sl
         rb_out_deinit(&with);
     }
     uint32_t flags = request->endpoint->flags;
-    if (!request->of_system &&
-        ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0))) {
+    if ((flags & RB_JS_NO_AUDIT) == 0 || (failed && (flags & RB_JS_AUDIT_ERRORS) != 0)) {
         struct rb_js *js = request->js;
         account->ledger->api_total++;
         atomic_fetch_add_explicit(&js->shared->api_total, 1, memory_order_relaxed);
@@ -181,7 +184,9 @@ void rb_js_answer_unknown_outcome(struct rb_js_request *request)
     rb_js_error_set(&error, RB_JS_E_UNAVAILABLE, NULL);
     begin_error(request, &error, &out);
     rb_out_put(&out, RB_S("}"));
-    if (!out.failed && !request->of_system && request->reply.len > 0) {
+    if (!out.failed && request->of_system) {
+        forward_answer(request, RB_S(""), rb_out_slice(&out));
+    } else if (!out.failed && request->reply.len > 0) {
         (void)rb_js_send(request->account, request->reply, RB_S(""), RB_S(""), 0,
                          rb_out_slice(&out));
     }

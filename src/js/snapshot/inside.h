@@ -35,6 +35,7 @@
 #define ASK_NS UINT64_C(250000000)        /* without an answer: asks for a view again */
 #define SILENCE_NS UINT64_C(1000000000)   /* without a piece: asks whether some are lost */
 #define PATIENCE_NS UINT64_C(10000000000) /* without one for so long: asks whoever leads */
+#define PIECE_NS UINT64_C(120000000000)   /* the same, if the sender leads: 4 kB/s */
 #define IDLE_NS UINT64_C(30000000000)     /* a view that nobody reads ends */
 /*
  * A snapshot that follows another one so soon: the log was faster than the first. So this one is sent as fast as

@@ -348,12 +348,16 @@ static uint64_t silent_since(const struct rb_js_receiving *receiving)
     return receiving->heard_ns > receiving->asked_ns ? receiving->heard_ns : receiving->asked_ns;
 }
 
-/* The answer may wait behind the pieces of other streams. */
+/* The answer may wait behind the pieces of other streams. On a thin line one piece takes long, while the leader is heard. */
 static bool is_unanswered(const struct rb_js_receiving *receiving)
 {
     uint64_t last_ns =
         receiving->heard_ns > receiving->frame_ns ? receiving->heard_ns : receiving->frame_ns;
-    return receiving->js->now_ns > last_ns + PATIENCE_NS;
+    const bool leads =
+        receiving->state == RECEIVING_FILES && receiving->stream != NULL &&
+        rb_js_group_status(&receiving->stream->group).leader.node == receiving->from &&
+        rb_js_peers_homes(receiving->js->peers, receiving->number, receiving->from) != 0;
+    return receiving->js->now_ns > last_ns + (leads ? PIECE_NS : PATIENCE_NS);
 }
 
 static bool ask_for_view(struct rb_js_receiving *receiving)

@@ -209,6 +209,7 @@ struct rb_config_jetstream {
     int64_t request_queue_limit, info_queue_limit; /* 0 or less: the default */
     /** Of encryption at rest; empty: none. */
     char key[RB_CONFIG_TEXT_MAX * 4], prev_key[RB_CONFIG_TEXT_MAX * 4];
+    enum { RB_HINT_NONE, RB_HINT_NO_EXTEND, RB_HINT_WILL_EXTEND } extension_hint;
     enum { RB_CONFIG_CIPHER_ANY, RB_CONFIG_CIPHER_AES, RB_CONFIG_CIPHER_CHACHA } cipher;
 };
 

@@ -385,7 +385,7 @@ static bool check_cluster(const struct rb_config *config, char *error)
         return refuse(error, "cluster name conflicts between cluster and gateway definitions");
     }
     if (!cluster->set) {
-        return true;
+        return !cluster->is_edge || check_cluster_jetstream(config, cluster, error);
     }
     if (!is_port(cluster->port)) {
         return refuse(error, "cluster port %d is not between -1 and 65535", cluster->port);

@@ -144,7 +144,6 @@ static void set_tuning_size(struct rb_load *load, const struct rb_conf_entry *en
     }
 }
 
-/** ringbus never extends a meta group over a leaf node, so "no_extend" is in force. */
 static void set_extension_hint(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_slice hint;
@@ -152,11 +151,10 @@ static void set_extension_hint(struct rb_load *load, const struct rb_conf_entry 
         return;
     }
     if (rb_slice_equal_fold(hint, RB_S("will_extend"))) {
-        rb_load_error(
-            load, entry,
-            "extension_hint \"will_extend\" is not supported by ringbus: JetStream does "
-            "not extend over a leaf node; give this server's JetStream a `domain` of its own");
-    } else if (!rb_slice_equal_fold(hint, RB_S("no_extend"))) {
+        load->config->jetstream.extension_hint = RB_HINT_WILL_EXTEND;
+    } else if (rb_slice_equal_fold(hint, RB_S("no_extend"))) {
+        load->config->jetstream.extension_hint = RB_HINT_NO_EXTEND;
+    } else {
         rb_load_error(load, entry, "expected 'no_extend' for string value, got '%.*s'",
                       RB_S_ARG(hint));
     }
@@ -244,7 +242,8 @@ const struct rb_option rb_jetstream_options[] = {
     { "max_outstanding_catchup meta_compact_size", NO_EFFECT, CALL(set_tuning_size) },
     { "meta_compact max_concurrent_io", NO_EFFECT, TUNING(INT) },
     { "meta_compact_sync", NO_EFFECT, TUNING(BOOL) },
-    { "extension_hint", NO_EFFECT, CALL(set_extension_hint) },
+    { "extension_hint", RESTART_AS("JetStreamExtHint"), CALL(set_extension_hint),
+      OF(extension_hint) },
     { "key ek encryption_key", RESTART_AS("JetStreamKey"), FIELD(TEXT, key), .unshown = true },
     { "prev_key prev_ek prev_encryption_key", RESTART_AS("JetStreamOldKey"), FIELD(TEXT, prev_key),
       .unshown = true },

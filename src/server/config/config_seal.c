@@ -13,6 +13,7 @@
 #include "auth/password.h"
 #include "ringbus/check.h"
 #include "server/config/config_cluster.h"
+#include "server/config/config_extension.h"
 #include "server/config/config_link.h"
 
 struct rb_policy_account rb_config_plain_account(struct rb_slice name)
@@ -160,7 +161,8 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
     enum rb_err err = seal_logins(config, policy, lists);
     policy->callout_terms = rb_config_callout_terms(policy, lists);
     rb_config_settle_leaf(config);
-    if (err == RB_OK && (!rb_config_settle_gateway(config) || !rb_config_settle_cluster(config))) {
+    if (err == RB_OK && (!rb_config_settle_gateway(config) || !rb_config_settle_extension(config) ||
+                         !rb_config_settle_cluster(config))) {
         err = RB_ERR_MEMORY;
     }
     if (err == RB_OK) {

@@ -84,7 +84,7 @@ struct rb_jetstream_meta {
     uint32_t ha_assets; /* streams with several replicas, one of them here */
     uint32_t
         incomplete_groups; /* of streams in the whole cluster: their leader lacks a current follower */
-    struct rb_jetstream_member others[RB_PEERS_MAX];
+    struct rb_jetstream_member others[RB_JS_SERVERS_MAX];
     uint32_t other_count;
 };
 #define RB_JETSTREAM_PROGRESS_MAX 256
@@ -101,6 +101,8 @@ struct rb_jetstream_totals {
     uint64_t missing_homes;                          /* as bits */
     char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
 };
+/** Appends to the text in `out` that an edge has not reached its hub yet, if so. `jetstream` may be NULL. */
+void rb_jetstream_missing_hub(const struct rb_jetstream *jetstream, char *out, size_t cap);
 /** Computes the sums over all shards. `policy`: the one in force. Any thread. */
 void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_policy *policy,
                        struct rb_jetstream_totals *ret_view);

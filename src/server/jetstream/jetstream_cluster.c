@@ -9,6 +9,7 @@
 #include "cluster/members/members.h"
 #include "cluster/members/options.h"
 #include "js/meta/meta.h"
+#include "server/config/config_extension.h"
 #include "server/jetstream/jetstream_inside.h"
 
 /* Returns the other cluster with that number; its name is empty if there is none. */
@@ -58,11 +59,23 @@ static bool add_distant(struct rb_members *members, struct rb_js_founders *found
     }
     for (uint32_t i = RB_PEERS_MAX; configured != 0 && i < RB_MEMBERS_MAX; i++) {
         const struct rb_member member = rb_members_get(members, i);
-        if (member.state == RB_MEMBER_PRESENT && (configured >> member.gateway & 1) != 0) {
+        if (member.state == RB_MEMBER_PRESENT && member.gateway != RB_BEHIND_LEAF &&
+            (configured >> member.gateway & 1) != 0) {
             add_founder(found, member.name);
         }
     }
     return true;
+}
+
+static bool is_edge(void *ctx)
+{
+    return rb_members_hub(((const struct rb_jetstream *)ctx)->options.members) == RB_HUB_SHARES;
+}
+
+/* True if this server founds no cluster, because it is to join that of its hub. */
+static bool awaits_hub(const struct rb_jetstream *jetstream)
+{
+    return jetstream->awaits_hub && rb_members_hub(jetstream->options.members) != RB_HUB_APART;
 }
 
 /* The servers with JetStream to which the configured routes and gateways lead, and this one. */
@@ -70,7 +83,7 @@ static bool founders(void *ctx, struct rb_js_founders *ret_founders)
 {
     const struct rb_jetstream_options *options = &((const struct rb_jetstream *)ctx)->options;
     struct rb_js_founders found = { 1, { rb_js_server_number(options->server_name) } };
-    if (!rb_discovery_founders(options->members, add_founder, &found) ||
+    if (awaits_hub(ctx) || !rb_discovery_founders(options->members, add_founder, &found) ||
         !add_distant(options->members, &found)) {
         return false;
     }
@@ -78,11 +91,25 @@ static bool founders(void *ctx, struct rb_js_founders *ret_founders)
     return true;
 }
 
+void rb_jetstream_missing_hub(const struct rb_jetstream *jetstream, char *out, size_t cap)
+{
+    const size_t len = strlen(out);
+    if (jetstream != NULL && jetstream->awaits_hub &&
+        rb_members_hub(jetstream->options.members) == RB_HUB_UNKNOWN) {
+        (void)snprintf(
+            out + len, cap - len,
+            "%sthe hub: its link of the system account decides whether this server "
+            "extends its JetStream (a cluster with extension_hint: no_extend does not wait)",
+            len > 0 ? "; " : "");
+    }
+}
+
 static void missing(void *ctx, char *out, size_t cap)
 {
     struct rb_members *members = ((const struct rb_jetstream *)ctx)->options.members;
     rb_discovery_missing(members, out, cap);
     rb_gateway_table_missing(rb_members_gateways(members), out, cap);
+    rb_jetstream_missing_hub(ctx, out, cap);
 }
 
 static bool has_server_in(const void *ctx, const char *cluster)
@@ -95,11 +122,16 @@ static bool has_server_in(const void *ctx, const char *cluster)
     return found;
 }
 
-/* Requests pass the gateways to those clusters only. */
+/* Requests pass the gateways to those clusters only, and the links to a hub only if that is among them. */
 static void share(void *ctx, const struct rb_js_servers *servers)
 {
-    struct rb_gateway_table *table =
-        rb_members_gateways(((const struct rb_jetstream *)ctx)->options.members);
+    struct rb_members *members = ((const struct rb_jetstream *)ctx)->options.members;
+    struct rb_gateway_table *table = rb_members_gateways(members);
+    bool has_hub = false;
+    for (uint32_t i = 1; i < servers->count; i++) {
+        has_hub |= servers->items[i].heard_ns != 0 && !servers->items[i].is_edge;
+    }
+    rb_members_set_joined(members, has_hub);
     if (table != NULL) {
         rb_gateway_table_set_shared(table, has_server_in, servers);
     }
@@ -142,11 +174,14 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
         return RB_OK;
     }
     jetstream->settings.cluster = rb_slice_text(config->lists->cluster->name);
+    jetstream->awaits_hub =
+        rb_config_offers_extension(config) && config->jetstream.extension_hint != RB_HINT_NO_EXTEND;
     jetstream->settings.unique_tag = rb_slice_text(config->jetstream.unique_tag);
     struct rb_js_feed_options options = { .server_name = jetstream->options.server_name,
                                           .founders = founders,
                                           .missing = missing,
                                           .foreign = foreign,
+                                          .is_edge = is_edge,
                                           .servers = share,
                                           .wake = wake,
                                           .ctx = jetstream,
@@ -173,7 +208,7 @@ static void add_member(struct rb_jetstream_meta *meta, const struct rb_js_server
 void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
                             struct rb_jetstream_meta *ret_meta)
 {
-    const uint32_t max = RB_PEERS_MAX + 1;
+    const uint32_t max = RB_JS_SERVERS_MAX;
     struct rb_js_server *servers = jetstream->feed == NULL ? NULL : malloc(max * sizeof(*servers));
     if (servers == NULL) {
         return;

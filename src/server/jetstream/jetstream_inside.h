@@ -34,6 +34,7 @@ struct rb_jetstream {
     _Atomic uint64_t needed_bytes; /* of free space, to convert all homes */
     pthread_mutex_t lock;          /* for all fields that follow */
     struct rb_js_settings settings;
+    bool awaits_hub;  /* it founds no cluster while its hub may have one for it */
     bool counts_disk; /* max_storage is a part of the disk that was free at the start */
     char failure[RB_JETSTREAM_ERROR_MAX];
     char progress[RB_JETSTREAM_PROGRESS_MAX];

@@ -250,6 +250,8 @@ static void fill_cluster(const struct source *source, struct rb_monitor_view *vi
     memcpy(view->missing_links, view->missing_routes, sizeof(view->missing_links));
     rb_gateway_table_missing(rb_members_gateways(members), view->missing_links,
                              sizeof(view->missing_links));
+    rb_jetstream_missing_hub(rb_node_shared(source->node)->jetstream, view->missing_links,
+                             sizeof(view->missing_links));
     view->cluster_port = rb_members_port(members);
     view->cluster_tls_not_after_s = not_after(source->settings->route_accept);
 }

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "cluster/members/members.h"
+#include "server/config/config_cluster.h"
 #include "server/jetstream/jetstream.h"
 
 #define STOP_POLL_NS 5000000
@@ -291,7 +292,7 @@ static void listen_first(struct node_shard *s)
     if (err == RB_OK && config->lists->leaf != NULL && config->lists->leaf->options.listens) {
         err = listen_leafs(s, &config->lists->leaf->options);
     }
-    if (err == RB_OK && node->shared.members != NULL) { /* last: routes tell the other ports */
+    if (err == RB_OK && rb_config_has_cluster(config)) { /* last: routes tell the other ports */
         err = listen_routes(s);
     }
     char why[RB_JETSTREAM_ERROR_MAX];

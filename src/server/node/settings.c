@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cluster/members/options.h"
+#include "server/config/config_extension.h"
 #include "server/node/advertise.h"
 #include "server/node/route_tls.h"
 #include "server/shard/shard.h"
@@ -124,7 +125,8 @@ static void set_info(struct rb_core_settings *settings, const struct rb_config *
     const struct rb_tls_config *tls = &config->lists->tls;
     const struct rb_tls_config *ws_tls = &config->lists->websocket_tls;
     const struct rb_cluster_options *cluster = config->lists->cluster;
-    bool named = cluster != NULL && (cluster->set || config->lists->gateway != NULL) &&
+    bool named = cluster != NULL &&
+                 (cluster->set || cluster->is_edge || config->lists->gateway != NULL) &&
                  cluster->name != NULL;
     uint32_t port;
     struct rb_slice host = advertised(arena, config, &port);
@@ -202,7 +204,7 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
 {
     const struct rb_cluster_options *options = config->lists->cluster;
     struct rb_route_tls tls = { 0 };
-    if (options == NULL || !options->set) {
+    if (options == NULL || !(options->set || options->is_edge)) {
         return RB_OK;
     }
     enum rb_err err = rb_route_tls_make(config, &tls, error);
@@ -233,6 +235,10 @@ static enum rb_err set_links(struct rb_core_settings *settings, const struct rb_
     settings->js_domain_accounts = lists->js_domain_accounts;
     settings->js_domains = lists->js_domains;
     settings->js_domain_count = lists->js_domain_count;
+    settings->extension = rb_config_accepts_extension(config)
+                              ? (uint32_t)rb_slice_hash(rb_slice_text(config->jetstream.domain)) | 1
+                              : 0;
+    settings->offers_extension = rb_config_offers_extension(config);
     if (lists->leaf != NULL) {
         const struct rb_leaf_options *leaf = settings->leaf = &lists->leaf->options;
         if (leaf->listens && !leaf->no_advertise) {
@@ -246,6 +252,10 @@ static enum rb_err set_links(struct rb_core_settings *settings, const struct rb_
         rb_advertise_hosts(settings->arena, log,
                            gateway->advertise == NULL ? "" : gateway->advertise, gateway->host,
                            only, &settings->gateway_advertised);
+        if (settings->gateway_advertised.host_count == 0) { /* the machine has only loopback */
+            static const struct rb_slice loopback = { (const uint8_t *)"127.0.0.1", 9 };
+            settings->gateway_advertised = (struct rb_advertised){ &loopback, 1, 0 };
+        }
         err = rb_gateway_tls_make(lists->gateway, settings->arena, &settings->gateway_tls, error);
     }
     return err;

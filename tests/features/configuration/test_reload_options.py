@@ -306,7 +306,7 @@ TABLES = {
         "max_mem_store": Change(1 << 27, varz("jetstream.config.max_memory", 1 << 27), alone=True),
         "max_file_store": Change(1 << 27, varz("jetstream.config.max_storage", 1 << 27), alone=True),
         "sync_interval": "1m", "domain": "d", "unique_tag": "az:", "limits": ELSEWHERE, "max_buffered_size": 1 << 20,
-        "max_index_mem": 1 << 20, "max_buffered_msgs": 5,
+        "max_index_mem": 1 << 20, "max_buffered_msgs": 5, "extension_hint": "no_extend",
         "request_queue_limit": Change(1, drops_requests("STREAM.CREATE.Q{}"), scene="system", alone=True),
         "info_queue_limit": Change(1, drops_requests("STREAM.LIST"), scene="system"),
         "key": "k" * 32, "prev_key": "k" * 32, "cipher": "aes"}),

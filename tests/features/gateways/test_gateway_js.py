@@ -13,15 +13,12 @@ import pytest
 
 from harness import peers, timing
 from harness.checks import expect
+from harness.js_sites import ACCOUNTS, Api, expect_once, servers_of, wait_meta
 from harness.marks import mixtures
+from harness.relay import Relay
 from harness.superclusters import Site, bodies, request, settle
 
 pytestmark = pytest.mark.paired
-
-ACCOUNTS = """
-system_account: SYS
-accounts { A { jetstream: enabled, users: [{ user: a, password: a }] }, SYS { users: [{ user: sys, password: sys }] } }
-"""
 
 
 def start(site, binary, cluster, domain="", **options):
@@ -30,59 +27,6 @@ def start(site, binary, cluster, domain="", **options):
         return ACCOUNTS.replace("jetstream: enabled, ", "") if domain is None else 'server_tags: [%s]\njetstream { store_dir: "%s", %s }%s' % (
             cluster, tempfile.mkdtemp(dir=site.folder), domain and "domain: " + domain, ACCOUNTS)
     return [site.start(binary, cluster, at, text=text(), **options) for at in range(len(site.route_ports[cluster]))]
-
-
-class Api:
-    """Asks JetStream, and remembers all answers."""
-
-    def __init__(self, site, node, domain="", user="a"):
-        self.client, self.answers = site.client(node, user), []
-        self.prefix = "$JS.%sAPI." % (domain and domain + ".")
-
-    def ask(self, subject, body=None):
-        """Returns the first answer; status 503 as an error."""
-        answers = request(self.client, subject if subject[0].islower() or subject[0] == "$" else self.prefix + subject,
-                          b"" if body is None else json.dumps(body).encode())
-        self.answers.append((subject, answers))
-        text = answers[0][2]
-        return {"error": {"code": 503, "description": "no responders"}} if text.startswith("NATS/1.0 503") else json.loads(text.rpartition("\r\n\r\n")[2])
-
-    def until(self, subject, body=None, good=lambda answer: True):
-        """Asks until the answer is no error, and `good`."""
-        last = {}
-
-        def answered():
-            last["answer"] = self.ask(subject, body)
-            return "error" not in last["answer"] and good(last["answer"])
-        expect(timing.until(answered), "%s: %r" % (subject, last))
-        return last["answer"]
-
-    def create(self, name, **config):
-        return self.until("STREAM.CREATE." + name, {"name": name, **config})
-
-    def holds(self, name, count):
-        return self.until("STREAM.INFO." + name, good=lambda info: info["state"]["messages"] == count)
-
-
-def expect_once(apis):
-    settle([api.client for api in apis])
-    doubled = [(subject, answers) for api in apis for subject, answers in api.answers if len(answers) > 1]
-    expect(not doubled, "answered twice: %r" % doubled)
-
-
-def servers_of(info):
-    cluster = info["cluster"]
-    return sorted([cluster.get("leader", "")] + [replica["name"] for replica in cluster.get("replicas", ())])
-
-
-def wait_meta(nodes, size=None):
-    """All have one leader, for which all are current."""
-    def formed():
-        metas = {node.name: node.page("/jsz").get("meta_cluster", {}) for node in nodes}
-        leaders = {meta.get("leader") for meta in metas.values()}
-        return len(leaders) == 1 and leaders <= metas.keys() and all(
-            meta["cluster_size"] == (size or len(nodes)) and node.page("/healthz")["status"] == "ok" for node, meta in zip(nodes, metas.values(), strict=True))
-    expect(timing.until(formed), "no meta group")
 
 
 def test_shared(binary, certs):
@@ -277,9 +221,44 @@ def test_founded_apart(binary):
         nodes = start(site, binary, "east", remotes={}) + start(site, binary, "west", remotes={})
         for cluster in (nodes[:2], nodes[2:]):
             wait_meta(cluster)
+            Api(site, cluster[0]).create(cluster[0].cluster)
         nodes[0].change(remotes=site.urls(["west"]))
         nodes[0].says("the two stay apart")
         expect_apart(site, nodes[1:3])
+
+
+@pytest.mark.parametrize("holder", [0, None])
+def test_empty_gives_way(binary, holder):
+    """A cluster without streams joins the other one."""
+    with Site(east=2, west=2) as site:
+        nodes = start(site, binary, "east", remotes={}) + start(site, binary, "west", remotes={})
+        for cluster in (nodes[:2], nodes[2:]):
+            wait_meta(cluster)
+        if holder is not None:
+            Api(site, nodes[holder]).create("S")
+        nodes[0].change(remotes=site.urls(["west"]))
+        wait_meta(nodes)
+        api = Api(site, nodes[3])
+        settle([api.client, *map(site.client, nodes[:3])])
+        expect(api.create("T", placement={"cluster": "east"})["cluster"]["name"] == "east", "placement")
+        expect(api.ask("STREAM.NAMES")["streams"] == (["T"] if holder is None else ["S", "T"]), "streams")
+
+
+def test_behind_balancers(binary):
+    """No server reaches one of the other cluster at its own address; a stream of 3 MB moves there all the same."""
+    with Site(east=2, west=2) as site:
+        doors = {name: ["nats://127.0.0.1:%d" % site.enter_context(Relay(ports[0])).port] for name, ports in site.gateway_ports.items()}
+        nowhere = site.enter_context(Relay(0))
+        nowhere.cut()
+        nodes = [node for name in doors for node in start(site, binary, name, remotes=doors, block='advertise: "127.0.0.1:%d"' % nowhere.port)]
+        wait_meta(nodes)
+        api = Api(site, nodes[1])
+        api.create("S", subjects=["s"], num_replicas=2)
+        for _ in range(6):
+            api.until("s", "x" * 500000)
+        api.until("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 2, "placement": {"cluster": "west"}})
+        api.until("STREAM.INFO.S", good=lambda info: servers_of(info) == ["west0", "west1"] and info["state"]["messages"] == 6)
+        nodes[1].says("through the system account")
 
 
 @pytest.mark.parametrize("domain", ["", "e"])

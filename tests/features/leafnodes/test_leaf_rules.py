@@ -556,21 +556,24 @@ def test_lame_duck(binary):
 
 # System accounts and JetStream
 
-@mixtures("rr rn nr")
-@pytest.mark.parametrize("hub_js, leaf_js, refused", [("", "", True), ("same", "same", True), ("", None, False), ("", "edge", False), ("hub", "", False)])
-def test_system(binaries, hub_js, leaf_js, refused):
+def link_systems(site, binaries, hub_js, leaf_js, leaf_text=""):
     """`hub_js`, `leaf_js`: the domain, or None without JetStream."""
+    folder = site.enter_context(tempfile.TemporaryDirectory())
+
     def jetstream(domain, name):
         return "" if domain is None else 'jetstream { store_dir: "%s/%s" %s }\n' % (folder, name, domain and ", domain: " + domain)
 
-    with tempfile.TemporaryDirectory() as folder, Site() as site:
-        hub = site.node(binaries[0], "hub", block(site.ports[0]) + jetstream(hub_js, "hub"), SYSTEM)
-        leaf = site.node(binaries[1], "site7", block(remotes=[remote(url(site.ports[0], "sys:sys"), account="SYS")]) + jetstream(leaf_js, "leaf"), SYSTEM)
-        if refused:
-            for node in (hub, leaf):
-                node.wait_log('set jetstream { domain: "site7" } on the leaf node')
-            expect(leaf.ringbus or "Extending" not in leaf.log(), "the leaf node gave its JetStream up")
-            return
+    return (site.node(binaries[0], "hub", block(site.ports[0]) + jetstream(hub_js, "hub"), SYSTEM),
+            site.node(binaries[1], "shop", block(remotes=[remote(url(site.ports[0], "sys:sys"), account="SYS")]) + jetstream(leaf_js, "leaf") + leaf_text,
+                      SYSTEM))
+
+
+@mixtures("rr rn nr")
+@pytest.mark.parametrize("hub_js, leaf_js", [("", ""), ("same", "same"), ("", None), ("", "edge"), ("hub", "")])
+def test_system(binaries, hub_js, leaf_js):
+    """Single servers link their system accounts, whatever their domains."""
+    with Site() as site:
+        hub, leaf = link_systems(site, binaries, hub_js, leaf_js)
         clients = [site.client(hub, "sys"), site.client(leaf, "sys")]
         sync(clients)
         clients[0].sub("1", "inbox")
@@ -578,6 +581,16 @@ def test_system(binaries, hub_js, leaf_js, refused):
         expect(clients[0].wait(lambda client: len(client.got.get("1", ())) == 2), "the servers' answers: %r" % clients[0].got)
         sync(clients)
         expect("set jetstream" not in hub.log() + leaf.log(), "the connection was refused")
+
+
+@mixtures("rn nr")
+@pytest.mark.parametrize("domain", ["", "same"])
+def test_system_of_cluster(binaries, domain):
+    """An edge cluster would share its JetStream with a hub of the other kind."""
+    with Site(2) as site:
+        hub, leaf = link_systems(site, binaries, domain, domain, cluster("site7", site.ports[1:], 0))
+        for node in (hub, leaf):
+            node.wait_log('set jetstream { domain: "site7" } on the leaf node')
 
 
 @mixtures("rr rn nr")

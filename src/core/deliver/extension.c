@@ -1,0 +1,122 @@
+/* extension.c - see extension.h. */
+#include "core/deliver/extension.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/duration.h"
+#include "core/deliver/deliver.h"
+#include "core/deliver/trace.h"
+#include "proto/header.h"
+
+#define API "$JS.API."
+#define SOURCE_HEADER RB_S("Ringbus-Request-Source") /* "_<cluster> <account>" */
+#define SUBJECT_MAX 4096
+#define SOURCE_MAX 1024
+#define ANSWER_NS (30 * RB_SECOND_NS)
+
+struct rb_slice rb_extension_subject(const struct rb_core *core, const char *name,
+                                     char out[RB_EXTENSION_SUBJECT_MAX])
+{
+    (void)snprintf(out, RB_EXTENSION_SUBJECT_MAX, RB_TUNNEL_PREFIX "%08" PRIx32 ".%s",
+                   core->settings->extension, name);
+    return rb_slice_text(out);
+}
+
+bool rb_extension_is_near(const struct rb_core *core, struct rb_slice cluster)
+{
+    return cluster.len > 0 &&
+           (rb_slice_equal(cluster, core->options.info.cluster) ||
+            (core->gateways.knows != NULL && core->gateways.knows(core->gateways.ctx, cluster)));
+}
+
+bool rb_extension_is_direct(struct rb_slice subject)
+{
+    return rb_slice_starts(subject, RB_S(API "CONSUMER.MSG.NEXT.")) ||
+           rb_slice_starts(subject, RB_S(API "DIRECT.GET."));
+}
+
+static const struct rb_export exported = { .service = true, .threshold_ns = ANSWER_NS };
+static const struct rb_import import = { .share = true };
+static const struct rb_service_import as = { .policy = &import, .exported = &exported };
+
+struct rb_slice rb_extension_await(struct rb_account *account, struct rb_slice reply,
+                                   char out[RB_SERVICE_REPLY_MAX])
+{
+    struct rb_account *const system = rb_account_system(account->core);
+    return system == NULL ? RB_S("") : rb_service_await(account, &as, system, reply, out);
+}
+
+static bool send_request(struct rb_account *account, struct rb_account *system,
+                         struct rb_msg *request)
+{
+    struct rb_core *core = account->core;
+    char source[SOURCE_MAX];
+    const int len = snprintf(source, sizeof(source), "_%.*s %.*s",
+                             RB_S_ARG(core->options.info.cluster), RB_S_ARG(account->name));
+    struct rb_buf *const named =
+        len < SOURCE_MAX ? rb_trace_set_header(core, request, SOURCE_HEADER,
+                                               rb_slice_of(source, (size_t)len), request)
+                         : NULL;
+    if (named == NULL) {
+        return false;
+    }
+    /* Other servers would send its trace to a subject of the system account. */
+    const bool traced = rb_trace_mentioned(rb_slice_of(request->payload.ptr, request->header_len));
+    struct rb_buf *const plain =
+        traced ? rb_trace_redirect(core, request, RB_TRACE_DISABLED, request) : NULL;
+    request->trace = NULL;
+    const bool sent =
+        (!traced || plain != NULL) && rb_service_request(account, &as, system, request);
+    if (plain != NULL) {
+        rb_buf_release(plain);
+    }
+    rb_buf_release(named);
+    return sent;
+}
+
+bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg)
+{
+    struct rb_core *core = account->core;
+    if (!rb_slice_starts(msg->subject, RB_S(API)) || rb_extension_is_direct(msg->subject) ||
+        (msg->trace != NULL && rb_trace_only(msg->trace)) || msg->reply.len > SUBJECT_MAX) {
+        return false;
+    }
+    struct rb_account *const system = rb_account_system(core);
+    char prefix[RB_EXTENSION_SUBJECT_MAX], subject[SUBJECT_MAX];
+    (void)rb_extension_subject(
+        core, core->settings->offers_extension ? RB_EXTENSION_FROM_EDGES : RB_EXTENSION_FROM_HUB,
+        prefix);
+    const int len = snprintf(subject, sizeof(subject), "%s.%.*s", prefix, RB_S_ARG(msg->subject));
+    struct rb_msg request = *msg;
+    request.subject = rb_slice_of(subject, (size_t)len);
+    return system != NULL && len < SUBJECT_MAX && rb_account_wanted(system, request.subject) &&
+           send_request(account, system, &request);
+}
+
+bool rb_extension_take(struct rb_account *system, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_core *core = system->core;
+    const uint8_t *const api = memmem(msg->subject.ptr, msg->subject.len, API, strlen(API));
+    struct rb_slice name =
+        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), SOURCE_HEADER);
+    struct rb_slice cluster;
+    if (api == NULL || name.len == 0 || !rb_slice_next_part(&name, ' ', &cluster) ||
+        cluster.len == 0 ||
+        rb_extension_is_near(core, rb_slice_of(cluster.ptr + 1, cluster.len - 1))) {
+        return false;
+    }
+    struct rb_account *const account = rb_account_find(core, name);
+    if (account == NULL) { /* in operator mode the next request finds it */
+        return core->hooks.want_account != NULL &&
+               core->hooks.want_account(core->hooks.ctx, name, 0);
+    }
+    struct rb_msg request = *msg;
+    request.subject = rb_slice_of(api, (size_t)(msg->subject.ptr + msg->subject.len - api));
+    request.flags = RB_MSG_OF_SYSTEM;
+    request.origin = (struct rb_origin){ .kind = RB_ORIGIN_GATEWAY };
+    request.from = NULL;
+    request.sender = RB_S("");
+    (void)rb_deliver_routed(account, &request, NULL, 0, NULL);
+    return true;
+}

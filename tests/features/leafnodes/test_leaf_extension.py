@@ -1,0 +1,113 @@
+"""A JetStream that extends over leaf node links of the system account (docs/leafnodes.md#one-jetstream-for-hub-and-edge)."""
+
+import json
+import tempfile
+
+import pytest
+
+from harness import timing
+from harness.checks import expect
+from harness.js_sites import ACCOUNTS, Api, expect_once, servers_of, wait_meta
+from harness.leaves import Site, block, cluster, remote, url
+from harness.relay import Relay
+from harness.superclusters import request, settle
+
+HUB, ROUTES, EDGE_ROUTES = 0, slice(1, 3), slice(3, 5)  # of the site's ports
+
+
+def jetstream(site, more):
+    return 'jetstream { store_dir: "%s", domain: all, %s }\n' % (site.enter_context(tempfile.TemporaryDirectory()), more)
+
+
+def start_hub(site, binary):
+    nodes = [site.node(binary, "hub%d" % at, jetstream(site, "") + cluster("hub", site.ports[ROUTES], at) + block(None if at else site.ports[HUB]), ACCOUNTS)
+             for at in range(2)]
+    wait_meta(nodes)
+    return nodes
+
+
+def remotes(port, accounts=("A", "SYS")):
+    return block(remotes=[remote(url(port, "%s:%s" % (name.lower(), name.lower())), account=name) for name in accounts])
+
+
+def start_edge(site, binary, port, accounts=("A", "SYS"), text=""):
+    return site.node(binary, "edge", jetstream(site, "extension_hint: will_extend") + remotes(port, accounts) + text, ACCOUNTS)
+
+
+def test_single_edge(binary):
+    """Each side makes its streams at home, and uses those of the other one. The edge's stream works without the link."""
+    with Site(3) as site:
+        hubs, line = start_hub(site, binary), site.enter_context(Relay(site.ports[HUB]))
+        edge = start_edge(site, binary, line.port, text="max_payload: 4096\n")
+        wait_meta([*hubs, edge])
+        expect(edge.page("/jsz")["meta_cluster"]["quorum_needed"] == 2 and hubs[0].page("/jsz")["meta_cluster"]["cluster_size"] == 3, "members")
+        apis = far, near = Api(site, hubs[1]), Api(site, edge)
+        for api, other, name in ((far, near, "hub"), (near, far, "edge")):
+            expect(api.create(name, subjects=["$KV.%s.>" % name], allow_direct=True)["cluster"]["name"] == name, "the place of " + name)
+            other.until("CONSUMER.CREATE.%s.C" % name, {"stream_name": name, "config": {"durable_name": "C"}})
+            settle([site.client(hubs[0]), far.client, near.client])
+            expect(other.ask("$KV.%s.key" % name, 7)["seq"] == 1, "put")
+            for subject, body in (("DIRECT.GET." + name, b'{"seq":1}'), ("CONSUMER.MSG.NEXT.%s.C" % name, b"")):
+                expect(request(other.client, "$JS.API." + subject, body)[0][2].endswith("7"), subject)
+        expect_once(apis)
+        for _ in range(100):
+            far.until("$KV.hub.key", "x" * 3000)
+        far.until("STREAM.UPDATE.hub", {"name": "hub", "subjects": ["$KV.hub.>"], "placement": {"cluster": "edge"}})
+        near.until("STREAM.INFO.hub", good=lambda info: servers_of(info) == ["edge"] and "desired" not in info["cluster"])
+        line.cut()
+        edge.wait_leafs(0)
+        expect(near.until("$KV.hub.key", 8)["seq"] == 102, "a publish without the link")
+        line.mend()
+        settle([site.client(node, "sys") for node in (*hubs, edge)])
+        wait_meta([*hubs, edge])
+        far.holds("hub", 102)
+
+
+def test_system_account_alone(binary):
+    """Requests need no link of their account, also from a server without JetStream."""
+    with Site(3) as site:
+        hubs = start_hub(site, binary)
+        edge = start_edge(site, binary, site.ports[HUB], ["SYS"])
+        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB], ["SYS"]), ACCOUNTS)
+        wait_meta([*hubs, edge])
+        apis = [Api(site, node) for node in (hubs[1], edge, bare)]
+        settle([site.client(node, "sys") for node in (*hubs, edge, bare)])
+        for api, name, place in zip(apis, "ABC", ("edge", "hub", "edge"), strict=True):
+            expect(api.create(name, placement={"cluster": place})["cluster"]["name"] == place, name)
+        for api in apis:
+            expect([info["config"]["name"] for info in api.ask("STREAM.LIST")["streams"]] == list("ABC"), "the list")
+        operator = Api(site, edge, user="sys")
+        expect(operator.ask("META.LEADER.STEPDOWN", {"placement": {"preferred": "edge"}})["error"]["err_code"] == 10005, "an edge leads")
+
+
+@pytest.mark.parametrize("has_stream", [False, True])
+def test_edge_with_its_own(binary, has_stream):
+    """An edge cluster that began without its hub joins it, unless it has streams: then each side answers its own clients."""
+    with Site(5) as site:
+        hubs, line = start_hub(site, binary), site.enter_context(Relay(site.ports[HUB]))
+        line.cut()
+        edges = [site.node(binary, "edge%d" % at, jetstream(site, "extension_hint: no_extend") + cluster("edge", site.ports[EDGE_ROUTES], at) +
+                           remotes(line.port), ACCOUNTS) for at in range(2)]
+        wait_meta(edges)
+        apis = far, near = Api(site, hubs[0]), Api(site, edges[0])
+        if has_stream:
+            near.create("E", subjects=["$KV.b.>"])
+        line.mend()
+        if has_stream:
+            edges[0].wait_log("the two stay apart")
+        else:
+            wait_meta(hubs + edges)
+        far.create("H", subjects=["$KV.b.>"])
+        settle([far.client, near.client, site.client(hubs[1]), site.client(edges[1])])
+        expect(near.ask("$KV.b.key", 1)["stream"] == ("E" if has_stream else "H"), "the put")
+        expect([near.ask("STREAM.NAMES")["streams"], far.ask("STREAM.NAMES")["streams"]] == [["E" if has_stream else "H"], ["H"]], "names")
+        expect_once(apis)
+
+
+def test_waits_for_hub(binary):
+    """An edge says why it has no JetStream yet, and founds its own when the hub has another domain."""
+    with Site() as site:
+        edge = start_edge(site, binary, site.ports[HUB])
+        expect(timing.until(lambda: "extension_hint: no_extend" in json.dumps(edge.page("/healthz"))), "%r" % edge.page("/healthz"))
+        site.node(binary, "hub", block(site.ports[HUB]), ACCOUNTS)
+        wait_meta([edge])
