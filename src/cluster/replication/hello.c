@@ -63,6 +63,9 @@ void rb_hello_take(struct rb_replicator *home, const struct rb_piece *piece, str
     const uint64_t quiet_ns = core->now_ns > QUIET_NS ? core->now_ns - QUIET_NS : 0;
     const bool news = rb_replicator_find(home, piece->from) == NULL &&
                       rb_members_meet(home->members, &about, core->now_ns, quiet_ns);
+    if (news) {
+        rb_log_dbg(core->log, "Server \"%s\" says hello over a leaf node link", about.name);
+    }
     if (news || piece->kind == RB_PIECE_HELLO_ASKS) {
         rb_hello_send(home, piece->from, RB_PIECE_HELLO);
     }
@@ -81,6 +84,9 @@ bool rb_hello_tick(struct rb_replicator *home)
         count++;
         if (core->now_ns > heard_ns + GONE_NS ||
             (core->now_ns > heard_ns + YOUNG_NS && !rb_tunnel_reaches(home, peer->address))) {
+            rb_log_dbg(core->log, "Server \"%s\" behind a leaf node link is %s",
+                       rb_members_get(home->members, i).name,
+                       core->now_ns > heard_ns + GONE_NS ? "silent" : "out of reach");
             rb_members_part(home->members, peer->ref);
         }
     }

@@ -203,7 +203,9 @@ static bool start_shard(struct node *node, uint32_t index)
     if (rb_shard_create(&options, &node->shards[index]) != RB_OK) {
         return false;
     }
-    rb_chores_cut_short(&rb_shard_core(node->shards[index])->chores, node->seed_number);
+    if (!node->whole_slices) {
+        rb_chores_cut_short(&rb_shard_core(node->shards[index])->chores, node->seed_number);
+    }
     return node->jetstream == NULL || start_home(node, index);
 }
 

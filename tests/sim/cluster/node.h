@@ -35,6 +35,7 @@ struct node {
     struct seed *seed;
     struct rb_sim_net *net;
     uint64_t seed_number;
+    bool whole_slices; /* chores work as on a real server, not a few steps a turn */
     uint32_t index, shard_count;
     uint32_t listen_shard; /* it accepts all connections */
     bool log_all;

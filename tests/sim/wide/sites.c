@@ -60,6 +60,7 @@ void sites_add(struct world *w, uint32_t size, uint32_t hub)
             (struct node){ .world = w,
                            .seed = &w->seed,
                            .net = w->net,
+                           .whole_slices = w->turn_ns > MS,
                            .index = w->server_count,
                            .shard_count = size > 3 ? 1 : 1 + seed_below(&w->seed, 3),
                            .start_ns = w->now_ns + seed_below(&w->seed, 1000) * MS };
