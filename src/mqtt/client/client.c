@@ -46,6 +46,8 @@ static void take_connect(struct rb_mqtt_session *session, struct rb_slice bytes)
     const struct rb_mqtt_properties *properties = &packet.properties;
     char assigned[RB_NUID_LEN];
     session->version = packet.version;
+    session->old = packet.old;
+    session->bridge = packet.bridge;
     if (fault.why == NULL && packet.has_will) {
         fault = rb_mqtt_will_keep(session, &packet.will);
     }
@@ -155,11 +157,13 @@ static void take_packet(struct rb_mqtt_session *session, struct rb_slice bytes)
         return;
     }
     struct rb_mqtt_packet packet;
-    struct rb_mqtt_fault fault = rb_mqtt_read_packet(bytes, session->version, &packet);
+    struct rb_mqtt_fault fault =
+        rb_mqtt_read_packet(bytes, session->old ? RB_MQTT_V31 : session->version, &packet);
     if (fault.why == NULL) {
         if (conn->core->log->trace) {
             trace(conn, &packet);
         }
+        conn->active_ns = packet.type == RB_MQTT_PINGREQ ? conn->active_ns : conn->last_in_ns;
         fault = carry_out(session, &packet);
     }
     if (fault.why != NULL) {

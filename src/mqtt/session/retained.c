@@ -62,18 +62,24 @@ static enum rb_mqtt_result removed(void *item, const struct rb_mqtt_answer *answ
     return RB_MQTT_DONE; /* also if a newer message has taken its place */
 }
 
+/* True if the message came through this server, from a user who may not publish it any more. */
+static bool is_withdrawn(const struct rb_mqtt_account *account,
+                         const struct rb_mqtt_message *message)
+{
+    const struct rb_mqtt_js *js = &account->js;
+    const struct rb_slice header = rb_mqtt_header(message),
+                          source = rb_header_get(header, RB_S(H_SOURCE));
+    return source.len > 0 && js->core->settings->policy->callout == NULL &&
+           rb_mqtt_body(message).len > 0 &&
+           rb_mqtt_is_own_origin(account->mqtt, rb_header_get(header, RB_S(H_ORIGIN))) &&
+           !rb_user_may_publish(js->account, source, message->subject);
+}
+
 void rb_mqtt_retained_review(struct rb_mqtt_account *account, uint64_t seq,
                              const struct rb_mqtt_message *message)
 {
     struct rb_mqtt_js *js = &account->js;
-    const struct rb_policy *policy = js->core->settings->policy;
-    const struct rb_slice header = rb_mqtt_header(message),
-                          source = rb_header_get(header, RB_S(H_SOURCE));
-    if (source.len == 0 || policy->callout != NULL || rb_mqtt_body(message).len == 0 ||
-        !rb_mqtt_is_own_origin(account->mqtt, rb_header_get(header, RB_S(H_ORIGIN)))) {
-        return;
-    }
-    if (rb_user_may_publish(js->account, source, message->subject)) {
+    if (!is_withdrawn(account, message)) {
         return;
     }
     const struct rb_slice empty = RB_S("NATS/1.0\r\n\r\n");
@@ -131,7 +137,9 @@ static void found(void *item, uint64_t seq, const struct rb_mqtt_message *stored
     sub->retained_seq = seq + 1;
     if (rb_header_get(rb_mqtt_header(stored), RB_S(RB_MQTT_H_RETAINED_FLAGS)).ptr == NULL) {
         deliver_document(sub, seq, stored);
-    } else if (rb_mqtt_body(stored).len > 0) {
+    } else if (rb_mqtt_body(stored).len > 0 && !is_withdrawn(sub->session->account, stored) &&
+               !(rb_mqtt_options(sub->session->mqtt->core)->reject_qos2 &&
+                 rb_mqtt_read_facts(rb_mqtt_header(stored)).qos == 2)) {
         rb_mqtt_deliver_retained(sub, seq, &message);
     }
 }

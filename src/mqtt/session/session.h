@@ -154,6 +154,7 @@ struct rb_mqtt_session {
     uint32_t large_bytes; /* of an unfinished CONNECT, counted by the core */
     uint16_t keep_alive_s;
     uint8_t version;   /* 0: no CONNECT came */
+    bool old, bridge;  /* as in struct rb_mqtt_connect */
     uint8_t last_code; /* for the last packet; 0: by the reason of the end */
     bool clean_start, assigned_id;
     bool accepted; /* CONNACK said so */

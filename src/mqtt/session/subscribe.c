@@ -297,6 +297,9 @@ static uint8_t subscribe(struct rb_mqtt_session *session, const struct name *nam
     if (rb_slice_starts(name->subject, RB_S("$MQTT."))) {
         return RB_MQTT_NOT_AUTHORIZED;
     }
+    if (session->bridge) { /* else its messages would return to it, and lose their retain flag */
+        options |= RB_MQTT_O_RETAIN_AS_PUBLISHED | (name->group.len == 0 ? RB_MQTT_O_NO_LOCAL : 0);
+    }
     /* A message of QoS 2 would be bound to one member, and wait for it while others are there. */
     if ((options & RB_MQTT_O_QOS) == 2 &&
         (name->group.len > 0 || rb_mqtt_options(session->mqtt->core)->downgrade_qos2)) {

@@ -252,10 +252,7 @@ static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
 
 void rb_mqtt_will_arm(struct rb_mqtt_session *session)
 {
-    /* With 3.1.1 nats-server takes a client that replaces itself for one that has not gone. */
-    const bool replaced = session->conn->end_reason == RB_CLOSE_DUPLICATE_CLIENT_ID &&
-                          session->version == RB_MQTT_V311;
-    if (session->conn_will != NULL && session->accepted && !replaced) {
+    if (session->conn_will != NULL && session->accepted) {
         arm(session, *session->conn_will);
     }
     rb_mqtt_will_cancel(session);

@@ -88,7 +88,7 @@ void rb_mqtt_write_suback(struct rb_mqtt_session *session, struct rb_mqtt_job *j
 
 void rb_mqtt_write_connack(struct rb_mqtt_session *session)
 {
-    uint8_t bytes[32] = { session->present, RB_MQTT_SUCCESS }, *at = bytes + 2;
+    uint8_t bytes[32] = { session->present && !session->old, RB_MQTT_SUCCESS }, *at = bytes + 2;
     const struct rb_slice id =
         session->assigned_id && session->version == RB_MQTT_V5 ? session->id : RB_S("");
     if (session->version == RB_MQTT_V5) {

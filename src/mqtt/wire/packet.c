@@ -224,13 +224,15 @@ static void require_end(struct reader *in)
 static void read_protocol(struct reader *in, struct rb_mqtt_connect *connect)
 {
     const struct rb_slice name = read_binary(in);
-    const uint32_t level = read_number(in, 1);
-    const bool named = rb_slice_equal(name, RB_S("MQTT"));
-    require(in, named || rb_slice_equal(name, RB_S("MQIsdp")), RB_MQTT_MALFORMED,
+    const uint32_t byte = read_number(in, 1), level = byte & 0x7f;
+    connect->old = rb_slice_equal(name, RB_S("MQIsdp"));
+    connect->bridge = byte != level && level != RB_MQTT_V5; /* which has options for that */
+    require(in, connect->old || rb_slice_equal(name, RB_S("MQTT")), RB_MQTT_MALFORMED,
             "the protocol's name is not MQTT");
-    require(in, named && (level == RB_MQTT_V311 || level == RB_MQTT_V5), RB_MQTT_BAD_VERSION,
-            "only the versions 3.1.1 and 5 are supported");
-    in->version = connect->version = in->fault.why == NULL ? (uint8_t)level : RB_MQTT_V311;
+    require(in, connect->old ? level == RB_MQTT_V31 : level == RB_MQTT_V311 || level == RB_MQTT_V5,
+            RB_MQTT_BAD_VERSION, "only the versions 3.1, 3.1.1 and 5 are supported");
+    in->version = connect->version =
+        in->fault.why == NULL && level == RB_MQTT_V5 ? RB_MQTT_V5 : RB_MQTT_V311;
 }
 
 struct rb_mqtt_fault rb_mqtt_read_connect(struct rb_slice bytes,
@@ -267,6 +269,8 @@ struct rb_mqtt_fault rb_mqtt_read_connect(struct rb_slice bytes,
             "the client id is not UTF-8, or has U+0000");
     require(&in, v5 || connect->clean || connect->client_id.len > 0, RB_MQTT_BAD_CLIENT_ID,
             "an empty client id needs a clean session");
+    require(&in, !connect->old || connect->client_id.len > 0, RB_MQTT_BAD_CLIENT_ID,
+            "version 3.1 needs a client id");
     if (connect->has_will) {
         read_properties(&in, IN_WILL, &will->properties);
         will->topic = read_text(&in);
@@ -375,8 +379,9 @@ struct rb_mqtt_fault rb_mqtt_read_packet(struct rb_slice bytes, uint8_t version,
         type == RB_MQTT_PUBREL || type == RB_MQTT_SUBSCRIBE || type == RB_MQTT_UNSUBSCRIBE;
     *packet = (struct rb_mqtt_packet){ .type = (uint8_t)type };
     (void)read_varint(&in);
-    require(&in, type == RB_MQTT_PUBLISH || flags == (flagged ? 2 : 0), RB_MQTT_MALFORMED,
-            "reserved flags are wrong");
+    /* Version 3.1 leaves the flags unused, or sets DUP in them. */
+    require(&in, type == RB_MQTT_PUBLISH || version == RB_MQTT_V31 || flags == (flagged ? 2 : 0),
+            RB_MQTT_MALFORMED, "reserved flags are wrong");
     switch ((enum rb_mqtt_type)type) {
     case RB_MQTT_PUBLISH:
         read_publish(&in, flags, packet);

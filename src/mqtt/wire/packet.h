@@ -8,7 +8,7 @@
 #include "ringbus/slice.h"
 
 /** The protocol levels. */
-enum { RB_MQTT_V311 = 4, RB_MQTT_V5 = 5 };
+enum { RB_MQTT_V31 = 3, RB_MQTT_V311 = 4, RB_MQTT_V5 = 5 };
 
 enum rb_mqtt_type {
     RB_MQTT_NO_PACKET,
@@ -139,6 +139,8 @@ struct rb_mqtt_connect {
     struct rb_slice client_id, user, password;
     struct rb_mqtt_properties properties;
     struct rb_mqtt_packet will;
+    bool old;    /* of version 3.1, which differs so little that `version` says 3.1.1 */
+    bool bridge; /* another broker, as mosquitto marks it */
 };
 
 /** Returns the size of the packet that `bytes` begin; 0: more are needed; SIZE_MAX: it has none. */
