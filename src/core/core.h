@@ -155,7 +155,8 @@ struct rb_core {
     uint32_t import_depth, nested_imports; /* of the message under way (deliver/service.c) */
     struct rb_list responses;              /* awaited answers to service imports (service.c) */
     struct rb_map response_map;
-    char reply_token[6]; /* this shard's part of "_R_.<6>.<6>" */
+    struct rb_map batch_responses; /* those of fast batches, by the reply subject up to the id */
+    char reply_token[6];           /* this shard's part of "_R_.<6>.<6>" */
     /** Of other servers, whose answers are measured (latency_remote.c); NULL: there were none. */
     struct rb_far_requests *far_requests;
     /** Traces that wait for other shards (trace.c); NULL: there were none. */

@@ -20,3 +20,11 @@ bool rb_reserved_target(struct rb_slice subject);
 bool rb_reserved_js(struct rb_slice subject);
 /** A request to JetStream: "$JS.API." or "$JS.<domain>.API.". */
 bool rb_reserved_js_api(struct rb_slice subject);
+
+#define RB_BATCH_SUFFIX RB_S(".$FI")
+/** True for the reply subject of a message in a fast batch, whose last tokens describe the message. */
+static inline bool rb_is_batch_reply(struct rb_slice reply)
+{
+    return reply.len > RB_BATCH_SUFFIX.len && memcmp(reply.ptr + reply.len - RB_BATCH_SUFFIX.len,
+                                                     RB_BATCH_SUFFIX.ptr, RB_BATCH_SUFFIX.len) == 0;
+}

@@ -180,7 +180,7 @@ static struct rb_slice on_input(struct rb_conn *conn, struct rb_slice input)
 {
     struct rb_link *link = link_of(conn);
     rb_link_check(link);
-    conn->last_in_ns = conn->core->now_ns;
+    conn->last_in_ns = conn->active_ns = conn->core->now_ns;
     if (link->state < RB_LINK_LOGIN) {
         rb_link_opening_input(link, input);
         input.len = 0;

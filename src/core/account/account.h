@@ -204,6 +204,8 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
 
 /** True if any shard or other server has a subscriber for a message on `subject`. */
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
+/** The same without queue groups and leaf nodes. */
+bool rb_account_wanted_plainly(struct rb_account *account, struct rb_slice subject);
 /**
  * True if some server has a subscription to exactly this subject, in this account or in one that
  * imports it. `queue` empty: a plain one.

@@ -146,6 +146,18 @@ bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
            rb_replies_find(account, subject).len > 0;
 }
 
+static bool has_plain(const struct rb_match *match)
+{
+    return match != NULL && (match->plain_count > 0 || rb_dests_any(match->remote));
+}
+
+bool rb_account_wanted_plainly(struct rb_account *account, struct rb_slice subject)
+{
+    struct rb_match_hint hint = { 0 };
+    return has_plain(rb_account_match(account, subject, NULL)) ||
+           has_plain(rb_account_match_gateways(account, subject, &hint));
+}
+
 /* Changes */
 
 void rb_account_tell_watches(struct rb_account *account, struct rb_slice subject)

@@ -17,7 +17,6 @@
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
-#define SENDER_MAX 4096
 #define TURN_SHARED_BYTES                                                                          \
     (512 * 1024) /* small enough for the cache while all receivers are sent to */
 
@@ -76,16 +75,6 @@ map_subject(struct rb_conn *conn, struct rb_slice subject, uint8_t out[RB_MAPPED
     return rb_slice_of(out, len);
 }
 
-/* True for a request of JetStream, whose home may be another shard, where the connection is not
- * known. Not for subjects that come per message. */
-__attribute__((noinline)) static bool is_request(struct rb_slice subject)
-{
-    return rb_slice_starts(subject, RB_S("$JS.")) && !rb_slice_starts(subject, RB_S("$JS.ACK.")) &&
-           !rb_slice_starts(subject, RB_S("$JS.FC.")) &&
-           !rb_slice_starts(subject, RB_S("$JS.API.CONSUMER.MSG.NEXT.")) &&
-           !rb_slice_starts(subject, RB_S("$JS.API.DIRECT.GET."));
-}
-
 static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
                                                           const struct rb_op *op,
                                                           struct rb_slice subject,
@@ -105,9 +94,9 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
                                       .no_echo = !conn->echo },
                           .published_ns = core->now_ns,
                           .trace = trace };
-    uint8_t sender[SENDER_MAX];
+    uint8_t sender[RB_SENDER_MAX];
     if ((subject.ptr[0] == '_' && rb_service_measured(subject)) ||
-        (subject.ptr[0] == '$' && is_request(subject))) {
+        (subject.ptr[0] == '$' && rb_is_js_request(subject))) {
         msg.sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
         if (core->far_requests != NULL) {
             rb_far_request_answered(conn->account, subject, msg.sender);
@@ -406,6 +395,7 @@ void rb_conn_op(struct rb_conn *conn, struct rb_op *op)
 {
     if (op->kind != RB_OP_PONG) {
         conn->last_in_ns = conn->core->now_ns;
+        conn->active_ns = op->kind == RB_OP_PING ? conn->active_ns : conn->last_in_ns;
     }
     if (rb_list_empty(&conn->account_link) && op->kind != RB_OP_CONNECT && !may_speak(conn)) {
         return;

@@ -41,7 +41,7 @@ void rb_conn_init(struct rb_conn *conn, struct rb_core *core, const struct rb_co
     conn->peer = *peer;
     conn->credit = true;
     conn->cid = 1 + atomic_fetch_add_explicit(core->next_cid, 1, memory_order_relaxed);
-    conn->last_in_ns = core->now_ns;
+    conn->last_in_ns = conn->active_ns = core->now_ns;
     conn->start_wall_ns = core->env->wall_ns(core->env->ctx);
     rb_effect_init(&conn->effect);
     rb_list_init(&conn->link_all);

@@ -183,6 +183,7 @@ struct rb_conn {
     uint64_t pending_bytes;
     uint64_t out_msgs, out_bytes;
     uint64_t queued_ns; /* when the first message of the output under way was published; 0: none */
+    uint64_t active_ns; /* of the last message in either direction, or subscription; no PING */
     struct rb_seg *seg_head;
     uint64_t send_bytes, send_started_ns;
     uint32_t flushed_bytes; /* bytes of the last send: determines the size of the next block */

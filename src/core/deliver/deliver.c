@@ -78,6 +78,7 @@ static inline void count_delivery(struct rb_delivery *d, struct rb_conn *conn, s
     conn->out_bytes += bytes;
     if (conn->queued_ns == 0) {
         conn->queued_ns = d->msg->published_ns;
+        conn->active_ns = core->now_ns;
     }
     if (conn->account == d->account) {
         d->out_msgs++;

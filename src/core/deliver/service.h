@@ -27,7 +27,7 @@ struct rb_slice rb_service_await(struct rb_account *account,
  * False if `subject` is the reply subject of an imported request that awaits no more answers. True
  * for every other subject.
  */
-bool rb_service_wanted(struct rb_core *core, struct rb_slice subject);
+bool rb_service_wanted(struct rb_account *account, struct rb_slice subject);
 /** Ends the wait for a response: `timer`, of kind RB_TIMER_RESPONSE, fired. */
 void rb_service_timer(struct rb_core *core, struct rb_timer *timer);
 /** Forgets every awaited answer. */
@@ -37,6 +37,12 @@ void rb_services_deinit(struct rb_core *core);
  * takes the times that responders on other servers needed. `ctx` is the core.
  */
 bool rb_service_take_far(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+#define RB_SENDER_MAX 4096
+/**
+ * True for a request of JetStream that needs `sender`: its home may be another shard, where the connection is not
+ * known. Not for subjects that come per message.
+ */
+bool rb_is_js_request(struct rb_slice subject);
 /**
  * A request of JetStream that is about to leave for other servers says who sent it, as nats-server tells them.
  * Returns the buffer of *ret_msg, which the caller releases; NULL: `msg` goes as it is.

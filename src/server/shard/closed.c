@@ -13,7 +13,7 @@ void rb_conn_describe(const struct rb_conn *conn, struct rb_report_conn *out)
     const struct rb_core *core = conn->core;
     const struct rb_conn_about *about = conn->about;
     uint64_t wall_ns = core->env->wall_ns(core->env->ctx);
-    uint64_t idle_ns = core->now_ns - conn->last_in_ns;
+    uint64_t idle_ns = core->now_ns - conn->active_ns;
     *out = (struct rb_report_conn){
         .cid = conn->cid,
         .type = conn->type,
