@@ -461,6 +461,7 @@ static bool replay_some(struct rb_link *link, uint32_t steps)
 /* Subjects without a subscription. Destination 0 has them; WANTED marks those that stay. */
 
 #define WANTED RB_DEST_PEERS
+#define IMPORTED_API_MAX 1024
 
 static bool want_extra(struct rb_leaf_audience *audience, struct rb_slice subject)
 {
@@ -489,12 +490,33 @@ static void sweep_extra(void *ctx, struct rb_slice subject, struct rb_slice queu
     rb_slice_free(NULL, &copy);
 }
 
+/* The API of an account with JetStream, and under the domain those parts of it that the account imports. */
+static bool want_api(struct rb_leaf_audience *audience)
+{
+    const struct rb_account *account = audience->account;
+    const struct rb_info *own = &account->core->options.info;
+    const uint32_t index = (uint32_t)(account->policy - account->source->accounts);
+    bool ok = !own->jetstream || rb_policy_jetstream_of(account->source, index) == NULL ||
+              want_extra(audience, RB_LEAF_WHOLE_API);
+    for (uint32_t i = 0; ok && own->domain.len > 0 && i < account->imports.service_count; i++) {
+        const struct rb_slice subject =
+            rb_sublist_subject(&account->imports.services[i].internal.sub.ref);
+        char text[IMPORTED_API_MAX];
+        if (rb_slice_starts(subject, RB_S("$JS.API.")) &&
+            snprintf(text, sizeof(text), "$JS.%.*s%.*s", RB_S_ARG(own->domain),
+                     (int)subject.len - 3, (const char *)subject.ptr + 3) < (int)sizeof(text)) {
+            ok = want_extra(audience, rb_slice_text(text));
+        }
+    }
+    return ok;
+}
+
 static bool set_extras(struct rb_leaf_audience *audience)
 {
     const struct rb_account *account = audience->account;
     struct rb_sublist_walk walk = { 0 };
     uint32_t steps = UINT32_MAX;
-    bool ok = want_extra(audience, rb_slice_text(audience->loop_subject)) &&
+    bool ok = want_extra(audience, rb_slice_text(audience->loop_subject)) && want_api(audience) &&
               (account->core->settings->gateway == NULL || want_extra(audience, RB_S("_GR_.>")));
     for (uint32_t i = 0; ok && i < account->policy->mapping_count; i++) {
         ok = want_extra(audience, account->policy->mappings[i].source);

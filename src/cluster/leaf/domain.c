@@ -1,7 +1,7 @@
 /* domain.c - keeps the JetStream of both sides of a leaf node connection apart, or lets it extend.
  *
- * 1. Requests without a domain never cross in their account, nor do the subjects of key-value and
- *    object stores.
+ * 1. Requests without a domain never leave in their account, and the subjects of key-value and
+ *    object stores do not cross. A hub takes the requests of a leaf node that sends them all the same.
  * 2. Between two system accounts with equal domains a nats-server of a cluster stretches one meta group
  *    over both sides, and the side that dials gives up its own. ringbus cannot be part of that group, so
  *    such a connection is refused. Single servers do not do that, and link.
@@ -114,8 +114,9 @@ bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account
     if (!system && is_open_account(account)) {
         return true;
     }
-    leaf->keeps =
-        RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0) | (extended ? RB_LEAF_EXTENDS : 0);
+    leaf->keeps = RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0) |
+                  (extended ? RB_LEAF_EXTENDS : 0) |
+                  (!system && connect != NULL && own->jetstream ? RB_LEAF_TAKES_API : 0);
     if (own->domain.len > 0) {
         bool both = equal && (connect != NULL ? connect->jetstream : leaf->info->jetstream);
         leaf->keeps |= RB_LEAF_KEEPS_DOMAIN | (both ? RB_LEAF_REFUSES_DOMAIN : 0);
@@ -194,10 +195,12 @@ bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out
          (system ? rb_slice_starts(subject, RB_S(RB_TUNNEL_PREFIX)) : is_of_stream(subject)))) {
         return false;
     }
+    if (rb_slice_starts(subject, RB_S("$JS.API."))) {
+        return out || (leaf->keeps & RB_LEAF_TAKES_API) == 0;
+    }
     if (rb_slice_starts(subject, RB_S("$JS."))) {
-        return rb_slice_starts(subject, RB_S("$JS.API.")) ||
-               ((leaf->keeps & (out ? RB_LEAF_KEEPS_DOMAIN : RB_LEAF_REFUSES_DOMAIN)) != 0 &&
-                is_own_domain(leaf, subject));
+        return (leaf->keeps & (out ? RB_LEAF_KEEPS_DOMAIN : RB_LEAF_REFUSES_DOMAIN)) != 0 &&
+               is_own_domain(leaf, subject);
     }
     return is_of_stream(subject) || (system && (rb_slice_starts(subject, RB_S("$JSC.")) ||
                                                 rb_slice_starts(subject, RB_S("$NRG."))));

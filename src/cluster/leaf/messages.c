@@ -7,6 +7,7 @@
 #include "core/account/replies.h"
 #include "core/client/identity.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/service.h"
 #include "core/deliver/trace.h"
 #include "json/tree.h"
 #include "proto/subject.h"
@@ -295,6 +296,11 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
     struct rb_buf *const marked = denied ? rb_letter_guard_mark(conn->core, &msg) : NULL;
     if (denied && marked == NULL) {
         return;
+    }
+    uint8_t sender[RB_SENDER_MAX];
+    if (msg.subject.ptr[0] == '$' && msg.reply.len > 0 && rb_is_js_request(msg.subject) &&
+        !rb_account_is_system(conn->account)) {
+        msg.sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
     }
     struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, &msg) : NULL;
     rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, &msg, &way);

@@ -13,6 +13,7 @@
 
 #include "core/account/perms.h"
 #include "core/account/replies.h"
+#include "core/deliver/extension.h"
 #include "proto/node_hash.h"
 #include "proto/reserved.h"
 #include "proto/subject.h"
@@ -218,6 +219,11 @@ bool rb_leaf_may_announce(struct rb_leaf *leaf, struct rb_slice subject)
     if (rb_slice_starts(subject, RB_S(RB_LEAF_LOOP_PREFIX)) ||
         rb_slice_starts(subject, RB_S("_GR_."))) {
         return true;
+    }
+    if ((leaf->keeps & RB_LEAF_TAKES_API) != 0 && rb_slice_starts(subject, RB_S("$JS.API.")) &&
+        !rb_slice_equal(subject, RB_LEAF_WHOLE_API) &&
+        !((leaf->keeps & RB_LEAF_EXTENDS) != 0 && rb_extension_is_direct(subject))) {
+        return false; /* one subject stands for those of all streams and consumers */
     }
     if (is_free(leaf, subject) || !rb_subject_has_wildcard(subject)) {
         return rb_leaf_may_receive(leaf, subject) == RB_LEAF_PERMITTED;
