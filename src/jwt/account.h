@@ -88,6 +88,7 @@ struct rb_jwt_linker {
     void (*refused)(void *ctx, const struct rb_jwt_import *import, const char *why);
     void *ctx;
     int64_t now_s;
+    struct rb_slice system_account; /* empty: there is none */
 };
 
 /**

@@ -83,7 +83,12 @@ static void write_client(struct rb_out *out, const struct rb_callout_facts *fact
     rb_json_object_end(out);
     rb_json_set_object(out, "connect_opts");
     rb_json_set_uint(out, "protocol", facts->protocol == 1);
-    rb_json_opt_string(out, "jwt", sentinel != NULL ? sentinel->text : RB_S(""));
+    /* MQTT has no other field for a JWT than the password, and every JWT begins so. */
+    const bool in_password = facts->mqtt_id.len > 0 && rb_slice_starts(login->pass, RB_S("eyJ"));
+    rb_json_opt_string(out, "jwt",
+                       sentinel != NULL ? sentinel->text
+                       : in_password    ? login->pass
+                                        : login->jwt);
     rb_json_opt_string(out, "nkey", login->nkey);
     rb_json_opt_string(out, "sig", login->sig);
     rb_json_opt_string(out, "auth_token", login->token);

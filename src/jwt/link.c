@@ -11,6 +11,18 @@
 
 #define ARENA_BYTES 640 /* beside the imports */
 
+static const char not_exported[] = "the account does not export it";
+
+/* The system account exports these without saying so. */
+#define OWN_EXPORT(kind)                                                                           \
+    { .subject = { (const uint8_t *)"$SYS.REQ.ACCOUNT.*." kind,                                    \
+                   sizeof("$SYS.REQ.ACCOUNT.*." kind) - 1 },                                       \
+      .service = true,                                                                             \
+      .restricted = true,                                                                          \
+      .response = RB_RESPONSE_STREAM,                                                              \
+      .account_token_position = 4 }
+static const struct rb_export of_system[] = { OWN_EXPORT("CONNZ"), OWN_EXPORT("STATZ") };
+
 static void note_due(int64_t at_s, int64_t now_s, int64_t *due_s)
 {
     if (at_s > now_s && (*due_s == 0 || at_s < *due_s)) {
@@ -63,7 +75,7 @@ static const struct rb_export *find_export(const struct rb_policy_account *expor
         *ret_why = why_denied(exact, exporter->claims, import, importer, now_s);
         return *ret_why == NULL ? exact : NULL;
     }
-    *ret_why = "the account does not export it";
+    *ret_why = not_exported;
     for (uint32_t i = exporter->export_count;
          i-- > 0 && rb_subject_has_wildcard(exporter->exports[i].subject);) {
         const struct rb_export *export = &exporter->exports[i];
@@ -96,10 +108,18 @@ static bool fill(struct rb_policy *policy, const struct rb_policy *read,
         const struct rb_jwt_import *import = &claims->imports[i];
         const struct rb_policy *from = linker->find(linker->ctx, import->exporter);
         const char *why = "the account is not known";
-        const struct rb_export *export =
-            from == NULL
-                ? NULL
-                : find_export(from->accounts, import, accounts[0].name, linker->now_s, &why);
+        const struct rb_export *export = NULL;
+        struct rb_policy_account *exporter = &accounts[policy->part_count];
+        if (from != NULL) {
+            *exporter = from->accounts[0];
+            export = find_export(exporter, import, accounts[0].name, linker->now_s, &why);
+        }
+        if (from != NULL && export == NULL && why == not_exported &&
+            rb_slice_equal(exporter->name, linker->system_account)) {
+            exporter->exports = of_system;
+            exporter->export_count = sizeof(of_system) / sizeof(of_system[0]);
+            export = find_export(exporter, import, accounts[0].name, linker->now_s, &why);
+        }
         if (import->activation != NULL) {
             note_due(import->activation->not_before_s, linker->now_s, due_s);
             note_due(import->activation->expires_s, linker->now_s, due_s);
@@ -111,8 +131,7 @@ static bool fill(struct rb_policy *policy, const struct rb_policy *read,
         struct rb_import *linked = &imports[accounts[0].import_count++];
         *linked = import->import;
         linked->account = policy->part_count;
-        linked->exported = (uint32_t)(export - from->accounts[0].exports) + 1;
-        accounts[policy->part_count] = from->accounts[0];
+        linked->exported = (uint32_t)(export - exporter->exports) + 1;
         policy->parts[policy->part_count++] = rb_policy_hold(from);
     }
     policy->accounts = accounts;

@@ -81,8 +81,11 @@ static struct rb_account_update link_entry(struct rb_resolver *resolver,
 {
     struct rb_loader *loader = &resolver->loader;
     struct linking linking = { resolver, entry };
-    const struct rb_jwt_linker linker = { find_exporter, log_refused, &linking,
-                                          rb_resolver_now_s(resolver) };
+    const struct rb_policy *policy = resolver->loading.config->policy;
+    const struct rb_jwt_linker linker = {
+        find_exporter, log_refused, &linking, rb_resolver_now_s(resolver),
+        policy->system_account < 0 ? RB_S("") : policy->accounts[policy->system_account].name
+    };
     struct rb_account_update update = { .id = entry->id };
     entry->changed = false;
     entry->link_s = 0;

@@ -169,11 +169,17 @@ void rb_claims_greet(const struct rb_events *events)
 
 /* From the resolver */
 
-/* A full resolver answers its own LOOKUP, too. */
-static uint32_t answer_count(const struct rb_events *events)
+/* A full resolver answers its own LOOKUP, too. So may a client of this server. */
+static uint32_t answer_count(const struct rb_events *events, struct rb_slice subject)
 {
+    const bool own = events->claims->type == RB_RESOLVER_FULL;
+    const struct rb_match *match = rb_account_match(events->system, subject, NULL);
+    const bool clients =
+        match != NULL &&
+        (match->plain_count + match->group_count > own ||
+         (match->remote.shards & ~(UINT64_C(1) << events->core->options.shard_index)) != 0);
     return (uint32_t)__builtin_popcountll(events->core->cluster.live) +
-           rb_far_conns_foreign_count(events->far) + (events->claims->type == RB_RESOLVER_FULL);
+           rb_far_conns_foreign_count(events->far) + own + clients;
 }
 
 /* A queue group prefers its own cluster, and nats-server answers no COMPARE. A message that counts as
@@ -210,7 +216,8 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
         own++;
     }
     if (own != NULL && answer != NULL) {
-        (void)snprintf(tag, sizeof(tag), "%s.%u.%.*s", answer->word, answer_count(events),
+        (void)snprintf(tag, sizeof(tag), "%s.%u.%.*s", answer->word,
+                       answer_count(events, subject_of(own->definition, msg->account, subject)),
                        RB_S_ARG(msg->account.len > 0 ? msg->account : RB_S("_")));
         reply = rb_inbox_reply(&events->claims->inbox, rb_slice_text(tag), bytes);
     }
