@@ -300,6 +300,7 @@ struct rb_js {
     uint64_t next_group, reserved_group;
     /* of this turn of the shard; wall_ns goes back only in a cluster, when it was seconds ahead */
     uint64_t now_ns, wall_ns;
+    uint64_t begun_wall_ns;  /* of the first turn */
     uint32_t opening;        /* stores and logs not ready yet */
     uint32_t asks;           /* of mirrors and sources in this turn (source.c) */
     uint64_t compared_bytes; /* by sources in this turn (source_compare.c) */

@@ -17,6 +17,7 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "json/syntax.h"
+#include "core/deliver/trace.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 
@@ -52,6 +53,11 @@ static const char *const listened[] = {
     "$KV.>",
     "$OBJ.>",
 };
+/* Those of the system account. It has no streams, so one server refuses the first three as a member of a group: any
+ * plain interest in them is a client's. */
+static const char *const of_system[] = { "INFO",   "STREAM.>", "CONSUMER.>",
+                                         "META.>", "SERVER.>", "ACCOUNT.>" };
+#define OF_SYSTEM (sizeof(of_system) / sizeof(of_system[0]))
 #define LISTENED (sizeof(listened) / sizeof(listened[0]))
 #define LISTENED_PLAIN (LISTENED - 2)
 
@@ -91,6 +97,12 @@ static struct rb_slice behind_prefix(const struct rb_js *js, struct rb_slice sub
     return rb_slice_of(subject.ptr + prefix.len, subject.len - prefix.len);
 }
 
+static bool is_of_accounts(struct rb_slice path)
+{
+    return rb_slice_equal(path, RB_S("INFO")) || rb_slice_starts(path, RB_S("STREAM.")) ||
+           rb_slice_starts(path, RB_S("CONSUMER."));
+}
+
 static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_endpoint *endpoint,
                                      const struct rb_msg *msg, struct rb_slice path)
 {
@@ -104,6 +116,27 @@ static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_e
                                        .header_len = msg->header_len });
 }
 
+/* Subscribers in the system account see the requests of all accounts, without a way to answer. The server that has
+ * the sender's connection copies them, and none that the system account could have carried out. */
+static void show_to_system(const struct rb_js_request *request, const struct rb_msg *msg)
+{
+    struct rb_core *core = request->js->core;
+    struct rb_account *system = rb_account_system(core);
+    if (system == NULL || (msg->from == NULL && msg->sender.len == 0) || request->of_system ||
+        !is_of_accounts(request->path) || !rb_account_wanted_plainly(system, request->subject)) {
+        return;
+    }
+    struct rb_msg copy = { .subject = request->subject,
+                           .payload = msg->payload,
+                           .header_len = msg->header_len };
+    struct rb_buf *buf =
+        rb_trace_set_header(core, &copy, RB_S("Nats-Request-Info"), request->client, &copy);
+    if (buf != NULL) {
+        (void)rb_account_publish(system, copy.subject, RB_S(""), copy.header_len, copy.payload);
+        rb_buf_release(buf);
+    }
+}
+
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
@@ -113,6 +146,9 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
                     rb_slice_starts(path, RB_S("CONSUMER.MSG.NEXT.")))) {
         return false; /* received only if JetStream is disabled, when these have no responder */
     }
+    if (system && is_of_accounts(path) && msg->reply.len == 0) {
+        return false; /* a copy */
+    }
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);
     struct rb_js_request *request = endpoint == NULL ? NULL : receive(api, endpoint, msg, path);
@@ -120,10 +156,13 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         return true;
     }
     request->of_system = (msg->flags & RB_MSG_OF_SYSTEM) != 0;
+    if (!system) {
+        show_to_system(request, msg);
+    }
     if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
         !rb_slice_equal(request->rest, account->name)) {
         rb_js_request_free(request); /* about another account */
-    } else if (rb_js_in_cluster(request->js)) {
+    } else if (rb_js_in_cluster(request->js) && !(system && is_of_accounts(path))) {
         rb_js_choose_responder(request);
     } else {
         rb_js_choose_home(request);
@@ -163,13 +202,19 @@ static void stop_listening(struct rb_js_api *api)
 
 static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix, size_t count)
 {
-    for (size_t i = 0; i < (api->whole ? count : 1); i++) {
+    const bool system = rb_account_is_system(api->account->account);
+    for (size_t i = 0; i < (api->whole ? count : system ? OF_SYSTEM : 1); i++) {
         char subject[DOMAIN_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "%.*s%s", RB_S_ARG(prefix),
-                           api->whole ? listened[i] : ">");
+                           api->whole ? listened[i]
+                           : system   ? of_system[i]
+                                      : ">");
         struct rb_internal_sub *internal = &api->listens[api->listen_count];
         internal->take = take;
         internal->ctx = api;
+        internal->queue = system && is_of_accounts(rb_slice_text(of_system[i % OF_SYSTEM]))
+                              ? RB_REPLICA_QUEUE
+                              : RB_S("");
         enum rb_err err =
             rb_account_listen(api->account->account, rb_slice_of(subject, (size_t)len), internal);
         if (err != RB_OK) {
@@ -193,7 +238,9 @@ enum rb_err rb_js_api_open(struct rb_js_account *account)
     }
     stop_listening(api);
     api->whole = account->enabled;
-    api->listen_cap = 2 * (api->whole ? LISTENED : 1);
+    api->listen_cap = 2 * (api->whole                               ? LISTENED
+                           : rb_account_is_system(account->account) ? OF_SYSTEM
+                                                                    : 1);
     api->listens = rb_alloc(js->budget, api->listen_cap * sizeof(*api->listens));
     enum rb_err err =
         api->listens == NULL ? RB_ERR_MEMORY : listen_under(api, RB_S("$JS.API."), LISTENED_PLAIN);

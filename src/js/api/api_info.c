@@ -114,7 +114,7 @@ static void answer(struct rb_js_request *request, const struct lists *lists)
 {
     struct rb_out *alternates = &request->lists[2];
     if (!request->handed && rb_js_in_cluster(request->js)) {
-        rb_js_write_alternates(alternates, request->account, request->name);
+        rb_js_write_alternates(alternates, request->account, request->name, request->client);
     }
     const struct rb_js_info_options options = {
         .dynamic_metadata = true,

@@ -80,9 +80,9 @@ void rb_js_confirm_deinit(struct rb_js_confirm *confirm)
 }
 
 void rb_js_confirm_get(struct rb_js_confirm *confirm, struct rb_js_stream *stream,
-                       const struct rb_msg *msg, rb_js_deferred_take take)
+                       struct rb_slice name, const struct rb_msg *msg, rb_js_deferred_take take)
 {
-    struct rb_js_barrier *get = rb_js_deferred_create(stream, stream->name, msg, take);
+    struct rb_js_barrier *get = rb_js_deferred_create(stream, name, msg, take);
     if (get == NULL) { /* invariant 2 */
         rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("429 Too Many Requests"),
                           RB_S(""));

@@ -22,4 +22,4 @@ void rb_js_confirm_init(struct rb_js_confirm *confirm);
 void rb_js_confirm_deinit(struct rb_js_confirm *confirm);
 /** Calls `take` later, or refuses the get. `stream` has raft commit, and is the same in each call. */
 void rb_js_confirm_get(struct rb_js_confirm *confirm, struct rb_js_stream *stream,
-                       const struct rb_msg *msg, rb_js_deferred_take take);
+                       struct rb_slice name, const struct rb_msg *msg, rb_js_deferred_take take);

@@ -1,5 +1,11 @@
-/* direct_listen.c - subscriptions for $JS.API.DIRECT.GET: those of a stream, and those of a missing or
- * offline origin for which a mirror answers. */
+/* direct_listen.c - subscriptions for $JS.API.DIRECT.GET: those of a stream, and those of the origin for which
+ * a mirror answers. All that answer for one name are a queue group, so a client gets the nearest.
+ *
+ * 1. A mirror's leader answers for its origin once it has caught up. Not for an origin that promises
+ *    its readers the latest value.
+ * 2. Each replica of a mirror answers for an origin that is missing or offline.
+ * 3. A mirror of an external stream never takes the name of a local one.
+ */
 #include <stdio.h>
 #include <string.h>
 
@@ -10,15 +16,18 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "js/stream/metadata.h"
+#include "js/stream/rules.h"
 #include "js/leader/mqtt_fence.h"
 
 #define SUBJECTS 4 /* with and without a subject at the end, with and without domain */
+#define KEY_MAX (RB_JS_NAME_MAX + 2)
 
 /* The subjects of one stream. */
 struct direct {
     struct rb_list link; /* in api->directs */
     struct rb_js_stream *stream;
-    struct rb_slice name; /* the stream's, or that of the origin of a mirror; allocated */
+    struct rb_slice key; /* key_of(); allocated */
+    uint32_t name_len;   /* in its subjects */
     struct rb_internal_sub internals[SUBJECTS];
     uint32_t listening;
     struct rb_js_confirm confirm;
@@ -29,20 +38,27 @@ static struct rb_slice subject_behind(const struct direct *direct, struct rb_sli
 {
     static const char words[] = ".DIRECT.GET.";
     const uint8_t *at = memmem(subject.ptr, subject.len, words, sizeof(words) - 1);
-    size_t ahead = (size_t)(at - subject.ptr) + sizeof(words) - 1 + direct->name.len;
+    size_t ahead = (size_t)(at - subject.ptr) + sizeof(words) - 1 + direct->name_len;
     return ahead < subject.len ? rb_slice_of(subject.ptr + ahead + 1, subject.len - ahead - 1)
                                : rb_slice_of(NULL, 0);
 }
 
-static struct direct *find(const struct rb_js_api *api, struct rb_slice name)
+/* No name of a stream has a dot. */
+static struct rb_slice key_of(const struct rb_js_stream *stream, bool for_origin, char out[KEY_MAX])
 {
-    return rb_map_find(&api->direct_map, rb_slice_hash(name), name);
+    (void)snprintf(out, KEY_MAX, "%.*s%s", RB_S_ARG(stream->name), for_origin ? "." : "");
+    return rb_slice_text(out);
+}
+
+static struct direct *find(const struct rb_js_api *api, struct rb_slice key)
+{
+    return rb_map_find(&api->direct_map, rb_slice_hash(key), key);
 }
 
 static void take_deferred(struct rb_js_account *account, struct rb_js_stream *stream,
-                          struct rb_slice name, const struct rb_msg *msg)
+                          struct rb_slice key, const struct rb_msg *msg)
 {
-    const struct direct *direct = find(account->api, name);
+    const struct direct *direct = find(account->api, key);
     if (direct != NULL) {
         rb_js_direct_request(direct->stream, subject_behind(direct, msg->subject), msg);
     } else { /* as for a request that arrives now */
@@ -61,8 +77,8 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         return true;
     }
     if (stream->read_after_write && stream->group.replica != NULL) {
-        rb_js_confirm_get(&direct->confirm, stream, msg, take_deferred);
-    } else if (!rb_js_defer(stream, direct->name, msg, take_deferred)) {
+        rb_js_confirm_get(&direct->confirm, stream, direct->key, msg, take_deferred);
+    } else if (!rb_js_defer(stream, direct->key, msg, take_deferred)) {
         rb_js_direct_request(stream, subject_behind(direct, msg->subject), msg);
     }
     return true;
@@ -70,12 +86,12 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
 
 static bool direct_equal(const void *item, struct rb_slice key)
 {
-    return rb_slice_equal(((const struct direct *)item)->name, key);
+    return rb_slice_equal(((const struct direct *)item)->key, key);
 }
 
 static uint64_t direct_hash(const void *item)
 {
-    return rb_slice_hash(((const struct direct *)item)->name);
+    return rb_slice_hash(((const struct direct *)item)->key);
 }
 
 void rb_js_directs_init(struct rb_js_api *api)
@@ -93,7 +109,7 @@ static void close_direct(struct rb_js_api *api, struct direct *direct)
     rb_js_confirm_deinit(&direct->confirm);
     (void)rb_map_remove(&api->direct_map, direct_hash(direct), direct);
     rb_list_remove(&direct->link);
-    rb_slice_free(api->account->js->budget, &direct->name);
+    rb_slice_free(api->account->js->budget, &direct->key);
     rb_free(api->account->js->budget, direct, sizeof(*direct));
 }
 
@@ -107,20 +123,18 @@ void rb_js_directs_close(struct rb_js_api *api)
     rb_map_deinit(&api->direct_map);
 }
 
-static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
+static enum rb_err listen(struct rb_js_api *api, struct direct *direct, struct rb_slice name)
 {
     struct rb_slice domain = api->account->js->settings->domain;
-    bool shared = (rb_js_in_cluster(api->account->js) && !direct->stream->traits.mqtt) ||
-                  !rb_slice_equal(direct->name, direct->stream->name);
     for (int i = 0; i < (domain.len > 0 ? SUBJECTS : 2); i++) {
         char subject[2 * RB_JS_NAME_MAX + 64];
         int len = snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.DIRECT.GET.%.*s%s",
                            i < 2 ? 0 : (int)domain.len, (const char *)domain.ptr, i < 2 ? "" : ".",
-                           RB_S_ARG(direct->name), i % 2 == 0 ? "" : ".>");
+                           RB_S_ARG(name), i % 2 == 0 ? "" : ".>");
         struct rb_internal_sub *internal = &direct->internals[i];
         internal->take = take;
         internal->ctx = direct;
-        internal->queue = shared ? RB_REPLICA_QUEUE : RB_S("");
+        internal->queue = direct->stream->traits.mqtt ? RB_S("") : RB_REPLICA_QUEUE;
         enum rb_err err = len >= (int)sizeof(subject)
                               ? RB_ERR_INVALID
                               : rb_account_listen(api->account->account,
@@ -133,30 +147,30 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct)
     return RB_OK;
 }
 
-/* Makes `stream` answer for `name`, in place of any other stream. */
-static enum rb_err open_as(struct rb_js_api *api, struct rb_js_stream *stream, struct rb_slice name)
+/* Makes `stream` answer, in place of any other stream of its name. */
+static enum rb_err open_direct(struct rb_js_api *api, struct rb_js_stream *stream, bool for_origin)
 {
     struct rb_budget *budget = api->account->js->budget;
-    struct direct *direct = find(api, name);
+    char text[KEY_MAX];
+    const struct rb_slice key = key_of(stream, for_origin, text);
+    const struct rb_slice name = for_origin ? stream->config->mirror->name : stream->name;
+    struct direct *direct = find(api, key);
     if (direct != NULL) {
         direct->stream = stream;
         return RB_OK;
     }
     direct = rb_alloc(budget, sizeof(*direct));
-    uint8_t *copy = rb_alloc(budget, name.len);
-    if (direct == NULL || copy == NULL) {
+    if (direct == NULL || !rb_slice_set(budget, &direct->key, key)) {
         rb_free(budget, direct, sizeof(*direct));
-        rb_free(budget, copy, name.len);
         return RB_ERR_MEMORY;
     }
-    memcpy(copy, name.ptr, name.len);
     direct->stream = stream;
-    direct->name = rb_slice_of(copy, name.len);
+    direct->name_len = (uint32_t)name.len;
     rb_js_confirm_init(&direct->confirm);
     rb_list_append(&api->directs, &direct->link);
     enum rb_err err = rb_map_insert(&api->direct_map, direct_hash(direct), direct);
     if (err == RB_OK) {
-        err = listen(api, direct);
+        err = listen(api, direct, name);
     }
     if (err != RB_OK) {
         close_direct(api, direct);
@@ -164,45 +178,49 @@ static enum rb_err open_as(struct rb_js_api *api, struct rb_js_stream *stream, s
     return err;
 }
 
-/* Removes all subscriptions of `stream`, except those for its own name if `keep_own`. */
-static void close_all(struct rb_js_api *api, const struct rb_js_stream *stream, bool keep_own)
+static void close_for(struct rb_js_api *api, const struct rb_js_stream *stream, bool for_origin)
 {
-    for (struct rb_list *at = api->directs.next, *next; at != &api->directs; at = next) {
-        struct direct *direct = RB_CONTAINER(at, struct direct, link);
-        next = at->next;
-        if (direct->stream == stream && !(keep_own && rb_slice_equal(direct->name, stream->name))) {
-            close_direct(api, direct);
-        }
+    char text[KEY_MAX];
+    struct direct *direct = find(api, key_of(stream, for_origin, text));
+    if (direct != NULL && direct->stream == stream) {
+        close_direct(api, direct);
     }
 }
 
-/* In the account's home. An origin with read after write has no answer rather than a mirror's. */
-static bool is_gone(const struct rb_js_account *account, struct rb_slice name)
+/* ---- a mirror's origin ---- */
+
+static bool wants_origin(const struct rb_js_stream_config *config)
 {
-    const struct rb_js_assignment *origin = rb_js_assignment_find(account, name);
-    return origin == NULL || (rb_js_all_offline(account->js, origin) &&
-                              !rb_js_reads_after_write(&origin->doc->config));
+    return config != NULL && config->mirror != NULL && config->mirror_direct &&
+           rb_js_name_valid(config->mirror->name);
 }
 
-static bool may_stand_in(const struct rb_js_stream_config *config)
+/* In the account's home, which knows all streams. */
+static enum rb_js_origin_state state_of(struct rb_js_account *account,
+                                        const struct rb_js_source_config *mirror)
 {
-    return config != NULL && config->mirror != NULL && config->mirror->external == NULL &&
-           config->mirror_direct;
+    const struct rb_js_stream_config *origin = rb_js_config_of(account, mirror->name);
+    const struct rb_js_assignment *assignment =
+        rb_js_in_cluster(account->js) ? rb_js_assignment_find(account, mirror->name) : NULL;
+    if (mirror->external != NULL) {
+        return origin == NULL ? RB_JS_ORIGIN_SHARED : RB_JS_ORIGIN_ALONE;
+    }
+    if (origin != NULL && rb_js_reads_after_write(origin)) {
+        return RB_JS_ORIGIN_ALONE; /* it has no answer rather than a mirror's */
+    }
+    if (origin == NULL || (assignment != NULL && rb_js_all_offline(account->js, assignment))) {
+        return RB_JS_ORIGIN_GONE;
+    }
+    return rb_slice_starts(mirror->name, RB_S("OBJ_")) ? RB_JS_ORIGIN_ALONE : RB_JS_ORIGIN_SHARED;
 }
 
-/* True if a mirror answers for its origin, because that does not exist or its servers are down. */
 static bool stands_in(const struct rb_js_stream *stream)
 {
-    struct rb_js_account *account = stream->account;
-    if (!may_stand_in(stream->config) || stream->unconfirmed) {
-        return false; /* before its own record, that of the origin may be missing, too */
-    }
-    struct rb_slice origin = stream->config->mirror->name;
-    if (!rb_js_in_cluster(account->js)) {
-        return rb_js_stream_any(account, origin) == NULL &&
-               rb_js_other_home(account, origin) == RB_JS_NO_HOME;
-    }
-    return account->is_home ? is_gone(account, origin) : stream->origin_gone;
+    /* Before its own record, that of the origin may be missing, too. */
+    return wants_origin(stream->config) && !stream->unconfirmed &&
+           (stream->origin_state == RB_JS_ORIGIN_GONE ||
+            (stream->origin_state == RB_JS_ORIGIN_SHARED && stream->has_caught_up &&
+             rb_js_stream_leads(stream)));
 }
 
 static void stand_in(struct rb_js_stream *stream)
@@ -211,13 +229,10 @@ static void stand_in(struct rb_js_stream *stream)
     if (api == NULL || !stream->reads || stream->config->mirror == NULL) {
         return;
     }
-    struct direct *direct = find(api, stream->config->mirror->name);
-    bool stands = stands_in(stream);
-    if (direct == NULL && stands) {
-        (void)open_as(api, stream, stream->config->mirror->name); /* or at the next look */
-    } else if (direct != NULL && direct->stream == stream && !stands &&
-               !rb_slice_equal(direct->name, stream->name)) {
-        close_direct(api, direct);
+    if (stands_in(stream)) {
+        (void)open_direct(api, stream, true); /* or at the next look */
+    } else {
+        close_for(api, stream, true);
     }
 }
 
@@ -225,7 +240,7 @@ static void take_origin_state(struct rb_js *js, struct rb_js_call *call)
 {
     struct rb_js_stream *stream = rb_js_stream_find(call->account, call->body);
     if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING) {
-        stream->origin_gone = call->number != 0;
+        stream->origin_state = (enum rb_js_origin_state)call->number;
         stand_in(stream);
     }
 }
@@ -237,26 +252,25 @@ static void take_origin_question(struct rb_js *js, struct rb_js_call *call)
     struct rb_js_call answer = *call;
     answer.take = take_origin_state;
     answer.to = call->from;
-    answer.number = may_stand_in(config) && is_gone(call->account, config->mirror->name);
+    answer.number =
+        wants_origin(config) ? state_of(call->account, config->mirror) : RB_JS_ORIGIN_ALONE;
     (void)rb_js_call_send(js, &answer);
-}
-
-static void ask_about_origin(const struct rb_js_stream *stream)
-{
-    const struct rb_js_account *account = stream->account;
-    if (stream->reads && may_stand_in(stream->config) && rb_js_in_cluster(account->js) &&
-        !account->is_home) {
-        struct rb_js_call call = rb_js_call_to_account(account, take_origin_question);
-        call.body = stream->name;
-        (void)rb_js_call_send(account->js, &call);
-    }
 }
 
 void rb_js_direct_stand_in(struct rb_js_stream *stream)
 {
-    ask_about_origin(stream);
+    struct rb_js_account *account = stream->account;
+    if (stream->reads && wants_origin(stream->config) && account->is_home) {
+        stream->origin_state = state_of(account, stream->config->mirror);
+    } else if (stream->reads && wants_origin(stream->config)) {
+        struct rb_js_call call = rb_js_call_to_account(account, take_origin_question);
+        call.body = stream->name;
+        (void)rb_js_call_send(account->js, &call);
+    }
     stand_in(stream);
 }
+
+/* ---- a stream's own name ---- */
 
 /* Clients look an object up with a direct get, and then read its chunks from the leader. A follower's answer would
  * save nothing, and might name no object, or one whose chunks are gone. A follower cannot confirm a read while its
@@ -276,16 +290,12 @@ enum rb_err rb_js_direct_open(struct rb_js_stream *stream)
         return RB_ERR_MEMORY;
     }
     stream->reads = true;
-    ask_about_origin(stream);
-    close_all(api, stream, answers(stream));
-    enum rb_err err = RB_OK;
-    if (answers(stream)) {
-        err = open_as(api, stream, stream->name);
+    rb_js_direct_stand_in(stream);
+    if (!answers(stream)) {
+        close_for(api, stream, false);
+        return RB_OK;
     }
-    if (err == RB_OK && stands_in(stream) && find(api, stream->config->mirror->name) == NULL) {
-        err = open_as(api, stream, stream->config->mirror->name);
-    }
-    return err;
+    return open_direct(api, stream, false);
 }
 
 enum rb_err rb_js_directs_reopen(struct rb_js_account *account)
@@ -293,7 +303,7 @@ enum rb_err rb_js_directs_reopen(struct rb_js_account *account)
     enum rb_err err = RB_OK;
     RB_LIST_EACH (struct rb_js_stream, stream, &account->streams, link) {
         if (err == RB_OK && stream->reads && answers(stream)) {
-            err = open_as(account->api, stream, stream->name);
+            err = open_direct(account->api, stream, false);
         }
         stand_in(stream);
     }
@@ -309,6 +319,7 @@ void rb_js_direct_close(struct rb_js_stream *stream)
     rb_js_message_gets_end(stream);
     rb_js_transfers_end(stream->account, stream);
     if (api != NULL) {
-        close_all(api, stream, false);
+        close_for(api, stream, false);
+        close_for(api, stream, true);
     }
 }

@@ -201,7 +201,8 @@ static bool put_message(struct rb_js_restore *restore, const struct rb_archive_e
     /* The payload directly follows the header in the archive. */
     const struct rb_command command = {
         .type = RB_COMMAND_PUBLISH,
-        .flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED,
+        .flags =
+            RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED | rb_js_header_flags(restore->transfer.stream),
         .time_ns = (uint64_t)entry->time_ns,
         .seq = entry->seq,
         .subject = entry->name,

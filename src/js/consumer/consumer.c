@@ -18,6 +18,7 @@
 #include "base/number.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/stream/tiers.h"
 #include "ringbus/check.h"
 
 #define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + 300)
@@ -84,6 +85,13 @@ void rb_js_consumer_advise(struct rb_js_consumer *consumer, const char *kind, co
 
 /* Making and freeing */
 
+static void count_in_tier(const struct rb_js_consumer *consumer, int32_t by)
+{
+    if (!consumer->config->direct && consumer->config->num_replicas > 0) {
+        consumer->stream->tiered_counts[rb_js_tier(consumer->config->num_replicas)] += (uint32_t)by;
+    }
+}
+
 bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -116,6 +124,10 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
         rb_js_dead_stop(consumer);
     }
     in->dead_letter_stream = settings.dead_letter_stream;
+    const bool counted = consumer->config != NULL;
+    if (counted) {
+        count_in_tier(consumer, -1);
+    }
     rb_arena_destroy(consumer->config_arena);
     in->filters = filters->added;
     in->filter_slots = filters->count;
@@ -125,6 +137,10 @@ bool rb_js_consumer_configure(struct rb_js_consumer *consumer, struct rb_js_comi
     in->config = config;
     consumer->config = config;
     consumer->config_arena = coming->arena;
+    if (counted) {
+        count_in_tier(consumer, 1);
+        rb_js_stream_count_led(consumer->stream);
+    }
     filters->added = NULL;
     coming->arena = NULL;
     return true;
@@ -135,6 +151,7 @@ static void count_consumer(struct rb_js_consumer *consumer, int32_t by)
     struct rb_js_stream *stream = consumer->stream;
     if (!consumer->config->direct) {
         stream->consumer_count += (uint32_t)by;
+        count_in_tier(consumer, by);
         stream->account->ledger->consumers += by;
         rb_js_stream_count_led(stream);
         atomic_fetch_add_explicit(&rb_js_consumer_js(consumer)->shared->consumers, by,

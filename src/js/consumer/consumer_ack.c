@@ -517,6 +517,10 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
         return;
     }
     in->active_ns = rb_js_consumer_js(consumer)->now_ns;
+    if (consumer->config->inactive_threshold > 0) { /* the timer may wait for this ack */
+        rb_js_consumer_want(consumer,
+                            in->active_ns + (uint64_t)consumer->config->inactive_threshold);
+    }
     bool delivered = is_delivered(consumer, stream_seq);
     if (payload.len == 0 || rb_slice_equal(payload, RB_S("+ACK")) ||
         rb_slice_equal(payload, RB_S("+OK"))) {

@@ -45,6 +45,18 @@ void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_pe
     }
 }
 
+bool rb_js_consumer_give_up_queued(struct rb_js_consumer *consumer,
+                                   struct rb_js_pending_entry *first)
+{
+    if (may_deliver_again(consumer, first)) {
+        return false;
+    }
+    rb_js_pending_queue_pop(&consumer->inside->acks);
+    first->flags = (uint8_t)(first->flags & ~RB_JS_PENDING_QUEUED);
+    rb_js_consumer_queue_again(consumer, first);
+    return true;
+}
+
 void rb_js_consumer_expire_all(struct rb_js_consumer *consumer)
 {
     consumer->inside->acks.queue_len = 0; /* those that it has must not overtake older ones */

@@ -303,6 +303,9 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
             }
             rb_js_advise_consumer(stream, consumer->name, "create");
         }
+        if (consumer->inside->paused) {
+            rb_js_consumer_tell_pause(consumer);
+        }
     }
 }
 

@@ -105,10 +105,23 @@ static bool may_move(const struct rb_js_stream *stream, struct rb_slice from, st
     return number == 0 ? !heard : number > rb_mqtt_deliver_number(from);
 }
 
-/* Consumers that the server's settings allow a stream without a limit of its own. */
-static uint64_t server_consumers_max(const struct rb_js_stream *stream)
+/* The number of replicas whose tier has the limit of a consumer. */
+static int64_t replicas_of(const struct rb_js_stream *stream,
+                           const struct rb_js_consumer_config *config)
+{
+    return config->num_replicas > 0 && rb_js_has_limits(stream->account, config->num_replicas)
+               ? config->num_replicas
+               : stream->next_config->num_replicas;
+}
+
+/* Consumers that the server's settings allow a stream if neither it nor its account has a limit. */
+static uint64_t server_consumers_max(const struct rb_js_stream *stream,
+                                     const struct rb_js_consumer_config *config)
 {
     int64_t max = stream->account->js->settings->default_max_consumers;
+    if (rb_js_limits_of(stream->account, replicas_of(stream, config))->max_consumers > 0) {
+        return INT64_MAX;
+    }
     if (max == 0 && stream->traits.mqtt_messages) {
         return INT64_MAX; /* it has one for each subscription of an MQTT client */
     }
@@ -133,7 +146,7 @@ bool rb_js_consumer_may_create(struct rb_js_stream *stream,
     }
     uint64_t max = stream->config->max_consumers > 0 ? (uint64_t)stream->config->max_consumers
                    : server_max > 0                  ? server_max
-                                                     : server_consumers_max(stream);
+                                                     : server_consumers_max(stream, config);
     if (existing == NULL && !config->direct && stream->consumer_count >= max &&
         (!shares(stream, filters) ||
          (!config->sourcing && reaches_limit(stream, stream->consumer_count, (int64_t)max)))) {
@@ -272,14 +285,19 @@ static bool refuse(struct plan *plan, uint16_t code, const char *detail)
 static bool has_room(struct plan *plan)
 {
     const struct rb_js_stream *stream = plan->stream;
-    int64_t max =
-        rb_js_limits_of(stream->account, stream->next_config->num_replicas)->max_consumers;
-    int64_t count = stream->consumer_count;
+    const struct rb_js_account *account = stream->account;
+    const int64_t replicas = replicas_of(stream, &plan->config);
+    const int64_t max = rb_js_limits_of(account, replicas)->max_consumers;
+    const uint32_t tier = rb_js_tier(replicas);
+    int64_t count =
+        account->tiers == NULL ? stream->consumer_count : rb_js_stream_consumers_in(stream, tier);
     if (plan->counts <= 0 || max <= 0) {
         return true;
     }
     RB_LIST_EACH (const struct plan, coming, &stream->consumers_coming, link) {
-        count += coming->counts;
+        if (rb_js_tiers_share(account, tier, rb_js_tier(replicas_of(stream, &coming->config)))) {
+            count += coming->counts;
+        }
     }
     return plan->config.sourcing || !reaches_limit(stream, count, max) ||
            refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
@@ -313,7 +331,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     bool settled = rb_list_empty(&stream->consumers_coming) && !rb_js_filters_are_many(config);
     if ((settled &&
          !rb_js_consumer_may_create(stream, config, NULL, existing, plan->action,
-                                    server_consumers_max(stream), &plan->outcome.error)) ||
+                                    server_consumers_max(stream, config), &plan->outcome.error)) ||
         !has_room(plan)) {
         return false;
     }
@@ -364,7 +382,7 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
                                            (shares(stream, NULL) ? RB_COMMAND_SHARES : 0),
                                   .name = plan->name,
                                   .time_ns = js->wall_ns,
-                                  .seq = server_consumers_max(stream),
+                                  .seq = server_consumers_max(stream, &plan->config),
                                   .value = (uint64_t)action,
                                   .subject = state,
                                   .text = rb_out_slice(&json) };
@@ -406,6 +424,7 @@ void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change 
     memcpy(name, consumer->name.ptr, consumer->name.len);
     plan->name = rb_slice_of(name, consumer->name.len);
     plan->ends = true;
+    plan->config.num_replicas = consumer->config->num_replicas;
     plan->counts = rb_js_consumer_config_to_come(consumer->stream, consumer->name) != NULL &&
                            !consumer->config->direct
                        ? -1

@@ -474,6 +474,10 @@ static enum step deliver_one(struct run *run)
     if (choice.seq == 0 || rb_js_outbox_full(&in->outbox)) {
         return STEP_STOP;
     }
+    if (choice.entry != NULL && rb_js_consumer_give_up_queued(consumer, choice.entry)) {
+        in->again = true;
+        return STEP_STOP;
+    }
     if (run->push && !rb_js_consumer_push_open(consumer)) {
         return STEP_STOP;
     }
@@ -495,13 +499,12 @@ static enum step deliver_one(struct run *run)
         return step;
     }
     uint64_t stored_ns = message.time_ns;
-    if (request != NULL && consumer->config->priority_policy == RB_JS_PRIORITY_PINNED) {
-        rb_js_consumer_pin_to(consumer, &request);
-        if (request == NULL) {
-            return STEP_STOP; /* memory was refused */
-        }
+    char new_pin[RB_NUID_LEN];
+    struct rb_slice pin = RB_S("");
+    if (request != NULL && consumer->config->priority_policy == RB_JS_PRIORITY_PINNED &&
+        (pin = rb_js_consumer_next_pin(consumer, new_pin)).len == 0) {
+        return STEP_STOP; /* memory was refused */
     }
-    struct rb_slice pin = request == NULL ? RB_S("") : rb_js_consumer_pinned(consumer);
     uint64_t unpaid = pin_bytes(consumer, &message, pin);
     if ((consumer->config->headers_only || pin.len > 0) && !add_headers(run, &message, pin)) {
         return STEP_STOP;
@@ -524,6 +527,9 @@ static enum step deliver_one(struct run *run)
         return step;
     }
     count_delivery(run, &choice, stored_ns);
+    if (pin.len > 0) {
+        rb_js_consumer_pin_to(consumer, request, pin);
+    }
     if (request != NULL) {
         rb_js_consumer_served(consumer, request, bytes);
     } else {

@@ -500,6 +500,9 @@ static inline uint64_t rb_js_consumer_unacked(const struct rb_js_consumer *consu
 /* consumer_again.c */
 /** Queues a message for redelivery, or ends it if it is removed or has used up max_deliver. */
 void rb_js_consumer_queue_again(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry);
+/** Gives up the first queued message if a lowered max_deliver forbids its delivery. False: it does not. */
+bool rb_js_consumer_give_up_queued(struct rb_js_consumer *consumer,
+                                   struct rb_js_pending_entry *first);
 /**
  * Makes all unacked messages be redelivered in order, because no client listened where they were
  * sent.
@@ -567,11 +570,11 @@ bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice
 enum rb_js_eligible { RB_JS_ELIGIBLE, RB_JS_WAITS, RB_JS_WRONG_PIN };
 enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
                                             struct rb_js_request *request);
-/**
- * Call when the request gets the next message: pins its client if none is pinned. *request is NULL
- * then if memory was refused.
- */
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request **request);
+/** The pin's id for the next message: the present one, or a new one in `out`. Empty: memory was refused. */
+struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN]);
+/** Call when the request has got that message: pins its client if none is pinned. */
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request *request,
+                           struct rb_slice id);
 /** Ends a pin that has expired. Returns when the pin will expire; UINT64_MAX: never. */
 uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer);
 /** Id of the pinned client; empty: none. */

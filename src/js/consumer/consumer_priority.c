@@ -110,26 +110,33 @@ static void advise_pin(struct rb_js_consumer *consumer, bool pinned, const char 
                                         .reason = rb_slice_text(pinned ? "" : text) });
 }
 
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request **request)
+struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN])
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     if (rb_js_consumer_pinned(consumer).len > 0) {
-        return; /* the request has the pin, or it would not be served */
+        return rb_js_consumer_pinned(consumer); /* the request has it, or it would not be served */
     }
-    if (in->pin == NULL) {
-        in->pin = rb_alloc(js->budget, sizeof(*in->pin));
-        if (in->pin == NULL) {
-            *request = NULL;
-            return;
-        }
+    if (in->pin == NULL && (in->pin = rb_alloc(js->budget, sizeof(*in->pin))) == NULL) {
+        return RB_S("");
     }
-    rb_nuid(js->env, in->pin->id);
+    rb_nuid(js->env, out);
+    return rb_slice_of(out, RB_NUID_LEN);
+}
+
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request *request,
+                           struct rb_slice id)
+{
+    struct rb_js_consumer_inside *in = consumer->inside;
+    struct rb_js *js = rb_js_consumer_js(consumer);
+    if (rb_js_consumer_pinned(consumer).len > 0) {
+        return;
+    }
+    memcpy(in->pin->id, id.ptr, RB_NUID_LEN);
     in->pin->since_ns = (int64_t)js->wall_ns;
     extend_pin(consumer);
-    struct rb_js_request *pinned = *request;
-    memcpy(pinned->text + pinned->reply_len, in->pin->id, RB_NUID_LEN);
-    pinned->pin_len = RB_NUID_LEN;
+    memcpy(request->text + request->reply_len, in->pin->id, RB_NUID_LEN);
+    request->pin_len = RB_NUID_LEN;
     advise_pin(consumer, true, in->pin->id);
 }
 

@@ -23,6 +23,7 @@
 #define NO_WAIT_NS (5 * RB_SECOND_NS)
 
 struct body {
+    bool plain; /* empty, or a number: it cannot name a priority group */
     int64_t batch, expires, max_bytes, idle_heartbeat;
     bool no_wait;
     struct rb_js_request_group group;
@@ -89,8 +90,7 @@ void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_re
 
 bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_request *request)
 {
-    struct rb_core *core = rb_js_consumer_js(consumer)->core;
-    if (rb_service_wanted(core, rb_js_request_reply(request))) {
+    if (rb_service_wanted(consumer->stream->account->account, rb_js_request_reply(request))) {
         return false;
     }
     rb_js_consumer_end_request(consumer, request, RB_S("408 Interest Expired"), true);
@@ -131,8 +131,8 @@ static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
 {
     char error[RB_DOC_ERROR_MAX];
     uint64_t batch;
-    *ret_body = (struct body){ .batch = 1 };
-    if (text.len > 0 && text.ptr[0] == '{') {
+    *ret_body = (struct body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
+    if (!ret_body->plain) {
         if (!rb_doc_read(arena, &body_type, text, false, ret_body, error)) {
             status_format(consumer, reply, "400 Bad Request - %s", error);
             return false;
@@ -166,7 +166,7 @@ static bool check_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
                       (long long)config->max_bytes);
         return false;
     }
-    return rb_js_consumer_check_group(consumer, reply, &body->group);
+    return body->plain || rb_js_consumer_check_group(consumer, reply, &body->group);
 }
 
 /* Number of messages that the waiting requests ask for. */

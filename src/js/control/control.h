@@ -36,6 +36,8 @@ bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignme
 void rb_js_control_stream_stepdown(struct rb_js_request *request);
 void rb_js_control_consumer_stepdown(struct rb_js_request *request);
 void rb_js_control_meta_stepdown(struct rb_js_request *request);
+/** Gives the lead of the request's stream to `server`, or to any if that is empty, and answers. */
+void rb_js_control_give_lead(struct rb_js_request *request, struct rb_slice server);
 void rb_js_control_server_remove(struct rb_js_request *request);
 void rb_js_control_server_evacuate(struct rb_js_request *request);
 void rb_js_control_peer_remove(struct rb_js_request *request);

@@ -17,6 +17,8 @@ struct rb_js_validation {
     struct rb_js_servers servers;
     struct rb_js_error error;
     uint64_t version;                 /* of the assignment when its leader was asked */
+    uint64_t leader;                  /* of the stream, if it was asked; 0: not known */
+    bool compares;                    /* that has to compare its consumers with new limits */
     struct rb_doc_strings probed;     /* of a new stream: its other servers that were online */
     bool withdrawn;                   /* one of those is not */
     uint32_t ended;                   /* servers that have ended a deleted stream */

@@ -23,7 +23,7 @@ struct rb_js_gather {
     struct rb_list link; /* account->requests.gathers */
     struct rb_js_request *request;
     struct rb_js_gather_options options;
-    uint64_t ticket, until_ns;
+    uint64_t ticket, until_ns, sender;
     uint32_t count;
     struct asked asked[RB_JS_SERVERS_MAX];
     size_t bytes;
@@ -94,6 +94,7 @@ static void take_answer(struct rb_js_account *account, uint64_t node, uint64_t t
     }
     struct rb_js_request *request = gather->request;
     void (*done)(struct rb_js_request *, bool) = gather->options.done;
+    gather->sender = node != 0 ? node : account->js->node;
     if (gather->options.take(request, payload) || last) {
         rb_js_gather_end(request);
         done(request, true);
@@ -186,7 +187,8 @@ static void fired(struct rb_js_api_timed *timed)
     struct rb_js_gather *gather = RB_CONTAINER(timed, struct rb_js_gather, timed);
     struct rb_js_request *request = gather->request;
     struct rb_js *js = request->js;
-    if (js->now_ns >= gather->until_ns) {
+    if (js->now_ns >= gather->until_ns ||
+        (gather->options.is_hopeless != NULL && gather->options.is_hopeless(request))) {
         void (*done)(struct rb_js_request *, bool) = gather->options.done;
         rb_js_gather_end(request);
         done(request, false);
@@ -244,6 +246,11 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
     /* Asks in this turn, but not before the caller is done with the request. */
     rb_wheel_arm(&js->wheel, &gather->timed.timer, js->now_ns);
     return RB_OK;
+}
+
+uint64_t rb_js_gather_sender(const struct rb_js_request *request)
+{
+    return request->gather->sender;
 }
 
 void rb_js_gather_end(struct rb_js_request *request)

@@ -40,12 +40,16 @@ struct rb_js_gather_options {
     bool hurries; /* the first repetitions come sooner, since servers are about to know */
     /** An answer. True: no further ones are needed. */
     bool (*take)(struct rb_js_request *request, struct rb_slice answer);
+    /** Before each question; may be NULL. True: no further answer can come, as if time were up. */
+    bool (*is_hopeless)(struct rb_js_request *request);
     /** All have answered, take() was true, or time is up. */
     void (*done)(struct rb_js_request *request, bool complete);
 };
 /** The request has one at a time; it ends with the request. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_gather_begin(struct rb_js_request *request,
                                              const struct rb_js_gather_options *options);
+/** During take(): the number of the server that has answered. */
+uint64_t rb_js_gather_sender(const struct rb_js_request *request);
 /** Without calling done(). */
 void rb_js_gather_end(struct rb_js_request *request);
 

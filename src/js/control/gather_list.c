@@ -1,6 +1,8 @@
 /* gather_list.c - a page of $JS.API.STREAM.LIST. The account's home asks the streams' leaders for
  * their infos; `missing` has those that did not reply in time. */
+#include "js/control/control.h"
 #include "js/control/gather_inside.h"
+#include "js/meta/assignment.h"
 
 #define WAIT_NS UINT64_C(4000000000) /* as nats-server */
 #define AGAIN_NS UINT64_C(1000000000)
@@ -80,6 +82,21 @@ static struct listed *find(struct page *page, struct rb_slice name)
     return NULL;
 }
 
+/* True if all servers of each stream without a reply are offline. */
+static bool is_hopeless(struct rb_js_request *request)
+{
+    const struct page *page = request->state;
+    bool hopeless = page->replied == page->count || rb_js_in_cluster(request->js);
+    for (uint64_t i = 0; i < page->count && hopeless; i++) {
+        if (!page->items[i].replied) {
+            const struct rb_js_assignment *assignment =
+                rb_js_assignment_find(request->account, page->items[i].name);
+            hopeless = assignment != NULL && rb_js_all_offline(request->js, assignment);
+        }
+    }
+    return hopeless;
+}
+
 static bool take_info(struct rb_js_request *request, struct rb_slice answer)
 {
     struct page *page = request->state;
@@ -98,7 +115,7 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
         rb_out_put(texts, text);
         page->replied++;
     }
-    return page->replied == page->count;
+    return is_hopeless(request);
 }
 
 void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t offset)
@@ -108,6 +125,7 @@ void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t o
                                                   .wait_ns = WAIT_NS,
                                                   .again_ns = AGAIN_NS,
                                                   .take = take_info,
+                                                  .is_hopeless = is_hopeless,
                                                   .done = answer_infos };
     struct page *page = rb_js_request_take(request, sizeof(*page));
     if (page == NULL) {

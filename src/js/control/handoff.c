@@ -77,7 +77,7 @@ bool rb_js_hand_off(struct rb_js_request *request, uint32_t home)
     }
     rb_out_init(&alternates, js->budget);
     if (rb_js_in_cluster(js) && (request->endpoint->flags & RB_JS_OF_REPLICA) != 0) {
-        rb_js_write_alternates(&alternates, request->account, request->name);
+        rb_js_write_alternates(&alternates, request->account, request->name, request->client);
     }
     request->since_ns = request->since_ns == js->now_ns ? 0 : request->since_ns;
     rb_js_request_pack(request, rb_out_slice(&alternates), &out);

@@ -7,6 +7,8 @@
 #include "proto/node_hash.h"
 
 #define CONSUMER_MOVE_NS UINT64_C(10000000000)
+#define LOOK_NS UINT64_C(2000000)
+#define EFFECT_NS UINT64_C(4000000000) /* most clients wait for five seconds */
 
 struct stepdown_request {
     struct rb_js_placement *placement;
@@ -113,34 +115,73 @@ static bool balances(const struct rb_js_placement *placement)
     return placement != NULL && placement->cluster.len > 0 && placement->preferred.len > 0;
 }
 
-/* Reads the request and moves the lead by `move`. `rests`: not if the request only balances leads. */
-static void step_down(struct rb_js_request *request, const struct rb_doc_strings *members,
-                      bool rests,
-                      enum rb_err (*move)(struct rb_js_request *request, struct rb_slice server))
+/* ---- answers that wait ---- */
+
+/* What a request has begun. */
+struct begun {
+    bool (*has_happened)(struct rb_js_request *request, const struct begun *begun);
+    uint64_t until_ns;
+    struct rb_js_server server;
+};
+
+static void look_for_effect(struct rb_js_api_timed *timed)
 {
-    struct stepdown_request doc;
-    struct rb_js_error error;
-    struct rb_slice next;
-    if (!rb_js_request_read_optional(request, &stepdown_type, &doc)) {
-        return;
-    }
-    bool good = choose(request, doc.placement, members, &next, &error);
-    enum rb_err err = good && !(rests && balances(doc.placement)) ? move(request, next) : RB_OK;
-    if (!good) {
-        rb_js_answer_error(request, &error);
-    } else if (err == RB_OK) {
+    struct rb_js_request *request = RB_CONTAINER(timed, struct rb_js_request, timed);
+    const struct begun *begun = request->state;
+    struct rb_js *js = request->js;
+    if (begun->has_happened(request, begun)) {
         rb_js_answer_success(request);
+    } else if (js->now_ns >= begun->until_ns) {
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     } else {
-        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE,
-                          NULL); /* no member could lead, or a change is under way */
+        rb_wheel_arm(&js->wheel, &timed->timer, js->now_ns + LOOK_NS);
     }
 }
 
-static enum rb_err move_stream(struct rb_js_request *request, struct rb_slice server)
+static void answer_after_effect(struct rb_js_request *request, const struct begun *given)
+{
+    struct begun *begun = rb_js_request_take(request, sizeof(*begun));
+    if (begun != NULL) {
+        *begun = *given;
+        begun->until_ns = request->js->now_ns + EFFECT_NS;
+        request->state = begun;
+        request->timed.fired = look_for_effect;
+        look_for_effect(&request->timed);
+    }
+}
+
+/* ---- streams and consumers ---- */
+
+/* Reads the request, and chooses the next leader. False: the request is answered. */
+static bool read_next(struct rb_js_request *request, const struct rb_doc_strings *members,
+                      bool rests, struct rb_slice *ret_next)
+{
+    struct stepdown_request doc;
+    struct rb_js_error error;
+    if (!rb_js_request_read_optional(request, &stepdown_type, &doc)) {
+        return false;
+    }
+    const bool good = choose(request, doc.placement, members, ret_next, &error) &&
+                      !(rests && balances(doc.placement) &&
+                        !rb_js_error_set(&error, RB_JS_E_NO_PEERS,
+                                         "consumers share the leader of their stream, which has "
+                                         "just changed: balance the streams instead"));
+    if (!good) {
+        rb_js_answer_error(request, &error);
+    }
+    return good;
+}
+
+void rb_js_control_give_lead(struct rb_js_request *request, struct rb_slice server)
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     rb_js_stream_log_all(stream);
-    return rb_js_replica_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server));
+    if (rb_js_replica_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server)) ==
+        RB_OK) {
+        rb_js_answer_success(request);
+    } else { /* no member could lead, or a change is under way */
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
+    }
 }
 
 static void move_lead_of(struct rb_js_request *request, const struct rb_js_stream *stream,
@@ -152,7 +193,10 @@ static void move_lead_of(struct rb_js_request *request, const struct rb_js_strea
         rb_js_answer_success(request); /* as nats-server: nobody else could lead */
         return;
     }
-    step_down(request, &assignment->doc->members, rests, move_stream);
+    struct rb_slice next;
+    if (read_next(request, &assignment->doc->members, rests, &next)) {
+        rb_js_control_give_lead(request, next);
+    }
 }
 
 void rb_js_control_stream_stepdown(struct rb_js_request *request)
@@ -174,14 +218,22 @@ void rb_js_control_consumer_stepdown(struct rb_js_request *request)
 
 /* ---- the meta group ---- */
 
-static enum rb_err move_meta(struct rb_js_request *request, struct rb_slice server)
+static bool has_given_lead(struct rb_js_request *request, const struct begun *begun)
 {
-    return rb_js_meta_move(request->js, server);
+    return !rb_js_meta_leads(request->js);
 }
 
 void rb_js_control_meta_stepdown(struct rb_js_request *request)
 {
-    step_down(request, NULL, false, move_meta);
+    struct rb_slice next;
+    if (!read_next(request, NULL, false, &next)) {
+        return;
+    }
+    if (rb_js_meta_move(request->js, next) == RB_OK) {
+        answer_after_effect(request, &(struct begun){ .has_happened = has_given_lead });
+    } else {
+        rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
+    }
 }
 
 /* Some members are only known by number: those that were not heard of since this server started. */
@@ -193,24 +245,26 @@ static uint64_t number_of(const struct server_request *doc)
                                                   : 0;
 }
 
-static void change_server(struct rb_js_request *request,
-                          enum rb_err (*change)(struct rb_js *js, uint64_t number))
+/* Returns the member that `change` concerns. NULL: the request is answered. */
+static const struct rb_js_server *change_server(struct rb_js_request *request,
+                                                enum rb_err (*change)(struct rb_js *js,
+                                                                      uint64_t number))
 {
     struct server_request doc;
     if (!rb_js_request_read_required(request, &server_type, &doc)) {
-        return;
+        return NULL;
     }
     if (doc.peer.len == 0 && doc.peer_id.len == 0) {
         rb_js_answer_code(request, RB_JS_E_BAD_REQUEST, NULL);
-        return;
+        return NULL;
     }
     enum rb_err err = change(request->js, number_of(&doc));
-    if (err == RB_OK) {
-        rb_js_answer_success(request);
-    } else {
+    if (err != RB_OK) {
         rb_js_answer_code(request,
                           err == RB_ERR_MISSING ? RB_JS_E_NOT_A_MEMBER : RB_JS_E_UNAVAILABLE, NULL);
+        return NULL;
     }
+    return rb_js_server_numbered(rb_js_meta_servers(request->js), number_of(&doc));
 }
 
 static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
@@ -223,21 +277,27 @@ static void advise_removed(struct rb_js *js, const struct rb_js_server *server)
     rb_js_send_advisory(js, NULL, "$JS.EVENT.ADVISORY.SERVER.REMOVED", "server_removed", &members);
 }
 
-static enum rb_err remove_server(struct rb_js *js, uint64_t number)
+static bool is_removed(struct rb_js_request *request, const struct begun *begun)
 {
-    enum rb_err err = rb_js_meta_remove(js, number);
-    if (err == RB_OK) {
-        advise_removed(js, rb_js_server_numbered(rb_js_meta_servers(js), number));
+    const bool removed = rb_js_meta_removed(request->js, begun->server.number);
+    if (removed) {
+        advise_removed(request->js, &begun->server);
     }
-    return err;
+    return removed;
 }
 
 void rb_js_control_server_remove(struct rb_js_request *request)
 {
-    change_server(request, remove_server);
+    const struct rb_js_server *server = change_server(request, rb_js_meta_remove);
+    if (server != NULL) {
+        answer_after_effect(request,
+                            &(struct begun){ .has_happened = is_removed, .server = *server });
+    }
 }
 
 void rb_js_control_server_evacuate(struct rb_js_request *request)
 {
-    change_server(request, rb_js_meta_empty);
+    if (change_server(request, rb_js_meta_empty) != NULL) {
+        rb_js_answer_success(request);
+    }
 }

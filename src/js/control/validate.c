@@ -426,7 +426,8 @@ static bool limits_consumers(const struct rb_js_validation *v)
 static bool take_violators(struct rb_js_request *request, struct rb_slice answer)
 {
     struct rb_js_validation *v = request->state;
-    if (answer.len > 0) {
+    v->leader = rb_js_gather_sender(request);
+    if (answer.len > 0 && v->compares) {
         rb_js_error_format(&v->error, RB_JS_E_STREAM_UPDATE, "%.*s", RB_S_ARG(answer));
     }
     return true;
@@ -436,8 +437,8 @@ static void have_compared(struct rb_js_request *request, bool complete)
 {
     struct rb_js_validation *v = request->state;
     v->assignment = rb_js_assignment_find(request->account, request->name);
-    if (!complete || v->assignment == NULL || v->assignment->version != v->version ||
-        !rb_js_meta_leads(request->js)) {
+    if (v->assignment == NULL || v->assignment->version != v->version ||
+        (!complete && v->compares) || !rb_js_meta_leads(request->js)) {
         refuse(v, RB_JS_E_UNAVAILABLE); /* the stream has no leader, or has changed meanwhile */
     }
     if (v->error.code != 0) {
@@ -447,6 +448,7 @@ static void have_compared(struct rb_js_request *request, bool complete)
     }
 }
 
+/* Also when the stream is to have fewer replicas: its leader stays. */
 static enum rb_err ask_leader(struct rb_js_validation *v)
 {
     const struct rb_js_consumer_limits *limits = &v->config->consumer_limits;
@@ -459,7 +461,7 @@ static enum rb_err ask_leader(struct rb_js_validation *v)
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_FITS,
                                                   .payload = rb_slice_of(which, 16 + name.len),
                                                   .servers = &v->doc.members,
-                                                  .wait_ns = FITS_NS,
+                                                  .wait_ns = v->compares ? FITS_NS : PROBE_NS,
                                                   .again_ns = FITS_NS / 4,
                                                   .take = take_violators,
                                                   .done = have_compared };
@@ -479,7 +481,8 @@ void rb_js_validate_update(struct rb_js_request *request, struct rb_js_stream_co
                           v->assignment == NULL ? RB_JS_E_NO_STREAM : RB_JS_E_RECONFIGURING, NULL);
     } else if (rb_js_all_offline(request->js, v->assignment)) {
         rb_js_answer_code(request, RB_JS_E_STREAM_OFFLINE, NULL);
-    } else if (!limits_consumers(v)) {
+    } else if (!(v->compares = limits_consumers(v)) &&
+               config->num_replicas >= v->doc.config.num_replicas) {
         validate_update(v);
     } else if (ask_leader(v) != RB_OK) {
         rb_js_answer_code(request, RB_JS_E_RESOURCES, NULL);

@@ -29,10 +29,8 @@ static bool choose_in(struct rb_js_validation *v, struct rb_slice cluster, bool 
 
 bool rb_js_choose_members(struct rb_js_validation *v)
 {
-    static const struct rb_doc_field fields[] = { { "cluster", RB_DOC_STRING } };
-    static const struct rb_doc_type type = RB_DOC_TYPE("ClientInfo", struct rb_slice, fields);
     struct rb_slice cluster = v->request->js->settings->cluster;
-    struct rb_arena *const client = rb_doc_parse(&type, v->request->client, &cluster);
+    struct rb_arena *const client = rb_js_client_cluster(v->request->client, &cluster);
     /* The client may be one of a leaf node, or of a cluster without JetStream. */
     bool known = false, joins = false;
     for (uint32_t i = 0; client != NULL && i < v->servers.count; i++) {
@@ -79,15 +77,16 @@ static void keep_suitable(struct rb_js_validation *v, struct rb_doc_strings *kee
     }
 }
 
-/* The members that stay when there are to be fewer: first those that are online. */
+/* The members that stay when there are to be fewer: first the leader, then those that are online. */
 static void keep_online(struct rb_js_validation *v, struct rb_doc_strings *keep)
 {
     const struct rb_doc_strings *members = &v->assignment->doc->members;
     *keep = (struct rb_doc_strings){ v->kept, 0 };
-    for (uint32_t online = 2; online-- > 0;) {
+    for (uint32_t rank = 3; rank-- > 0;) {
         for (uint32_t i = 0; i < members->count && i < RB_JS_MEMBERS_MAX; i++) {
             const struct rb_js_server *server = rb_js_server_named(&v->servers, members->items[i]);
-            if ((server != NULL && server->online) == (online == 1)) {
+            if ((server == NULL || !server->online ? 0 : 1u + (server->number == v->leader)) ==
+                rank) {
                 v->kept[keep->count++] = members->items[i];
             }
         }
@@ -240,11 +239,23 @@ void rb_js_control_peer_remove(struct rb_js_request *request)
         was_replaced);
 }
 
-/* A consumer is on all servers of its stream, so none is left that could take a server's place. */
+/* A consumer is on all servers of its stream, so none is left that could take a server's place. One that has asked
+ * for a single replica is shown on the stream's leader, and moves with the lead. */
 void rb_js_control_consumer_peer_remove(struct rb_js_request *request)
 {
     struct peer_request doc;
-    if (!read_peer(request, &doc) || rb_js_request_consumer(request) == NULL) {
+    const struct rb_js_consumer *consumer =
+        read_peer(request, &doc) ? rb_js_request_consumer(request) : NULL;
+    if (consumer == NULL) {
+        return;
+    }
+    const struct rb_slice own = request->js->settings->server_name;
+    if (consumer->config->num_replicas == 1 && consumer->stream->config->num_replicas > 1) {
+        if (rb_slice_equal(own, doc.peer) || has_id(own, doc.peer)) {
+            rb_js_control_give_lead(request, RB_S(""));
+        } else {
+            rb_js_answer_code(request, RB_JS_E_NOT_A_PEER, NULL);
+        }
         return;
     }
     const struct rb_js_assignment *assignment =

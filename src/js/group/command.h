@@ -21,8 +21,9 @@ enum rb_command_type {
     /* seq, flags: ERASE; of a counter also the message before it on its subject: value: sequence,
      * text: total, subject: sources */
     RB_COMMAND_DELETE = 2,
-    RB_COMMAND_PURGE = 3,  /* text: filter; seq: below; value: keep */
-    RB_COMMAND_CONFIG = 4, /* text: the whole new StreamConfig as JSON; flags: LIMITS_AS_DISCARD */
+    RB_COMMAND_PURGE = 3, /* text: filter; seq: below; value: keep */
+    RB_COMMAND_CONFIG =
+        4, /* text: the whole new StreamConfig as JSON; flags: LIMITS_AS_DISCARD, STARTS_TTL */
     /* time_ns: removes what is due by then, at most `value` messages (0: 4,096); flags:
      * FORGET_IDS */
     RB_COMMAND_EXPIRE = 5,
@@ -51,11 +52,18 @@ enum rb_command_type {
 enum rb_command_flags {
     RB_COMMAND_ERASE = 1,
     /**
-     * Of CONFIG, which has no other flags. Set: a stream with `discard: new` keeps messages beyond
+     * Of CONFIG. Set: a stream with `discard: new` keeps messages beyond
      * lowered limits, and this command removes messages that a shorter max_age expires. Not set
      * (release 0.1.0): the stream loses its oldest messages to the limits.
      */
     RB_COMMAND_LIMITS_AS_DISCARD = 1,
+    /** Of CONFIG: it turns allow_msg_ttl on, and removes the messages whose lifetime is over. */
+    RB_COMMAND_STARTS_TTL = 2,
+    /**
+     * Of PUBLISH; release 0.3.0 lacks it. A rollup takes effect also if no consumer wants its message, and
+     * a lifetime is noted also while the stream allows none.
+     */
+    RB_COMMAND_ALL_HEADERS = 1,
     /** Of CONSUMER: its filters have not been checked for one that contains another. */
     RB_COMMAND_MANY_FILTERS = 1,
     /** Of CONSUMER: those of mirrors and sources are no workers, and count against no limit. Release 0.3.0 lacks it. */

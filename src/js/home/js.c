@@ -307,6 +307,7 @@ void rb_js_begin(struct rb_js *js, uint64_t now_ns)
     }
     /* as exact as a store's index, because a stream's first_ts has to equal its message's time */
     js->wall_ns = wall_ns - wall_ns % 1000;
+    js->begun_wall_ns = js->begun_wall_ns == 0 ? js->wall_ns : js->begun_wall_ns;
     rb_js_meta_begin(js);
     rb_js_calls_begin(js);
 }

@@ -25,6 +25,7 @@
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
 #include "js/state/publish.h"
+#include "proto/reserved.h"
 #include "ringbus/check.h"
 
 #define ID_MAX 64u
@@ -33,7 +34,6 @@
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define FLOW_DEFAULT 10u
 #define FLOW_ALONE 500u /* shared by the open batches of a stream */
-#define SUFFIX RB_S(".$FI")
 
 enum operation { FIRST, NEXT, LAST, END, PING };
 
@@ -70,12 +70,6 @@ struct rb_js_fast {
 
 /* ---- reply subjects ---- */
 
-bool rb_js_fast_is(struct rb_slice reply)
-{
-    return reply.len > SUFFIX.len &&
-           memcmp(reply.ptr + reply.len - SUFFIX.len, SUFFIX.ptr, SUFFIX.len) == 0;
-}
-
 /* Removes the last token and its dot; false: there is no dot. */
 static bool last_token(struct rb_slice *subject, struct rb_slice *ret_token)
 {
@@ -93,7 +87,7 @@ static bool parse(struct rb_slice reply, struct ask *ret_ask)
 {
     struct rb_slice operation, sequence, gap, flow;
     struct ask ask;
-    reply.len -= SUFFIX.len;
+    reply.len -= RB_BATCH_SUFFIX.len;
     if (!last_token(&reply, &operation) || !last_token(&reply, &sequence) ||
         !last_token(&reply, &gap) || !last_token(&reply, &flow) || !last_token(&reply, &ask.id)) {
         return false;

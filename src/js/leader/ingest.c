@@ -12,6 +12,7 @@
 #include "js/leader/mqtt_fence.h"
 #include "js/state/publish.h"
 #include "js/stream/tiers.h"
+#include "proto/reserved.h"
 
 static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *outcome)
 {
@@ -61,7 +62,7 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
     struct rb_command command = {
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
-    bool fast = rb_js_fast_is(reply);
+    bool fast = rb_is_batch_reply(reply);
     bool atomic = !fast && headers != NULL && rb_js_headers_has(headers, RB_JS_H_BATCH_ID);
     if (atomic && !fits_batch(stream, &command, reply)) {
         return;
@@ -147,7 +148,7 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
                                   .header_len = msg->header_len };
     rb_js_headers_scan(rb_slice_of(msg->payload.ptr, msg->header_len), &headers);
     if (rb_trace_only(msg->trace) &&
-        (rb_js_fast_is(msg->reply) || rb_js_headers_has(&headers, RB_JS_H_BATCH_ID))) {
+        (rb_is_batch_reply(msg->reply) || rb_js_headers_has(&headers, RB_JS_H_BATCH_ID))) {
         rb_trace_stream(msg->trace, stream->name, rb_slice_of(NULL, 0), false,
                         RB_S("batch publish does not support trace-only messages"));
         return false; /* its batch has a gap */

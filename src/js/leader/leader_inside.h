@@ -105,8 +105,6 @@ void rb_js_batches_drop(struct rb_js_stream *stream);
 uint64_t rb_js_batches_due(struct rb_js_stream *stream);
 
 /* fast_batch.c */
-/** True if the reply subject is that of a fast batch, valid or not. */
-bool rb_js_fast_is(struct rb_slice reply);
 /**
  * Takes a message with such a reply subject, which may be proposed. `headers` NULL: it has none.
  */

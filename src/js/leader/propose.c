@@ -53,6 +53,17 @@ struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream)
                                           : rb_js_epochs_with(stream, stream->epoch);
 }
 
+uint8_t rb_js_header_flags(const struct rb_js_stream *stream)
+{
+    const struct rb_js_stream_config *config = stream->next_config;
+    const bool copies = config->mirror != NULL || config->sources.count > 0;
+    return ((config->retention == RB_JS_INTEREST && config->allow_rollup_hdrs) ||
+            (copies && !config->allow_msg_ttl)) &&
+                   rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT
+               ? RB_COMMAND_ALL_HEADERS
+               : 0;
+}
+
 void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
 {
     struct rb_js *js = stream->account->js;
@@ -62,6 +73,7 @@ void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
     if (command->header_len > 0) {
         command->flags |=
             rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
+        command->flags |= command->type == RB_COMMAND_PUBLISH ? rb_js_header_flags(stream) : 0;
     }
     command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
     if (!stream->in_memory) {

@@ -6,6 +6,7 @@
  * During recovery no clients wait for the shard, so a command is applied at once, without slices.
  */
 #include "js/lifecycle/lifecycle_inside.h"
+#include "js/source/source.h"
 
 static void carry_out(struct rb_js_stream *stream)
 {
@@ -21,6 +22,9 @@ static void carry_out(struct rb_js_stream *stream)
         }
         if (!rb_js_stream_subscribe(stream)) {
             return;
+        }
+        if (stream->read_after_write) { /* its mirrors cease to answer for it */
+            rb_js_sources_wake(stream->account, stream->name);
         }
     }
     rb_js_leader_carry_out(stream, effects);

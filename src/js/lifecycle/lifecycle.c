@@ -238,7 +238,11 @@ static void check_consumers(const struct rb_js_stream *stream)
     const bool counted = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream);
     rb_assert(stream->consumer_count <= stream->consumer_map.count);
     rb_assert(stream->ordered_count <= stream->consumer_map.count);
-    rb_assert(stream->led_count == (counted ? stream->consumer_count : 0));
+    uint32_t led = 0;
+    for (uint32_t tier = 0; tier < RB_JS_TIERS; tier++) {
+        led += stream->led_counts[tier];
+    }
+    rb_assert(led == (counted ? stream->consumer_count : 0));
     rb_assert(stream->store != NULL || stream->consumer_map.count == 0);
     if (stream->consumer_map.count <= WALKED_MAX) {
         rb_assert(rb_list_count(&stream->consumers) == stream->consumer_map.count);

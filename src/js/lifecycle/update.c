@@ -115,8 +115,11 @@ void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *are
         rb_arena_destroy(arena);
         rb_js_change_refuse(change, stream, RB_JS_E_RESOURCES, NULL);
     } else {
+        const bool starts_ttl = config->allow_msg_ttl && !stream->next_config->allow_msg_ttl &&
+                                rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
         struct rb_command command = { .type = RB_COMMAND_CONFIG,
-                                      .flags = RB_COMMAND_LIMITS_AS_DISCARD,
+                                      .flags = RB_COMMAND_LIMITS_AS_DISCARD |
+                                               (starts_ttl ? RB_COMMAND_STARTS_TTL : 0),
                                       .text = rb_out_slice(&out) };
         propose_config(stream, arena, config, &command, change);
     }

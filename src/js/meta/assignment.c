@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/steps.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
@@ -231,6 +232,13 @@ void rb_js_assignments_free(struct rb_js_account *account)
             RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
     }
     rb_map_deinit(&account->assignment_map);
+}
+
+bool rb_js_assignment_is_new(const struct rb_js_assignment *assignment)
+{
+    const struct rb_js *js = assignment == NULL ? NULL : assignment->account->js;
+    return js != NULL && assignment->doc->created >= js->begun_wall_ns &&
+           assignment->doc->created + 10 * RB_SECOND_NS >= js->wall_ns;
 }
 
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,

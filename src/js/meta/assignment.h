@@ -162,6 +162,11 @@ struct rb_js_assignment *rb_js_assignment_find(const struct rb_js_account *accou
 /** The next one by name, deleted ones included; it is found at once if one has `name`. */
 const struct rb_js_assignment *rb_js_assignment_after(const struct rb_js_account *account,
                                                       struct rb_slice name);
+/**
+ * True for a stream that was created a moment ago, while this server ran: a replica that it lacks is no sign of
+ * ill health. NULL is allowed.
+ */
+bool rb_js_assignment_is_new(const struct rb_js_assignment *assignment);
 /** The configuration of a stream that is not deleted, or NULL. Also for js->api.config_of. */
 const struct rb_js_stream_config *rb_js_config_of(const struct rb_js_account *account,
                                                   struct rb_slice name);

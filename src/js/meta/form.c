@@ -453,6 +453,7 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
         status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;
         status->rescues = form->own.rescues;
         memcpy(status->lacking, meta->rescue.lacking, sizeof(status->lacking));
+        status->lacks_majority = status->lacking[0] != '\0';
         status->refuses = meta->identity.cluster == 0 && form->foreign[0] != '\0';
         if (status->refuses) {
             (void)snprintf(status->lacking, sizeof(status->lacking),

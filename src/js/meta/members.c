@@ -251,7 +251,11 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
     struct rb_js_meta_members *members = &meta->members;
     struct rb_raft_progress member;
     if (members->move_ns > meta->js->now_ns &&
-        rb_js_replica_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
+        rb_js_group_find(&stream->group, members->move_to, &member) && !member.member.voter) {
+        (void)!rb_js_replica_set(&stream->group, member.member.id,
+                                 true); /* spread.c takes another's vote */
+    } else if (members->move_ns > meta->js->now_ns &&
+               rb_js_replica_move(&stream->group, members->move_to) != RB_ERR_BUSY) {
         members->move_ns = 0;
     }
     if (members->move_ns > meta->js->now_ns) {

@@ -110,19 +110,20 @@ struct rb_js_meta_status {
     uint64_t cluster; /* random number of the cluster; 0: not formed */
     uint64_t term;
     uint64_t
-        leaderless_ns; /* since when there has been no leader, by core's clock; 0: there is one */
-    uint32_t size;     /* members of the meta group */
-    uint32_t voters;   /* those of them that vote */
-    bool formed;       /* this server belongs to a cluster's JetStream */
-    bool removed;      /* this server was removed from it, and takes no part any more */
-    bool leads;        /* this server leads the meta group */
-    bool has_records;  /* this server's replica of the meta group is not empty */
-    bool rescues;      /* rb_js_meta_rescue() was called, and there is no leader yet */
-    bool refuses;      /* it founds no cluster beside a nats-server that has JetStream */
-    bool set_aside;    /* the cluster went on without this server, which serves nothing any more */
-    bool raised;       /* this server has RB_JS_VERSION */
-    bool doubted;      /* it may be a clone, and serves nothing meanwhile */
-    char leader[256];  /* name; empty: there is none, or it is not known */
+        leaderless_ns;   /* since when there has been no leader, by core's clock; 0: there is one */
+    uint32_t size;       /* members of the meta group */
+    uint32_t voters;     /* those of them that vote */
+    bool formed;         /* this server belongs to a cluster's JetStream */
+    bool removed;        /* this server was removed from it, and takes no part any more */
+    bool leads;          /* this server leads the meta group */
+    bool has_records;    /* this server's replica of the meta group is not empty */
+    bool lacks_majority; /* for long, as `lacking` says */
+    bool rescues;        /* rb_js_meta_rescue() was called, and there is no leader yet */
+    bool refuses;        /* it founds no cluster beside a nats-server that has JetStream */
+    bool set_aside;   /* the cluster went on without this server, which serves nothing any more */
+    bool raised;      /* this server has RB_JS_VERSION */
+    bool doubted;     /* it may be a clone, and serves nothing meanwhile */
+    char leader[256]; /* name; empty: there is none, or it is not known */
     /** Without a leader: which voters lack for a majority, or why it refuses. Empty: neither. */
     char lacking[RB_JS_LACKING_MAX];
 };

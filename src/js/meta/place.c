@@ -34,7 +34,7 @@ struct choice {
     uint32_t taken_count;
     struct candidate candidates[RB_JS_SERVERS_MAX];
     uint32_t count, online;
-    struct reasons reasons;
+    struct reasons *reasons;
 };
 
 /* ---------------------------------------------------------------- tags */
@@ -102,7 +102,7 @@ static bool tags_match(struct choice *c, const struct rb_js_server *server)
 {
     const struct rb_js_placement *placement = c->place->config->placement;
     if (has_tag(server, RB_S("!jetstream"))) {
-        c->reasons.excluded = true;
+        c->reasons->excluded = true;
         return false;
     }
     for (uint32_t i = 0; placement != NULL && i < placement->tags.count; i++) {
@@ -111,9 +111,9 @@ static bool tags_match(struct choice *c, const struct rb_js_server *server)
             continue;
         }
         if (is_negated(tag)) {
-            note_tag(c->reasons.unwanted, &c->reasons.unwanted_count, bare(tag));
+            note_tag(c->reasons->unwanted, &c->reasons->unwanted_count, bare(tag));
         } else {
-            note_tag(c->reasons.missing, &c->reasons.missing_count, tag);
+            note_tag(c->reasons->missing, &c->reasons->missing_count, tag);
         }
         return false;
     }
@@ -176,11 +176,11 @@ static void look_at(struct choice *c, const struct rb_js_server *server)
     const struct rb_js_place *place = c->place;
     const struct rb_js_stream_config *config = place->config;
     if (server->home_count == 0) { /* it has said nothing of itself yet */
-        c->reasons.offline = true;
+        c->reasons->offline = true;
         return;
     }
     if (server->empties) {
-        c->reasons.other = true;
+        c->reasons->other = true;
         return;
     }
     if (names(place->without, server) || names(place->keep, server) || !tags_match(c, server)) {
@@ -188,12 +188,12 @@ static void look_at(struct choice *c, const struct rb_js_server *server)
     }
     uint64_t room = free_bytes(config, server);
     if (config->max_bytes > 0 && (uint64_t)config->max_bytes > room) {
-        c->reasons.full = true;
+        c->reasons->full = true;
         return;
     }
     if (config->num_replicas > 1 && place->replicas_max > 0 &&
         server->replicas >= place->replicas_max) {
-        c->reasons.other = true;
+        c->reasons->other = true;
         return;
     }
     uint64_t lot = (rb_slice_hash(config->name) ^ server->number) * UINT64_C(0x9E3779B97F4A7C15);
@@ -254,7 +254,7 @@ static void keep_unique(struct choice *c)
             c->online += serves(c->candidates[i].server);
             c->candidates[count++] = c->candidates[i];
         } else {
-            c->reasons.not_unique = true;
+            c->reasons->not_unique = true;
         }
     }
     c->count = count;
@@ -321,10 +321,12 @@ static void answer(const struct choice *c, struct rb_doc_strings *ret_members)
 
 static bool place_in(const struct rb_js_place *place, const struct rb_js_server *servers,
                      uint32_t server_count, struct rb_doc_strings *ret_members,
-                     struct rb_js_error *error)
+                     struct reasons *reasons, struct rb_js_error *error)
 {
     const struct rb_js_stream_config *config = place->config;
-    struct choice c = { .place = place, .kept = place->keep == NULL ? 0 : place->keep->count };
+    struct choice c = { .place = place,
+                        .reasons = reasons,
+                        .kept = place->keep == NULL ? 0 : place->keep->count };
     c.wanted = config->num_replicas > 1 ? (uint32_t)config->num_replicas : 1;
     rb_assert(c.wanted <= RB_JS_MEMBERS_MAX && server_count <= RB_RAFT_MEMBERS_MAX);
     if (c.kept >= c.wanted) {
@@ -356,8 +358,8 @@ static bool place_in(const struct rb_js_place *place, const struct rb_js_server 
     bool too_few = c.count < c.wanted - c.kept;
     bool no_majority = c.online + c.kept < c.wanted / 2 + 1;
     if (too_few || no_majority) {
-        c.reasons.offline |= !too_few;
-        explain(&c.reasons, member_count == 0, error);
+        reasons->offline |= !too_few;
+        explain(reasons, member_count == 0, error);
         return false;
     }
     answer(&c, ret_members);
@@ -371,14 +373,20 @@ bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *ser
     const struct rb_js_placement *placement = place->config->placement;
     bool named = placement != NULL && placement->cluster.len > 0;
     struct rb_js_place attempt = *place;
-    struct rb_js_error ignored;
+    struct reasons reasons = { .offline = false }; /* of all clusters that were tried */
     attempt.cluster = named ? placement->cluster : place->cluster;
-    bool placed = place_in(&attempt, servers, server_count, ret_members, error);
+    bool placed = place_in(&attempt, servers, server_count, ret_members, &reasons, error);
+    const bool explains = !placed && error->code == RB_JS_E_NO_PEERS;
+    struct rb_js_error further;
     attempt.keep = NULL;
     for (uint32_t i = 0; !placed && !named && place->or_elsewhere && i < server_count; i++) {
         attempt.cluster = rb_slice_text(servers[i].cluster);
         placed = !rb_slice_equal(attempt.cluster, place->cluster) &&
-                 place_in(&attempt, servers, server_count, ret_members, &ignored);
+                 place_in(&attempt, servers, server_count, ret_members, &reasons,
+                          explains ? error : &further);
+    }
+    if (placed && explains) {
+        error->code = 0;
     }
     return placed;
 }

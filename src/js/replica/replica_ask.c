@@ -223,10 +223,14 @@ uint64_t rb_js_replica_best_member(struct rb_js_replica *r, bool linked)
     uint64_t match = 0;
     for (uint32_t i = 0; rb_raft_progress(r->raft, i, &member); i++) {
         uint64_t other = member.member.id.node;
+        /* Among equals the next higher number, so that the lead goes round. */
+        const bool better =
+            node == 0 || member.match_index > match ||
+            (member.match_index == match && other - r->self.node < node - r->self.node);
         const struct rb_js_remote *remote =
             other == r->self.node ? NULL : rb_js_replica_remote(r, other);
         if (remote != NULL && member.member.voter && !remote->full && !remote->silent &&
-            !remote->lame_duck && !(linked && remote->cut_off) && member.match_index >= match) {
+            !remote->lame_duck && !(linked && remote->cut_off) && better) {
             node = other;
             match = member.match_index;
         }

@@ -281,6 +281,13 @@ void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
     rb_json_object_end(out);
 }
 
+struct rb_arena *rb_js_client_cluster(struct rb_slice client, struct rb_slice *cluster)
+{
+    static const struct rb_doc_field fields[] = { { "cluster", RB_DOC_STRING } };
+    static const struct rb_doc_type type = RB_DOC_TYPE("ClientInfo", struct rb_slice, fields);
+    return rb_doc_parse(&type, client, cluster);
+}
+
 static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_slice name,
                           struct rb_slice cluster)
 {
@@ -291,32 +298,46 @@ static void put_alternate(struct rb_out *out, const struct rb_js *js, struct rb_
     rb_json_object_end(out);
 }
 
+static bool is_mirror_of(const struct rb_js_meta_record *doc, struct rb_slice stream)
+{
+    return !doc->deleted && doc->config.mirror != NULL &&
+           rb_slice_equal(doc->config.mirror->name, stream) &&
+           !rb_slice_equal(doc->config.name, stream);
+}
+
 void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
-                            struct rb_slice stream)
+                            struct rb_slice stream, struct rb_slice client)
 {
     const struct rb_js *js = account->js;
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
     const struct rb_js_assignment *origin = rb_js_assignment_find(account, stream);
-    struct rb_slice own = js->settings->cluster;
+    const struct rb_slice own = js->settings->cluster;
     bool any = false;
-    for (const struct rb_list *at = account->assignments.next; at != &account->assignments;
-         at = at->next) {
-        const struct rb_js_meta_record *doc = RB_CONTAINER(at, struct rb_js_assignment, link)->doc;
-        if (doc->deleted || doc->config.mirror == NULL ||
-            !rb_slice_equal(doc->config.mirror->name, stream) ||
-            rb_slice_equal(doc->config.name, stream)) {
-            continue;
-        }
-        if (!any) {
-            rb_json_set_array(out, "alternates");
-            put_alternate(
-                out, js, stream,
-                origin == NULL ? own : rb_js_cluster_of(rb_js_meta_servers(js), origin->doc, own));
-        }
-        any = true;
-        put_alternate(out, js, doc->config.name,
-                      rb_js_cluster_of(rb_js_meta_servers(js), doc, own));
+    RB_LIST_EACH (const struct rb_js_assignment, other, &account->assignments, link) {
+        any = any || is_mirror_of(other->doc, stream);
     }
-    rb_out_put(out, any ? RB_S("]") : RB_S(""));
+    if (!any) {
+        return;
+    }
+    struct rb_slice near = own;
+    struct rb_arena *const texts = rb_js_client_cluster(client, &near);
+    const struct rb_slice first =
+        origin == NULL ? own : rb_js_cluster_of(servers, origin->doc, own);
+    rb_json_set_array(out, "alternates");
+    for (uint32_t far = 0; far < 2; far++) {
+        if (rb_slice_equal(first, near) != far) {
+            put_alternate(out, js, stream, first);
+        }
+        RB_LIST_EACH (const struct rb_js_assignment, other, &account->assignments, link) {
+            if (is_mirror_of(other->doc, stream) &&
+                rb_slice_equal(rb_js_cluster_of(servers, other->doc, own), near) != far) {
+                put_alternate(out, js, other->doc->config.name,
+                              rb_js_cluster_of(servers, other->doc, own));
+            }
+        }
+    }
+    rb_json_array_end(out);
+    rb_arena_destroy(texts);
 }
 
 void rb_js_write_stream_cluster(struct rb_out *out, const struct rb_js_stream *stream)
@@ -341,7 +362,10 @@ void rb_js_replica_view(const struct rb_js_stream *stream, struct rb_js_replica_
         ret_view->behind = "the meta group has not confirmed it since the start";
     } else if (assignment != NULL && rb_js_assign_lost(assignment, stream)) {
         ret_view->behind = RB_JS_ONLY_REPLICA_LOST;
-    } else if (stream->replicated && !ret_view->leads) {
+    } else if (stream->replicated && !ret_view->leads && !rb_js_assignment_is_new(assignment)) {
+        const uint64_t alone_ns = stream->follower.alone_since_ns;
+        ret_view->stranded = status.leader.node == 0 && alone_ns != 0 &&
+                             stream->account->js->now_ns > alone_ns + SEEN_NS;
         uint64_t allowed = status.quiet ? 0 : UNDERWAY_MAX;
         ret_view->behind = status.leader.node == 0 ? "its group has no leader"
                            : !status.voter || status.damaged ||

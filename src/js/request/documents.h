@@ -9,6 +9,7 @@
 /** A replica of a stream as the monitor shows it. */
 struct rb_js_replica_view {
     bool leads;         /* also the only replica */
+    bool stranded;      /* it has had no leader for long */
     char leader[256];   /* a server's name; empty: not known */
     char group[32];     /* rb_js_group_name */
     const char *behind; /* reason why it does not have everything; NULL: it has */
@@ -76,7 +77,9 @@ void rb_js_write_cluster(struct rb_out *out, const struct rb_js_stream *stream,
                          struct rb_slice consumer);
 /** Writes `"alternates":[...]`: the stream and its mirrors in the cluster; nothing without mirrors. Only the account's home knows them. */
 void rb_js_write_alternates(struct rb_out *out, const struct rb_js_account *account,
-                            struct rb_slice stream);
+                            struct rb_slice stream, struct rb_slice client);
+/** Sets *cluster to that of a ClientInfo, if it names one. The caller destroys the result, which has the text. */
+struct rb_arena *rb_js_client_cluster(struct rb_slice client, struct rb_slice *cluster);
 /** Writes `"replicas":[...]` with this server among them, or nothing if there are none. */
 void rb_js_write_replicas(struct rb_out *out, const struct rb_js_stream *stream);
 /** The same of the meta group. */

@@ -26,6 +26,7 @@
 
 #define HEARTBEAT_MAX_NS (60 * RB_SECOND_NS)
 #define SIGNS_MISSED 3u
+#define CAUGHT_UP_LAG 10u /* as nats-server */
 #define ANSWER_NS (5 * RB_SECOND_NS)
 #define DELAY_MAX_NS (300 * RB_SECOND_NS)
 #define BACKOFF_NS (RB_SECOND_NS / 2)
@@ -191,6 +192,16 @@ static bool is_silent(struct rb_js_source *source, uint64_t ns)
     return silent;
 }
 
+void rb_js_source_note_lag(const struct rb_js_source *source)
+{
+    struct rb_js_stream *stream = source->stream;
+    if (source->role == RB_JS_MIRROR && !stream->has_caught_up &&
+        source->lag + source->proposed - source->applied < CAUGHT_UP_LAG) {
+        stream->has_caught_up = true;
+        (void)rb_js_source_js(source)->api.direct_open(stream); /* or when it asks next */
+    }
+}
+
 static void step(struct rb_js_source *source)
 {
     switch (source->state) {
@@ -216,6 +227,7 @@ static void step(struct rb_js_source *source)
         if (!rb_js_source_listen_messages(source)) {
             rb_js_source_failed(source);
         }
+        rb_js_source_note_lag(source);
         break;
     case RB_JS_SOURCE_PULLING:
         if (is_silent(source, rb_js_source_silence_ns(source))) {

@@ -44,7 +44,7 @@ bool rb_js_sources_drop(struct rb_js_stream *stream, uint32_t steps);
 void rb_js_sources_free(struct rb_js_stream *stream);
 /** Starts pulling after a restore (rb_js_stream_restoring). */
 void rb_js_sources_resume(struct rb_js_stream *stream);
-/** Call when the stream `origin` begins to serve: sources that wait for it ask at once. */
+/** Call when the stream `origin` begins to serve, or its promise to readers changes: its sources ask at once. */
 void rb_js_sources_wake(struct rb_js_account *account, struct rb_slice origin);
 void rb_js_source_timer(struct rb_js_source *source);
 /**

@@ -162,6 +162,8 @@ __attribute__((format(printf, 2, 3))) void rb_js_source_fail(struct rb_js_source
 void rb_js_source_unanswered(struct rb_js_source *source);
 /** Notes that the origin is heard after a wait that began at `since_ns`. */
 void rb_js_source_waited(struct rb_js_source *source, uint64_t since_ns);
+/** Lets a mirror that has caught up answer direct gets for its origin. */
+void rb_js_source_note_lag(const struct rb_js_source *source);
 /** How long the source waits for a message or heartbeat. */
 uint64_t rb_js_source_silence_ns(const struct rb_js_source *source);
 /** Asserts the rules of the source's state, with slow checks. */

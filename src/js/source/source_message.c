@@ -98,6 +98,7 @@ static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *gi
     } else if (stored) {
         goes_on(source);
         confirm(source);
+        rb_js_source_note_lag(source);
     } else if (err == RB_OK) {
         not_stored(source, &outcome->error);
     } else {

@@ -124,6 +124,10 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command *c
         trim.todo |= as_discard ? RB_JS_TRIM_EXPIRED : 0;
         trim.now_ns = as_discard ? rb_js_stream_clock(stream, command) : 0;
     }
+    if ((command->flags & RB_COMMAND_STARTS_TTL) != 0) {
+        trim.todo |= RB_JS_TRIM_EXPIRED;
+        trim.now_ns = rb_js_stream_clock(stream, command);
+    }
     if (config->retention != retention) {
         trim.todo |= RB_JS_TRIM_UNWANTED;
     }

@@ -132,12 +132,15 @@ static enum found find_oldest(struct rb_js_expiry *expiry, const struct rb_msgst
 }
 
 bool rb_js_expiry_next(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
-                       uint64_t now_ns, uint64_t max_age_ns, uint64_t *ret_seq)
+                       const struct rb_js_stream_config *config, uint64_t now_ns, uint64_t *ret_seq)
 {
+    const uint64_t max_age_ns = (uint64_t)config->max_age;
     struct rb_msgstore_entry entry;
     uint64_t time_ns;
     *ret_seq = 0;
-    for (int i = 0; expiry->heap.len > 0 && expiry->heap.items[0].due_ns <= now_ns; i++) {
+    for (int i = 0;
+         config->allow_msg_ttl && expiry->heap.len > 0 && expiry->heap.items[0].due_ns <= now_ns;
+         i++) {
         if (i == LOOKS) {
             return true;
         }
@@ -161,8 +164,9 @@ bool rb_js_expiry_next(struct rb_js_expiry *expiry, const struct rb_msgstore *st
 }
 
 uint64_t rb_js_expiry_due(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
-                          uint64_t max_age_ns)
+                          const struct rb_js_stream_config *config)
 {
+    const uint64_t max_age_ns = (uint64_t)config->max_age;
     struct rb_msgstore_entry entry;
     uint64_t seq, time_ns;
     for (int i = 0; i < LOOKS && expiry->heap.len > 0 &&
@@ -170,7 +174,8 @@ uint64_t rb_js_expiry_due(struct rb_js_expiry *expiry, const struct rb_msgstore 
          i++) {
         rb_js_heap_remove(&expiry->heap, 0);
     }
-    uint64_t due = expiry->heap.len > 0 ? expiry->heap.items[0].due_ns : UINT64_MAX;
+    uint64_t due =
+        config->allow_msg_ttl && expiry->heap.len > 0 ? expiry->heap.items[0].due_ns : UINT64_MAX;
     switch (max_age_ns == 0 ? FOUND_NONE : find_oldest(expiry, store, &seq, &time_ns)) {
     case FOUND:
         return time_ns + max_age_ns < due ? time_ns + max_age_ns : due;

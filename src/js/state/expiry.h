@@ -1,7 +1,7 @@
 /* expiry.h - finds the messages of a stream that are due to expire, and the next due time, without
  * visiting all messages.
  *
- * Messages with a TTL of their own are in a heap by due time. All others share the stream's
+ * Messages with a TTL of their own are in a heap by due time, which counts while the stream allows them. All others share the stream's
  * max_age: since times never decrease, the oldest message expires first, and only the position of
  * the search is stored. Messages that never expire, and messages that leave no delete marker, are
  * ascending lists of sequences.
@@ -9,6 +9,7 @@
 #pragma once
 
 #include "json/doc.h"
+#include "js/doc/config.h"
 #include "js/stream/heap.h"
 #include "ringbus/msgstore.h"
 
@@ -34,14 +35,14 @@ bool rb_js_expiry_add_forever(struct rb_js_expiry *expiry, uint64_t seq);
 bool rb_js_expiry_add_quiet(struct rb_js_expiry *expiry, uint64_t seq);
 bool rb_js_expiry_is_quiet(const struct rb_js_expiry *expiry, uint64_t seq);
 /**
- * Removes and returns the next message due by `now_ns`; 0: none found yet, call again. `max_age_ns`
- * 0: only messages with a TTL expire. False: none is due.
+ * Removes and returns the next message due by `now_ns`; 0: none found yet, call again. False: none is due.
  */
 bool rb_js_expiry_next(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
-                       uint64_t now_ns, uint64_t max_age_ns, uint64_t *ret_seq);
+                       const struct rb_js_stream_config *config, uint64_t now_ns,
+                       uint64_t *ret_seq);
 /** When the next message is due, or earlier; UINT64_MAX: none. */
 uint64_t rb_js_expiry_due(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
-                          uint64_t max_age_ns);
+                          const struct rb_js_stream_config *config);
 /** Call after max_age changed: checks all messages again. */
 void rb_js_expiry_again(struct rb_js_expiry *expiry);
 /**

@@ -24,8 +24,7 @@ static void expire_one(struct rb_js_stream *stream, uint64_t seq, uint64_t now_n
 bool rb_js_stream_expire_next(struct rb_js_stream *stream, uint64_t now_ns, uint64_t *removed)
 {
     uint64_t seq;
-    if (!rb_js_expiry_next(&stream->state->expiry, stream->store, now_ns,
-                           (uint64_t)stream->config->max_age, &seq)) {
+    if (!rb_js_expiry_next(&stream->state->expiry, stream->store, stream->config, now_ns, &seq)) {
         return false;
     }
     if (seq != 0) {
@@ -48,8 +47,7 @@ void rb_js_expire_apply(struct rb_js_stream *stream, const struct rb_command *co
 
 uint64_t rb_js_state_due_ns(struct rb_js_stream *stream)
 {
-    uint64_t due =
-        rb_js_expiry_due(&stream->state->expiry, stream->store, (uint64_t)stream->config->max_age);
+    uint64_t due = rb_js_expiry_due(&stream->state->expiry, stream->store, stream->config);
     uint64_t oldest = rb_js_dedup_oldest(&stream->state->dedup);
     if (oldest == UINT64_MAX) {
         return due;

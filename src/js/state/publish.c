@@ -269,16 +269,18 @@ static bool note_id(struct rb_js_stream *stream, const struct rb_js_headers *hea
     return (!has && stream->state->last_msg_id.len == 0) || rb_js_remember_id(stream, id);
 }
 
+/* A lifetime that is noted while the stream allows none takes effect when it does. */
 static bool note_lifetime(struct rb_js_stream *stream, const struct rb_js_headers *headers,
-                          uint64_t seq, uint64_t time_ns)
+                          uint8_t flags, uint64_t seq, uint64_t time_ns)
 {
     struct rb_js_expiry *expiry = &stream->state->expiry;
+    const bool allowed = stream->config->allow_msg_ttl;
     int64_t ttl;
-    if (!stream->config->allow_msg_ttl) {
+    if (!allowed && (flags & RB_COMMAND_ALL_HEADERS) == 0) {
         return true;
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) &&
-        rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl)) {
+        rb_js_ttl_parse(headers->value[RB_JS_H_TTL], &ttl) && (allowed || ttl != RB_JS_TTL_NEVER)) {
         rb_js_expiry_tidy(expiry, stream->store);
         bool kept = ttl == RB_JS_TTL_NEVER ? rb_js_expiry_add_forever(expiry, seq)
                                            : rb_js_expiry_add(expiry, time_ns + (uint64_t)ttl, seq);
@@ -289,7 +291,7 @@ static bool note_lifetime(struct rb_js_stream *stream, const struct rb_js_header
     bool quiet = rb_js_headers_has(headers, RB_JS_H_MARKER_REASON) ||
                  (rb_js_headers_has(headers, RB_JS_H_KV_OPERATION) &&
                   rb_slice_equal(headers->value[RB_JS_H_KV_OPERATION], RB_S("PURGE")));
-    return !quiet || rb_js_expiry_add_quiet(expiry, seq);
+    return !quiet || !allowed || rb_js_expiry_add_quiet(expiry, seq);
 }
 
 /* Removes messages that the new one replaces, or that exceed the limits with it. */
@@ -384,6 +386,17 @@ bool rb_js_stored_next(struct rb_reader *reader, struct rb_message *ret_message,
     return rb_reader_ok(reader);
 }
 
+/* A message that keeps its sequence was rolled up in the stream that it comes from. */
+static enum rb_js_rollup rollup_in_force(const struct rb_js_stream *stream,
+                                         const struct rb_command *command,
+                                         const struct rb_js_headers *headers)
+{
+    return (command->flags & RB_COMMAND_KEEP_SEQ) == 0 &&
+                   ((command->flags & RB_COMMAND_SOURCED) == 0 || permits_rollup(stream->config))
+               ? rb_js_rollup_of(headers)
+               : RB_JS_ROLLUP_NONE;
+}
+
 void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
                  struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
@@ -417,15 +430,12 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
     }
     if (rb_msgstore_append(stream->store, &message) != RB_OK ||
         !note_id(stream, headers, message.seq) ||
-        !note_lifetime(stream, headers, message.seq, message.time_ns)) {
+        !note_lifetime(stream, headers, command->flags, message.seq, message.time_ns)) {
         rb_js_publish_give_up(stream, outcome);
     } else {
         outcome->seq = message.seq;
-        /* A message that keeps its sequence was rolled up in the stream that it comes from. */
-        const bool rolls_up =
-            !keep && ((command->flags & RB_COMMAND_SOURCED) == 0 || permits_rollup(stream->config));
-        trim(stream, command->subject, rolls_up ? rb_js_rollup_of(headers) : RB_JS_ROLLUP_NONE,
-             message.seq, keeps_excess);
+        trim(stream, command->subject, rollup_in_force(stream, command, headers), message.seq,
+             keeps_excess);
         rb_js_stream_announce(stream, command->subject, message.seq);
         if (republish) {
             note_stored(&stream->state->effects, &message, before.last_seq);
@@ -453,8 +463,11 @@ static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command *
     rb_msgstore_state(stream->store, &state);
     outcome->seq = state.last_seq + 1;
     rb_msgstore_skip_at(stream->store, outcome->seq, stream->clock_ns);
+    const enum rb_js_rollup rollup = rollup_in_force(stream, command, headers);
     if (!note_id(stream, headers, outcome->seq)) {
         rb_js_publish_give_up(stream, outcome);
+    } else if ((command->flags & RB_COMMAND_ALL_HEADERS) != 0 && rollup != RB_JS_ROLLUP_NONE) {
+        trim(stream, command->subject, rollup, outcome->seq, true);
     }
     return true;
 }

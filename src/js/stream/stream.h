@@ -95,6 +95,9 @@ struct rb_js_traits {
     bool objects;       /* an object store */
 };
 
+/** Whether a mirror answers direct gets for its origin: never, when it has caught up, or always. */
+enum rb_js_origin_state { RB_JS_ORIGIN_ALONE, RB_JS_ORIGIN_SHARED, RB_JS_ORIGIN_GONE };
+
 /** The stream's part in the sums of its account and of the server (usage.c). */
 struct rb_js_stream_usage {
     int64_t reserved_bytes;
@@ -177,7 +180,8 @@ struct rb_js_stream {
     struct rb_map consumer_map;
     uint32_t consumer_count; /* without direct ones */
     uint32_t ordered_count;  /* consumers with order per key */
-    uint32_t led_count;      /* of those: counted in the ledger */
+    /* Of those, by tier: the ones with a number of replicas of their own; the ones that the ledger counts. */
+    uint32_t tiered_counts[RB_JS_TIERS], led_counts[RB_JS_TIERS];
     /* a consumer that still needs rb_js_consumer_count(), or NULL */
     struct rb_js_consumer *uncounted;
     struct rb_list consumers_coming; /* consumer_create.c: consumers proposed and not yet applied */
@@ -203,8 +207,10 @@ struct rb_js_stream {
     enum rb_js_refill refill;
 
     /* direct gets */
-    bool reads;       /* it answers them; js->api.direct_open() sets it */
-    bool origin_gone; /* of a mirror in a cluster, as the account's home said last */
+    bool reads; /* it answers them; js->api.direct_open() sets it */
+    /* Of a mirror. */
+    enum rb_js_origin_state origin_state; /* as the account's home said last */
+    bool has_caught_up;                   /* since it has begun to lead */
     struct rb_js_follower follower;
 };
 
@@ -217,15 +223,10 @@ static inline bool rb_js_stream_recovers(const struct rb_js_stream *stream)
     return stream->role == RB_JS_RECOVERING;
 }
 
-/** Call when the stream's phase, role or number of consumers has changed. */
-static inline void rb_js_stream_count_led(struct rb_js_stream *stream)
-{
-    uint32_t count = stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)
-                         ? stream->consumer_count
-                         : 0;
-    stream->account->ledger->led_consumers[stream->tier] += (int64_t)count - stream->led_count;
-    stream->led_count = count;
-}
+/** Returns the consumers that count against the account's limits of a tier. */
+uint32_t rb_js_stream_consumers_in(const struct rb_js_stream *stream, uint32_t tier);
+/** Call when the stream's phase, role or consumers have changed. */
+void rb_js_stream_count_led(struct rb_js_stream *stream);
 
 /** Finds a stream by name; NULL: there is none, or it is being deleted. */
 struct rb_js_stream *rb_js_stream_find(struct rb_js_account *account, struct rb_slice name);

@@ -123,6 +123,7 @@ static void copy_replica(struct rb_report *report, const struct rb_js_stream *st
     }
     rb_js_replica_view(stream, &view);
     to->leads = view.leads;
+    to->stranded = view.stranded;
     to->raft = copy_raft(report, stream);
     to->leader = rb_report_text(report, rb_slice_text(view.leader));
     to->group = rb_report_text(report, rb_slice_text(view.group));
@@ -234,7 +235,6 @@ struct rb_js_collect {
     uint32_t consumer_at, consumer_end;         /* of the last copied stream */
 };
 
-#define NEW_NS UINT64_C(10000000000)
 #define STREAM_STEPS 4
 #define DOCUMENT_STEPS 24 /* additional steps for an item with its configuration and state */
 
@@ -242,7 +242,7 @@ struct rb_js_collect {
 static bool is_missing(const struct rb_js *js, const struct rb_js_assignment *assignment)
 {
     return !assignment->doc->deleted && assignment->version > 0 && !assignment->elsewhere &&
-           assignment->doc->created + NEW_NS < js->wall_ns &&
+           !rb_js_assignment_is_new(assignment) &&
            rb_js_is_among(&assignment->doc->members, js->settings->server_name) &&
            rb_js_stream_any(assignment->account, assignment->doc->config.name) == NULL;
 }

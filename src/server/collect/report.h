@@ -107,6 +107,7 @@ struct rb_report_stream {
     /** In a cluster: the server that leads, as far as it is known; the name of its group; the
      * reason why the replica here does not have everything. */
     struct rb_slice leader, group, behind;
+    bool stranded;        /* it has had no leader for long */
     struct rb_slice raft; /* members of its group's object in /raftz; empty: it has no group */
     bool leads;           /* this server; always true outside a cluster */
     struct rb_slice why;  /* reason why it is not served, or takes no messages; else empty */

@@ -77,6 +77,7 @@ struct rb_jetstream_meta {
     bool leads, current;
     char leader[256];        /* empty: not known */
     bool rescues, set_aside; /* these three as in struct rb_js_meta_status */
+    bool may_rescue;         /* a majority is missing */
     char lacking[320];
     char taking_over[256]; /* a server that takes over a store of nats-server; empty: none */
     uint32_t size, quorum;

@@ -223,6 +223,7 @@ void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
     memcpy(ret_meta->leader, status.leader, sizeof(ret_meta->leader));
     ret_meta->rescues = status.rescues;
     ret_meta->set_aside = status.set_aside;
+    ret_meta->may_rescue = status.lacks_majority;
     (void)snprintf(ret_meta->lacking, sizeof(ret_meta->lacking), "%s", status.lacking);
     const struct rb_js_server *taking =
         rb_js_server_taking_over(&(struct rb_js_servers){ servers, count });

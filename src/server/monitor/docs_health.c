@@ -7,6 +7,7 @@
 #include "server/monitor/docs.h"
 
 #define FINDINGS_MAX 64 /* with details; further findings are left out */
+#define IF_LOST ". If a majority is lost for good, read docs/operations.md and run: "
 
 struct finding {
     int status;
@@ -73,6 +74,12 @@ static bool examine_server(struct examination *e)
            !options->js_enabled_only && !options->js_enabled;
 }
 
+/* A name that would not stay text in a shell's quotes gives way to a placeholder. */
+static struct rb_slice word_of(struct rb_slice name, const char *placeholder)
+{
+    return memchr(name.ptr, '\'', name.len) == NULL ? name : rb_slice_text(placeholder);
+}
+
 static void examine_stream(struct examination *e, const struct rb_report_js_account *account,
                            const struct rb_report_stream *stream)
 {
@@ -81,7 +88,14 @@ static void examine_stream(struct examination *e, const struct rb_report_js_acco
         return;
     }
     finding =
-        stream->why.len == 0
+        stream->why.len == 0 && stream->stranded
+            ? found(e, 503, "STREAM",
+                    "JetStream stream '%.*s > %.*s' is not current: %.*s" IF_LOST
+                    "nats request '$JS.API.ACCOUNT.STREAM.RESCUE.%.*s.%.*s' ''",
+                    RB_S_ARG(account->name), RB_S_ARG(stream->name), RB_S_ARG(stream->behind),
+                    RB_S_ARG(word_of(account->name, "ACCOUNT")),
+                    RB_S_ARG(word_of(stream->name, "STREAM")))
+        : stream->why.len == 0
             ? found(e, 503, "STREAM", "JetStream stream '%.*s > %.*s' is not current: %.*s",
                     RB_S_ARG(account->name), RB_S_ARG(stream->name), RB_S_ARG(stream->behind))
         : stream->damaged
@@ -151,9 +165,10 @@ static bool examine_meta(struct examination *e)
                     "JetStream is set aside: the cluster went on without this server");
     } else if (meta->leader[0] == '\0') {
         (void)found(e, 503, "JETSTREAM",
-                    "JetStream has not established contact with a meta leader%s%s%s%s",
+                    "JetStream has not established contact with a meta leader%s%s%s%s%s",
                     meta->lacking[0] == '\0' ? "" : ": ", meta->lacking,
-                    routes[0] == '\0' ? "" : "; missing: ", routes);
+                    routes[0] == '\0' ? "" : "; missing: ", routes,
+                    meta->may_rescue ? IF_LOST "nats server cluster rescue" : "");
     } else {
         (void)found(e, 503, "JETSTREAM", "JetStream is not current with the meta leader");
     }

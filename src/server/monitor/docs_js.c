@@ -79,9 +79,7 @@ static void add_meta(const struct rb_jetstream_meta *meta, const char *key, stru
         rb_json_set_text(json, "leader", meta->leader);
         set_peer(json, meta->leader);
     }
-    if (meta->leads) {
-        rb_doc_js_members(meta, json);
-    }
+    rb_doc_js_members(meta, json);
     rb_json_set_uint(json, "cluster_size", meta->size);
     rb_json_set_uint(json, "quorum_needed", meta->quorum);
     rb_json_opt_bool(json, "rescue", meta->rescues);
