@@ -97,7 +97,9 @@ def expect_take_over(t, here, there):
     old = t.session("twice", node=here, will={"topic": "will", "qos": 1}).subscribe("twice", 1)
     new = t.resume("twice", node=there)
     old.end()
-    same(new.rest(watcher, "twice", 1), [])
+    same(new.rest(new, "twice", 1), [])
+    if t.ringbus:  # nats-server drops this will
+        same(watcher.payloads(1), ["gone"])
     t.client(node=there, will={"topic": "will", "payload": "of another", "qos": 1}).close()
     same(watcher.payloads(1), ["of another"])
 

@@ -7,7 +7,7 @@ import os
 import signal
 import tempfile
 
-from harness import jetstream, leaves, mqtt_wire, natsclient, timing
+from harness import jetstream, leaves, mqtt_wire, timing
 from harness import server as servers
 from harness.checks import Skipped, expect
 from harness.mqtt_wire import PUBLISH, same
@@ -30,9 +30,6 @@ class Broker(leaves.Node):
     def text(self, text="", mqtt=""):
         return '%smqtt { listen: "127.0.0.1:%d", js_api_timeout: "%ds", ack_wait: "1h"\n%s }\n%s' % (
             self.blocks, self.mqtt_port, timing.LIMIT // 2, mqtt, text)
-
-    def client(self):
-        return natsclient.Client(self.address)
 
     def restart(self, sig=signal.SIGKILL):
         if not self.ringbus:

@@ -179,7 +179,7 @@ def decode(first, body, size, version):
         got.codes = tuple(reader.rest)
     else:
         same(reader.rest, b"", "the end of %s" % got)
-    expect(version == 4 or got.kind not in CODES or set(got.codes or [got.code]) <= set(CODES[got.kind]), "an unknown reason code in %s" % got)
+    expect(version != 5 or got.kind not in CODES or set(got.codes or [got.code]) <= set(CODES[got.kind]), "an unknown reason code in %s" % got)
     return got
 
 

@@ -487,7 +487,9 @@ bool rb_mqtt_write_msg(struct rb_delivery *delivery, struct rb_sub *core_sub)
                                              msg->header_len };
     if (sub->live_count == 0 && !is_behind_retained(sub)) {
         const struct rb_mqtt_facts facts =
-            session->version == RB_MQTT_V5 ? rb_mqtt_live_facts(msg) : (struct rb_mqtt_facts){ 0 };
+            session->version == RB_MQTT_V5 || (sub->options & RB_MQTT_O_RETAIN_AS_PUBLISHED) != 0
+                ? rb_mqtt_live_facts(msg)
+                : (struct rb_mqtt_facts){ 0 };
         (void)rb_mqtt_write_publish(
             &message, &(struct rb_mqtt_sending){ .sub = sub, .facts = &facts, .live = delivery });
         return true;

@@ -184,13 +184,13 @@ def test_session(stage):
 
 
 def test_same_client_id(stage):
-    """The newcomer gets the session, and the will of the old connection is dropped."""
+    """The newcomer gets the session, and the old connection leaves its will, which nats-server drops."""
     watcher = stage.client().subscribe(stage.topic + "/will")
     old = stage.session(will={"topic": stage.topic + "/will"}).subscribe(stage.topic, 1)
     new = stage.resume()
     old.end()
     same(new.rest(watcher, stage.topic, 1), [])
-    same(watcher.rest(new, stage.topic + "/will"), [])
+    same(fields(watcher.rest(new, stage.topic + "/will"), "payload"), [("gone",)] * stage.ringbus)
 
 
 def test_client_ids(stage):
