@@ -16,6 +16,7 @@
 #include "server/config/config_cluster.h"
 #include "server/config/config_diff.h"
 #include "server/config/config_load.h"
+#include "server/config/differences.h"
 
 static bool lay_text(struct rb_args *args, enum rb_flag flag, const char *name, char *out,
                      size_t out_cap)
@@ -366,6 +367,8 @@ static enum rb_args_action configure_into(struct rb_args *args, struct rb_config
         }
     }
     rb_assert(len >= 0 && (size_t)len + 1 < args->output_cap);
+    len +=
+        (int)rb_config_differences(config, args->output + len, args->output_cap - (size_t)len - 1);
     args->output[len + 1] = 0; /* nothing for stdout */
     return RB_ARGS_CHECKED;
 }
