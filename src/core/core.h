@@ -62,7 +62,7 @@ struct rb_core_stats {
     struct rb_counter slow_routes, stale_routes, slow_leafs, stale_leafs;
     struct rb_counter slow_gateways, stale_gateways;
     struct rb_counter broken_frames; /* of other servers: each has ended its connection */
-    struct rb_counter mapping_dropped, responses_dropped, auth_failed, tls_failed;
+    struct rb_counter mapping_dropped, responses_dropped, auth_failed, unpinned_logins, tls_failed;
     struct rb_histogram turn_ns; /* one turn's work, waiting not counted */
     /** From the turn that parsed a message to the end of the send that carried it. */
     struct rb_histogram delivery_ns;

@@ -87,6 +87,7 @@ struct rb_core_settings {
     const struct rb_server_keys *keys; /* the node's */
     const struct rb_slice *tags;
     uint32_t tag_count;
+    struct rb_slice cluster_name; /* as configured, also without a port; may be empty */
     struct rb_arena *arena;
 };
 void rb_core_settings_release(

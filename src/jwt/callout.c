@@ -88,7 +88,7 @@ static void write_client(struct rb_out *out, const struct rb_callout_facts *fact
     rb_json_opt_string(out, "jwt",
                        sentinel != NULL ? sentinel->text
                        : in_password    ? login->pass
-                                        : login->jwt);
+                                        : RB_S(""));
     rb_json_opt_string(out, "nkey", login->nkey);
     rb_json_opt_string(out, "sig", login->sig);
     rb_json_opt_string(out, "auth_token", login->token);

@@ -77,7 +77,9 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.nonce = rb_slice_text(leaf->state == RB_LEAF_AWAITS_CONNECT ? conn->nonce : "");
     info.cluster = rb_leafs_cluster(leaf->leafs, cluster);
     info.domain = rb_leaf_shown_domain(core);
-    info.compression = rb_link_compression_offered(&leaf->link);
+    /* A WebSocket that deflates needs no second compression. */
+    info.compression =
+        rb_codec_is_deflated(conn->codec) ? RB_S("") : rb_link_compression_offered(&leaf->link);
     info.extension = core->settings->extension;
     info.info_on_connect = true;
     info.leafnode_urls.items = urls;
@@ -131,16 +133,27 @@ static bool is_word(struct rb_slice text, size_t len_max)
 }
 
 /* False: the connection is refused. */
+static bool check_cluster_name(struct rb_leaf *leaf, struct rb_slice cluster)
+{
+    const bool good = is_word(cluster, RB_LINK_TEXT_MAX);
+    if (!good) {
+        rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL,
+                       cluster.len < RB_LINK_TEXT_MAX ? "cluster name cannot contain spaces"
+                                                      : "cluster name is too long");
+    }
+    return good;
+}
+
+/* Likewise. */
 static bool identify(struct rb_leaf *leaf, struct rb_slice server_id, struct rb_slice name,
                      struct rb_slice cluster)
 {
     struct rb_link *link = &leaf->link;
     char text[RB_LINK_TEXT_MAX];
-    if (!is_word(cluster, RB_LINK_TEXT_MAX)) {
-        rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL,
-                       cluster.len < RB_LINK_TEXT_MAX ? "cluster name cannot contain spaces"
-                                                      : "cluster name is too long");
-    } else if (rb_slice_equal(cluster, RB_S("_"))) {
+    if (!check_cluster_name(leaf, cluster)) {
+        return false;
+    }
+    if (rb_slice_equal(cluster, RB_S("_"))) {
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "cluster name is reserved");
     } else if (!is_word(server_id, ID_MAX)) {
         rb_leaf_refuse(leaf, RB_CLOSE_PROTOCOL, "invalid server id");
@@ -408,10 +421,12 @@ void rb_leaf_read_info(struct rb_leaf *leaf, struct rb_slice json, struct rb_sli
     } else if (link->port->kind == NULL) {
         read_dialled_info(leaf, input);
     } else if (leaf->state == RB_LEAF_UP) {
+        (void)check_cluster_name(leaf, leaf->info->cluster);
         drop_doc(leaf);
-    } else if (leaf->negotiated) {
+    } else if (leaf->negotiated || leaf->configured == RB_COMPRESSION_OFF) {
+        /* One INFO may come first, to agree on a compression. */
         rb_conn_refuse_connect(&link->conn, RB_REFUSAL_CREDENTIALS,
-                               "a second INFO came before the login");
+                               "an INFO came before the login");
     } else {
         leaf->negotiated = true;
         (void)rb_link_negotiate(link, leaf->info->compression, input);

@@ -141,8 +141,10 @@ static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struc
         !permits(conn, msg->subject, queue_count > 0 ? queues[0] : RB_S(""))) {
         return false;
     }
+    if (msg->reply.len > 0 || msg->trace != NULL) {
+        rb_leaf_catch_up(leaf); /* the interest in the answer, or in the trace, goes first */
+    }
     if (msg->reply.len > 0) {
-        rb_leaf_catch_up(leaf); /* the interest in the answer goes first */
         const struct rb_slice reply = rb_reply_plain(msg->reply);
         if (conn->perms != NULL && !rb_perms_publish(conn->perms, reply)) {
             rb_conn_allow_response(conn, reply);

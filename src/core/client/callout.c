@@ -21,7 +21,8 @@ bool rb_callout_applies(const struct rb_pending_login *login, const struct rb_ve
     const struct rb_callout *callout = login->conn->core->settings->policy->callout;
     const struct rb_auth_request *request = &login->request;
     if (verdict->kind != RB_VERDICT_ACCEPT) {
-        return verdict->refusal == RB_REFUSAL_CREDENTIALS &&
+        return (verdict->refusal == RB_REFUSAL_CREDENTIALS ||
+                verdict->refusal == RB_REFUSAL_PROXY_REQUIRED) &&
                !rb_jwt_texts_have(&callout->users,
                                   request->nkey.len > 0 ? request->nkey : request->user);
     }
@@ -106,7 +107,8 @@ static struct rb_slice make_request(struct rb_pending_login *login,
         .server_name = core->options.info.server_name,
         .server_host = core->options.info.host,
         .server_version = core->options.info.version,
-        .cluster = core->options.info.cluster,
+        .cluster = core->options.info.cluster.len > 0 ? core->options.info.cluster
+                                                      : core->settings->cluster_name,
         .server_tags = { core->settings->tags, core->settings->tag_count },
         .mqtt_id = rb_conn_mqtt_id(login->conn),
         .login = &login->request,
@@ -196,7 +198,11 @@ void rb_callout_read_answer(struct rb_pending_login *login)
     verdict->claims = rb_callout_answer(&about, login->answer, &verdict->account, login->why);
     login->asked = false;
     login->state = RB_LOGIN_FIND_ACCOUNT;
-    if (verdict->claims == NULL) {
+    if (login->lacks_proxy) { /* whatever the service says */
+        (void)rb_jwt_refuse(login->why, "proxy connection required");
+        verdict->refusal = RB_REFUSAL_PROXY_REQUIRED;
+    }
+    if (verdict->claims == NULL || login->lacks_proxy) {
         rb_jwt_user_release(sentinel);
         rb_login_refuse(login);
     } else {

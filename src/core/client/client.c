@@ -337,7 +337,9 @@ bool rb_conn_tell_some(struct rb_chore *chore, uint32_t steps)
             return false;
         }
         rb_steps_take(TELL_STEPS);
-        (void)rb_conn_tell_info(conn, core->lame_duck);
+        /* Once only: clients call the application each time. */
+        conn->told_ldm |=
+            rb_conn_tell_info(conn, core->lame_duck && !conn->told_ldm) && core->lame_duck;
     }
     return true;
 }

@@ -52,6 +52,7 @@ void rb_login_read_token(struct rb_pending_login *login)
     verdict->account = rb_jwt_signed_for(&verdict->claims->jwt);
     login->state = RB_LOGIN_FIND_ACCOUNT;
     if (!rb_login_is_pinned(policy, verdict->claims)) {
+        rb_counter_add(&login->conn->core->stats.unpinned_logins, 1);
         (void)rb_jwt_refuse(login->why, "Account %.*s not listed as operator pinned account",
                             RB_S_ARG(verdict->account));
         rb_login_refuse(login);
@@ -63,6 +64,7 @@ static struct rb_slice name_of_delegated(const struct rb_pending_login *login)
     const struct rb_jwt *jwt = &login->verdict.claims->jwt;
     return jwt->name.len > 0             ? jwt->name
            : login->request.user.len > 0 ? login->request.user
+           : login->request.nkey.len > 0 ? login->request.nkey
                                          : jwt->subject;
 }
 

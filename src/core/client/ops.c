@@ -264,10 +264,11 @@ enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op 
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return RB_SUBSCRIBE_FULL;
     }
-    if (rb_map_find(&conn->subs, rb_slice_hash(op->sid), op->sid) != NULL) {
-        return RB_SUBSCRIBED;
-    }
+    const bool known = rb_map_find(&conn->subs, rb_slice_hash(op->sid), op->sid) != NULL;
     if (!rb_subject_valid_sub(op->subject)) {
+        if (known) {
+            return RB_SUBSCRIBED;
+        }
         rb_conn_send_err(conn, "Invalid Subject");
         return RB_SUBSCRIBE_INVALID;
     }
@@ -276,7 +277,7 @@ enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op 
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
         return RB_SUBSCRIBE_DENIED;
     }
-    if (rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
+    if (!known && rb_conn_subscribe(conn, op, permitted == RB_SUB_FILTERED) != RB_OK) {
         rb_conn_log(conn, RB_LOG_ERR, "memory budget spent: subscription refused");
         rb_conn_send_err(conn, "maximum subscriptions exceeded");
         return RB_SUBSCRIBE_FULL;

@@ -218,6 +218,8 @@ bool rb_login_goes_on(struct rb_conn *conn, const struct rb_verdict *verdict)
         return false;
     }
     if (policy->trust == NULL && rb_callout_applies(login, verdict)) {
+        login->lacks_proxy =
+            verdict->kind != RB_VERDICT_ACCEPT && verdict->refusal == RB_REFUSAL_PROXY_REQUIRED;
         rb_callout_begin(login, rb_account_find(conn->core, policy->callout->account));
     } else if (policy->trust != NULL && verdict->kind == RB_VERDICT_ACCEPT &&
                rb_nkey_is_public(verdict->account, RB_NKEY_ACCOUNT)) {

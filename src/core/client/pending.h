@@ -39,6 +39,7 @@ struct rb_pending_login {
     struct rb_auth_request request;
     struct rb_verdict verdict; /* holds the counts on `claims` and `custom` */
     bool asked;                /* the resolver, about verdict.account */
+    bool lacks_proxy;          /* which its user in the configuration requires */
     bool account_is_new;       /* the resolver waits for its first JWT */
     char why[RB_JWT_WHY_MAX];
 

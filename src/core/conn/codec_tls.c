@@ -139,6 +139,10 @@ static void fail_handshake(struct rb_conn *conn)
         rb_conn_log(conn, is_probe(error) ? RB_LOG_DBG : RB_LOG_ERR, "TLS %shandshake error: %s",
                     link_word(conn), error);
     }
+    if (is_probe(error) && rb_codec_websocket(conn) && (conn->type & RB_TYPE_LINK) == 0 &&
+        rb_codec_put_wire(conn, RB_S("HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS.\n"))) {
+        rb_conn_written(conn);
+    }
     rb_conn_want_end(conn, RB_CLOSE_TLS, false);
 }
 

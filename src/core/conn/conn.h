@@ -171,6 +171,7 @@ struct rb_conn {
     bool excess;          /* beyond max_connections */
     bool no_subs;         /* the account allows none */
     bool mark;            /* of checked subscriptions: RB_SUB_MARK is set, or not */
+    bool told_ldm;        /* an INFO has said that the server is in lame duck mode */
     bool rtt_estimated;   /* no PING measured it yet */
     bool quiet;           /* a repeated attempt to connect: the log has the first one */
     int8_t protocol;      /* of CONNECT; -1: neither 0 nor 1 */

@@ -143,7 +143,11 @@ static void write_picks(struct pass *pass)
             struct pick *pick = &pass->picks[j];
             if (pick->sub != NULL && pick->sub->conn == sub->conn &&
                 import_of(pick->sub) == import_of(sub)) {
-                queues[count++] = pick->queue;
+                uint32_t at = count++; /* by name, whatever their order in the sublist */
+                for (; at > 0 && rb_slice_order(queues[at - 1], pick->queue) > 0; at--) {
+                    queues[at] = queues[at - 1];
+                }
+                queues[at] = pick->queue;
                 pick->sub = NULL;
             }
         }

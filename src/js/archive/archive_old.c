@@ -336,8 +336,7 @@ static bool begin_file(struct rb_archive_old *old)
     old->text.len = 0;
     if (old->file == RB_ARCHIVE_OLD_SKIPPED) {
         if (is_before_2_10(name)) {
-            (void)bad(old, "%s: archives of nats-server before 2.10 cannot be restored here",
-                      old->tar.name);
+            (void)bad(old, "%s: unexpected content, as of nats-server before 2.10", old->tar.name);
             return false;
         }
         return true;

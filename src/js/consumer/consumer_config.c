@@ -253,9 +253,9 @@ static bool check_acks(struct check *c)
         { config->ack_wait < 0, RB_JS_E_ACK_WAIT_NEGATIVE },
         { flow && config->deliver_subject.len == 0, RB_JS_E_FLOW_ACK_NEEDS_PUSH },
         { flow && !config->flow_control, RB_JS_E_FLOW_ACK_NEEDS_FLOW },
-        { flow && (config->idle_heartbeat < FLOW_HEARTBEAT ||
-                   config->idle_heartbeat > FLOW_HEARTBEAT_MAX),
-          RB_JS_E_STREAM_CONFIG,
+        { flow && config->idle_heartbeat < FLOW_HEARTBEAT, RB_JS_E_STREAM_CONFIG,
+          "flow control ack policy heartbeat needs to be 1s" },
+        { flow && config->idle_heartbeat > FLOW_HEARTBEAT_MAX, RB_JS_E_STREAM_CONFIG,
           "flow control ack policy heartbeat needs to be between 1s and 1m0s" },
         { flow && config->max_ack_pending <= 0, RB_JS_E_FLOW_ACK_MAX_PENDING },
         { flow && (config->ack_wait != 0 || config->backoff.count > 0), RB_JS_E_FLOW_ACK_WAIT },
@@ -629,8 +629,10 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
                                  const struct rb_js_consumer_config *existing, bool updates,
                                  struct rb_js_error *error)
 {
-    bool stays = existing != NULL &&
-                 (!updates || existing->durable_name.len > 0 || existing->inactive_threshold == 0);
+    /* Only a single nats-server refuses a repeated CREATE for the default that it has filled in itself. */
+    bool stays =
+        existing != NULL && ((!updates && stream->account->js->meta == NULL) ||
+                             existing->durable_name.len > 0 || existing->inactive_threshold == 0);
     struct check c = {
         stream, config, arena, error, pedantic, stays, config->priority_timeout != 0
     };

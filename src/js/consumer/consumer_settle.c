@@ -102,6 +102,10 @@ static bool settle_all(struct rb_js_consumer *consumer, uint64_t seq, bool logge
             floor->consumer_seq =
                 consumer_seq > floor->consumer_seq ? consumer_seq : floor->consumer_seq;
         }
+        if (done && (i == 0 ? entry : rb_js_pending_first_logged(&in->acks)) == NULL) {
+            /* also past redeliveries */
+            move(floor, i == 0 ? &consumer->delivered : &in->applied.delivered, NULL, 0);
+        }
     }
     return done;
 }

@@ -62,7 +62,7 @@ static bool check_limits(struct rb_js_validation *v, const struct rb_js_claimed 
     if (grows && limit >= 0 && bytes > limit - others->reserved_bytes) {
         return refuse(v, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE);
     }
-    return true;
+    return rb_js_stream_size_check(account, config, &v->error);
 }
 
 static bool compare(struct rb_js_validation *v)

@@ -83,6 +83,20 @@ static bool last_token(struct rb_slice *subject, struct rb_slice *ret_token)
     return false;
 }
 
+/* UINT64_MAX: it is no number, or too large. */
+static uint64_t read_sequence(struct rb_slice text)
+{
+    uint64_t tens, last;
+    if (text.len < 2) {
+        return rb_js_header_number(text);
+    }
+    return rb_slice_decimal(rb_slice_of(text.ptr, text.len - 1), 19, &tens) &&
+                   rb_slice_decimal(rb_slice_of(text.ptr + text.len - 1, 1), 1, &last) &&
+                   tens <= (UINT64_MAX - last) / 10
+               ? tens * 10 + last
+               : UINT64_MAX;
+}
+
 static bool parse(struct rb_slice reply, struct ask *ret_ask)
 {
     struct rb_slice operation, sequence, gap, flow;
@@ -93,7 +107,7 @@ static bool parse(struct rb_slice reply, struct ask *ret_ask)
         return false;
     }
     uint64_t kind = rb_js_header_number(operation), most = rb_js_header_number(flow);
-    ask.sequence = rb_js_header_number(sequence);
+    ask.sequence = read_sequence(sequence);
     ask.gap_ok = rb_slice_equal(gap, RB_S("ok"));
     if (kind > PING || ask.sequence == 0 || ask.sequence == UINT64_MAX ||
         (!ask.gap_ok && !rb_slice_equal(gap, RB_S("fail")))) {

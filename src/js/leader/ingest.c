@@ -62,6 +62,10 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
     struct rb_command command = {
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
+    if (!rb_js_has_limits(stream->account, stream->config->num_replicas)) {
+        rb_js_stream_reject(stream, reply, RB_JS_E_NO_LIMITS, NULL); /* a new JWT lacks its tier */
+        return;
+    }
     bool fast = rb_is_batch_reply(reply);
     bool atomic = !fast && headers != NULL && rb_js_headers_has(headers, RB_JS_H_BATCH_ID);
     if (atomic && !fits_batch(stream, &command, reply)) {
@@ -147,12 +151,6 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
                                   .text = msg->payload,
                                   .header_len = msg->header_len };
     rb_js_headers_scan(rb_slice_of(msg->payload.ptr, msg->header_len), &headers);
-    if (rb_trace_only(msg->trace) &&
-        (rb_is_batch_reply(msg->reply) || rb_js_headers_has(&headers, RB_JS_H_BATCH_ID))) {
-        rb_trace_stream(msg->trace, stream->name, rb_slice_of(NULL, 0), false,
-                        RB_S("batch publish does not support trace-only messages"));
-        return false; /* its batch has a gap */
-    }
     enum rb_err err = rb_js_stream_may_store(stream);
     if (err == RB_OK) {
         rb_js_stream_stamp(stream, &command);

@@ -173,7 +173,10 @@ static uint32_t replicas_shown(const struct rb_js_stream *stream, struct rb_slic
     const struct rb_js_consumer *consumer =
         name.len == 0 ? NULL : rb_js_consumer_find((struct rb_js_stream *)(uintptr_t)stream, name);
     int64_t asked = consumer == NULL ? 0 : consumer->config->num_replicas;
-    return asked > 0 && asked < stream->config->num_replicas ? (uint32_t)asked : UINT32_MAX;
+    return asked > 0 && asked < stream->config->num_replicas &&
+                   stream->config->retention == RB_JS_LIMITS
+               ? (uint32_t)asked
+               : UINT32_MAX;
 }
 
 /* Tools tell streams and consumers apart by the names of their groups. So each has a name of its

@@ -35,7 +35,8 @@ static void dispatch(struct rb_js_barrier *barrier)
     struct rb_js *js = request->js;
     const struct rb_js_endpoint *endpoint = request->endpoint;
     bool clustered = rb_js_in_cluster(js);
-    if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js)) {
+    if (clustered && (endpoint->flags & RB_JS_OF_META) != 0 && !rb_js_meta_leads(js) &&
+        (request->account->enabled || (endpoint->flags & RB_JS_LATE) != 0)) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL); /* it has just lost the lead */
     } else if (endpoint->run == NULL) {
         rb_js_answer_code(request, RB_JS_E_NOT_ENABLED, NULL);

@@ -53,6 +53,9 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
                              const struct rb_js_stream_config *config,
                              const struct rb_js_stream_config *before, int64_t reserved_bytes,
                              struct rb_js_error *error);
+/** The last part of that: the account's limit for a single stream. */
+bool rb_js_stream_size_check(const struct rb_js_account *account,
+                             const struct rb_js_stream_config *config, struct rb_js_error *error);
 /** An empty destination maps a subject to itself. The codes are for a bad source, and for the rest. */
 bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t source_code,
                            uint16_t code, struct rb_js_error *error);

@@ -478,15 +478,11 @@ static bool check_bytes(struct check *c)
 {
     const struct rb_js_stream_config *config = c->config;
     const struct rb_js_limits *limits = rb_js_limits_of(c->account, config->num_replicas);
-    int64_t cap = config->storage == RB_JS_MEMORY ? limits->memory_max_stream_bytes
-                                                  : limits->storage_max_stream_bytes;
     if (!rb_js_has_limits(c->account, config->num_replicas)) {
         return refused(c, RB_JS_E_NO_LIMITS);
     }
-    if (limits->max_bytes_required && config->max_bytes <= 0) {
-        return refused(c, RB_JS_E_MAX_BYTES_REQUIRED);
-    }
-    return cap <= 0 || config->max_bytes <= cap || refused(c, RB_JS_E_MAX_BYTES_LIMIT);
+    return !limits->max_bytes_required || config->max_bytes > 0 ||
+           refused(c, RB_JS_E_MAX_BYTES_REQUIRED);
 }
 
 bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings *subjects)
@@ -555,6 +551,16 @@ bool rb_js_stream_count_check(const struct rb_js_account *account,
     return true;
 }
 
+bool rb_js_stream_size_check(const struct rb_js_account *account,
+                             const struct rb_js_stream_config *config, struct rb_js_error *error)
+{
+    const struct rb_js_limits *limits = rb_js_limits_of(account, config->num_replicas);
+    const int64_t cap = config->storage == RB_JS_MEMORY ? limits->memory_max_stream_bytes
+                                                        : limits->storage_max_stream_bytes;
+    return cap <= 0 || config->max_bytes <= cap ||
+           rb_js_error_set(error, RB_JS_E_MAX_BYTES_LIMIT, NULL);
+}
+
 bool rb_js_stream_room_check(const struct rb_js_account *account,
                              const struct rb_js_stream_config *config,
                              const struct rb_js_stream_config *before, int64_t reserved_bytes,
@@ -577,5 +583,5 @@ bool rb_js_stream_room_check(const struct rb_js_account *account,
                      (server_limit >= 0 && more > server_limit - server_now))) {
         return rb_js_error_set(error, memory ? RB_JS_E_MEMORY : RB_JS_E_STORAGE, NULL);
     }
-    return true;
+    return rb_js_stream_size_check(account, config, error);
 }

@@ -154,7 +154,7 @@ enum rb_err rb_config_seal(struct rb_config *config, char error[RB_CONFIG_ERROR_
         return RB_ERR_INVALID;
     }
     policy->tls_map = lists->tls.map;
-    policy->websocket_tls_map = lists->websocket_tls.map;
+    policy->websocket_tls_map = config->ws_port != 0 && lists->websocket_tls.map;
     policy->mqtt_tls_map = lists->mqtt.port != 0 && lists->mqtt.tls.map;
     policy->leaf_tls_map = lists->leaf != NULL && lists->leaf->options.listens &&
                            lists->leaf->tls.map && lists->leaf->options.user_count == 0;

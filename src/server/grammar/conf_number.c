@@ -139,25 +139,6 @@ static const struct rb_conf_value *parse_date(struct rb_conf_parser *p, size_t b
     return value;
 }
 
-const struct rb_conf_value *rb_conf_parse_negative(struct rb_conf_parser *p)
-{
-    char shown[RB_CHAR_SHOWN_MAX];
-    size_t begin = p->at;
-    rb_conf_advance(p);
-    if (!rb_is_digit(rb_conf_peek(p))) {
-        rb_conf_fail_parse(p, "Expected a digit but got '%s'.", rb_conf_show(p, shown));
-        return NULL;
-    }
-    skip_digits(p);
-    if (rb_conf_peek(p) == '.') {
-        return parse_fraction(p, begin);
-    }
-    struct rb_slice digits = rb_conf_slice_from(p, begin);
-    int64_t factor = 1;
-    p->at += scan_suffix(p, &factor);
-    return new_integer(p, digits, factor, rb_conf_slice_from(p, begin));
-}
-
 bool rb_conf_ends_number(const struct rb_conf_parser *p, size_t offset)
 {
     int byte = offset < p->len ? p->text[offset] : RB_CONF_AT_END;
@@ -200,6 +181,30 @@ static const struct rb_conf_value *parse_text_after_digits(struct rb_conf_parser
     memcpy(joined, p->text + begin, head_len);
     memcpy(joined + head_len, rest.ptr, rest.len);
     return rb_conf_new_text(p->load, rb_slice_of(joined, head_len + rest.len));
+}
+
+const struct rb_conf_value *rb_conf_parse_negative(struct rb_conf_parser *p)
+{
+    char shown[RB_CHAR_SHOWN_MAX];
+    size_t begin = p->at;
+    rb_conf_advance(p);
+    if (!rb_is_digit(rb_conf_peek(p))) {
+        rb_conf_fail_parse(p, "Expected a digit but got '%s'.", rb_conf_show(p, shown));
+        return NULL;
+    }
+    skip_digits(p);
+    if (rb_conf_peek(p) == '.') {
+        return parse_fraction(p, begin);
+    }
+    struct rb_slice digits = rb_conf_slice_from(p, begin);
+    int64_t factor = 1;
+    const size_t suffix_len = scan_suffix(p, &factor);
+    if (suffix_len > 0 && !rb_conf_ends_number(p, p->at + suffix_len)) { /* such as "-10ms" */
+        p->at += suffix_len - 1;
+        return parse_text_after_digits(p, begin);
+    }
+    p->at += suffix_len;
+    return new_integer(p, digits, factor, rb_conf_slice_from(p, begin));
 }
 
 const struct rb_conf_value *rb_conf_parse_digits(struct rb_conf_parser *p)

@@ -79,6 +79,7 @@ void rb_monitor_add(struct rb_monitor_totals *totals, const struct rb_monitor_sh
     totals->out_msgs += shard->out_msgs;
     totals->out_bytes += shard->out_bytes;
     totals->stalled += shard->stalled;
+    totals->unpinned_logins += shard->unpinned_logins;
     add_traffic(&totals->links, &shard->links);
     add_kinds(&totals->slow, (struct rb_by_kind){ .clients = shard->slow_consumers,
                                                   .routes = shard->slow_routes,

@@ -68,7 +68,8 @@ void rb_doc_js_members(const struct rb_jetstream_meta *meta, struct rb_out *json
     }
 }
 
-static void add_meta(const struct rb_jetstream_meta *meta, const char *key, struct rb_out *json)
+static void add_meta(const struct rb_jetstream_meta *meta, const char *key, bool members,
+                     struct rb_out *json)
 {
     if (meta->cluster == NULL) {
         return;
@@ -79,7 +80,9 @@ static void add_meta(const struct rb_jetstream_meta *meta, const char *key, stru
         rb_json_set_text(json, "leader", meta->leader);
         set_peer(json, meta->leader);
     }
-    rb_doc_js_members(meta, json);
+    if (members) {
+        rb_doc_js_members(meta, json);
+    }
     rb_json_set_uint(json, "cluster_size", meta->size);
     rb_json_set_uint(json, "quorum_needed", meta->quorum);
     rb_json_opt_bool(json, "rescue", meta->rescues);
@@ -138,7 +141,7 @@ void rb_doc_js_varz(const struct rb_jetstream_totals *js, const struct rb_config
         rb_json_set_object(json, "stats");
         add_stats(js, json);
         rb_json_object_end(json);
-        add_meta(&js->meta, "meta", json);
+        add_meta(&js->meta, "meta", js->meta.leads, json);
         add_limits(config, json);
     }
     rb_json_object_end(json);
@@ -360,7 +363,7 @@ bool rb_doc_jsz(const struct rb_monitor_view *view, const struct rb_doc_options 
     }
     rb_json_set_uint(json, "messages", js->messages);
     rb_json_set_uint(json, "bytes", js->memory + js->storage);
-    add_meta(&js->meta, "meta_cluster", json);
+    add_meta(&js->meta, "meta_cluster", true, json);
     if (!add_accounts(view, options, json)) {
         return rb_doc_fail(error, 500, "out of memory");
     }

@@ -67,7 +67,7 @@ struct rb_monitor_shard {
     uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes;
     uint64_t slow_consumers, stale_conns, stalled, queue_dropped, mail_dropped;
     uint64_t mail_records, mail_wakeups;
-    uint64_t mapping_dropped, responses_dropped, auth_failed, tls_failed;
+    uint64_t mapping_dropped, responses_dropped, auth_failed, unpinned_logins, tls_failed;
     struct rb_traffic_sum
         links; /* of routes, leaf nodes and gateways, apart from the clients' above */
     uint64_t slow_routes, stale_routes, slow_leafs, stale_leafs, slow_gateways, stale_gateways;
@@ -167,7 +167,8 @@ struct rb_by_kind {
 
 /** Sums over shards. */
 struct rb_monitor_totals {
-    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, stalled;
+    uint64_t conns, conns_total, subs, in_msgs, in_bytes, out_msgs, out_bytes, unpinned_logins,
+        stalled;
     struct rb_traffic_sum links; /* counted apart from the clients' */
     struct rb_by_kind slow, stale;
 };

@@ -127,6 +127,7 @@ void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monit
         .mapping_dropped = rb_counter_get(&stats->mapping_dropped),
         .responses_dropped = rb_counter_get(&stats->responses_dropped),
         .auth_failed = rb_counter_get(&stats->auth_failed),
+        .unpinned_logins = rb_counter_get(&stats->unpinned_logins),
         .tls_failed = rb_counter_get(&stats->tls_failed),
         .turn_ns = &stats->turn_ns,
         .delivery_ns = &stats->delivery_ns,

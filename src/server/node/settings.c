@@ -130,6 +130,8 @@ static void set_info(struct rb_core_settings *settings, const struct rb_config *
                  cluster->name != NULL;
     uint32_t port;
     struct rb_slice host = advertised(arena, config, &port);
+    settings->cluster_name =
+        keep_text(arena, cluster != NULL && cluster->name != NULL ? cluster->name : "");
     options->info = (struct rb_info){
         .server_id = keep_text(arena, shared->server_id),
         .server_name = keep_text(arena, shared->server_name),

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "cluster/members/options.h"
 #include "core/account/records.h"
 #include "server/shard/shard.h"
 
@@ -195,6 +196,42 @@ static const struct rb_policy *if_trusted(const struct rb_resolver *resolver,
                : NULL;
 }
 
+/* True if a server that is alone has less than the account is promised. */
+static bool exceeds_server(const struct rb_config *config, const struct rb_policy_jetstream *limits)
+{
+    const struct rb_config_jetstream *own = &config->jetstream;
+    const struct rb_policy_jetstream *single = limits->tiers != NULL ? &limits->tiers[0] : limits;
+    return own->enabled && (config->lists->cluster == NULL || !config->lists->cluster->set) &&
+           ((own->max_memory >= 0 && single->max_memory > own->max_memory) ||
+            (own->max_storage >= 0 && single->max_storage > own->max_storage));
+}
+
+/* Such limits leave those before in force. The first JWT's hold all the same, since the account may have streams.
+ * False: memory is refused. */
+static bool fit_storage(struct rb_resolver *resolver, const struct rb_resolver_entry *entry,
+                        struct rb_policy *read, struct rb_policy_account *account)
+{
+    if (account->jetstream == NULL ||
+        !exceeds_server(resolver->loading.config, account->jetstream)) {
+        return true;
+    }
+    rb_log_err(resolver->log,
+               "The JetStream limits of account %s exceed max_memory_store or max_file_store%s",
+               entry->name, entry->read == NULL ? "" : ": it keeps those that it has");
+    const struct rb_policy_jetstream *before =
+        entry->read == NULL ? account->jetstream : entry->read->accounts[0].jetstream;
+    struct rb_policy_jetstream *copy =
+        before == NULL ? NULL : rb_arena_take(read->arena, (1 + RB_POLICY_TIERS) * sizeof(*copy));
+    if (copy != NULL) {
+        *copy = *before;
+        if (before->tiers != NULL) {
+            copy->tiers = memcpy(copy + 1, before->tiers, RB_POLICY_TIERS * sizeof(*copy));
+        }
+    }
+    account->jetstream = copy;
+    return copy != NULL || before == NULL;
+}
+
 /* `pushed`: see rb_request_may_replace. */
 static bool install(struct rb_resolver *resolver, struct rb_resolver_entry *entry,
                     struct rb_slice token, bool pushed)
@@ -229,6 +266,11 @@ static bool install(struct rb_resolver *resolver, struct rb_resolver_entry *entr
         rb_log_err(resolver->log,
                    "Not allowed to enable JetStream on the system account: it stays off");
         account->jetstream = NULL;
+    }
+    if (!fit_storage(resolver, entry, (struct rb_policy *)(uintptr_t)read, account)) {
+        rb_policy_release(read);
+        set_why(entry, "out of memory");
+        return false;
     }
     if (account->claims->left_out != NULL) {
         rb_log_err(resolver->log, "Account %s is loaded without its %s", entry->name,

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from harness import natsclient, peers, timing, tokens
+from harness import mqtt_wire, natsclient, peers, timing, tokens
 from harness.callout import REQUESTS, Password, Service, config
 from harness.checks import expect
 from harness.leaves import block, cluster, remote, url
@@ -262,3 +262,35 @@ def test_signers(binary, sealed):
         same([counts(key) for key in (auth, signer, team, Key("A"))], [True, True, False, False])
         site.push(node, auth.change(strict_signing_key_usage=True))
         same([counts(key) for key in (auth, signer)], [False, True])
+
+
+def test_what_the_service_is_told(binary):
+    """The name of a cluster without a port, and an MQTT client's JWT. A user without a name is known by its nkey."""
+    with Site(1) as site:
+        node, service = start(site, binary, text='cluster { name: HUB }\nmqtt { listen: "127.0.0.1:%d" }\n' % site.ports[0] + site.jetstream("one"))
+        token = site.account().user().jwt
+        device = mqtt_wire.Client(site.ports[0], 4)
+        site.callback(device.close)
+        device.send(device.encode.connect("meter", login=("meter", token)))
+        request = service.take()
+        same((request["server_id"]["cluster"], request["connect_opts"]["jwt"]), ("HUB", token))
+        key = Key("U")
+        client = site.try_login(node, Password(""), Waiting, nkey=key.public)
+        request = service.take()
+        service.answer(request, jwt=service.user(request, top={"name": ""}))
+        expect(client.answers(), "the login is refused: %s" % client.got)
+        same(client.ask("$SYS.REQ.USER.INFO")["data"]["user"], key.public)
+
+
+def test_proxy_required_whatever_the_service_says(binary):
+    with Site() as site:
+        issuer = Key("A")
+        node = site.node(binary, "one", config(issuer.public).replace("password: app", "password: app, proxy_required: true"), "")
+        service = Service(log_in(site, node, "auth"), issuer)
+        service.client.sub("events", "$SYS.ACCOUNT.CLIENT.AUTH.ERR")
+        client = log_in(site, node, "app", Waiting)
+        request = service.take()
+        service.answer(request, jwt=service.user(request))
+        same(client.end(), VIOLATION)
+        expect(service.client.wait(lambda own: own.bodies("events")), "no event")
+        same(json.loads(service.client.bodies("events")[0])["reason"].lower(), "proxy connection required")

@@ -80,6 +80,25 @@ def test_grace(binary):
 
 
 @on_both
+def test_told_once(binary):
+    """Clients call the application for each INFO that says so."""
+    cluster = 'cluster { name: C, listen: "127.0.0.1:%d", routes: ["nats://127.0.0.1:%d"] }\n'
+    ports = free_ports(2)
+    with Server(binary, config=LONG + cluster % (ports[0], ports[1])) as server, Server(binary, config=cluster % (ports[1], ports[0])) as peer:
+        def knows_peer():
+            with connect(server.address) as sock:
+                return b':%d"' % peer.port in sock.recv(4096)
+        expect(timing.until(knows_peer), "the servers do not meet")
+        client = ready(server.address)
+        server.process.send_signal(signal.SIGUSR2)
+        expect(b'"ldm":true' in client.control(), "no INFO")
+        peer.stop()
+        line = client.control()
+        expect(line.startswith(b"INFO") and b'"ldm"' not in line, "the next line is %r" % line)
+        interrupt(server)
+
+
+@on_both
 @pytest.mark.bounded
 def test_all_of_it(binary):
     with Server(binary, config=SHORT) as server:

@@ -446,7 +446,7 @@ def test_over_tls(s):
         got = sock.recv(100)
     except OSError:
         got = b""
-    result["plain"] = got.startswith(b"HTTP/1.1 101")
+    result["plain"] = got[:24].decode("latin-1")
     sock.close()
     with s.client() as tcp:
         result["tcp"] = [tcp.info.get("tls_required"), tcp.connect()]

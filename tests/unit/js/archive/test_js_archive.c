@@ -149,7 +149,7 @@ static void refusals(void **state)
         const char *file, *why;
     } files[] = {
         { "errors.txt", "errors.txt: the server that wrote the archive could not finish it: x" },
-        { "msgs/1.idx", "msgs/1.idx: archives of nats-server before 2.10 cannot be restored here" },
+        { "msgs/1.idx", "msgs/1.idx: unexpected content, as of nats-server before 2.10" },
         { "obs/c/o.dat", "obs/c/o.dat: there is no meta.inf before it" },
         { "msgs/1.blk", "msgs/1.blk: the record behind message 0 has a wrong length" },
     };
