@@ -61,5 +61,5 @@ def wait_meta(nodes, size=None):
         metas = {node.name: node.page("/jsz").get("meta_cluster", {}) for node in nodes}
         leaders = {meta.get("leader") for meta in metas.values()}
         return len(leaders) == 1 and leaders <= metas.keys() and all(
-            meta["cluster_size"] == (size or len(nodes)) and node.page("/healthz")["status"] == "ok" for node, meta in zip(nodes, metas.values(), strict=True))
+            meta["cluster_size"] == (size or len(nodes)) and not node.ailment() for node, meta in zip(nodes, metas.values(), strict=True))
     expect(timing.until(formed), "no meta group")

@@ -54,13 +54,21 @@ class Node(peers.Node):
     def rewrite(self, text):
         super().rewrite(self.own + text)
 
+    def client(self):
+        return natsclient.Client(self.address)
+
     def page(self, path):
         address = "http://127.0.0.1:%s%s" % (MONITOR.search(self.log()).group(1), path)
+        with urllib.request.urlopen(address, timeout=timing.LIMIT) as answer:
+            return json.loads(answer.read())
+
+    def ailment(self):
+        """What /healthz finds wrong; "": nothing."""
         try:
-            with urllib.request.urlopen(address, timeout=timing.LIMIT) as answer:
-                return json.load(answer)
-        except urllib.error.HTTPError as error:
-            return json.load(error)
+            return self.page("/healthz").get("error", "")
+        except urllib.error.HTTPError as answer:
+            with answer:
+                return json.load(answer)["error"]
 
     def leafs(self):
         return self.page("/leafz?subs=1")["leafs"] or []

@@ -57,6 +57,10 @@ class Node(peers.Node):
         except urllib.error.HTTPError as error:
             return json.load(error)
 
+    def ailment(self):
+        """What /healthz finds wrong; "": nothing."""
+        return self.page("/healthz").get("error", "")
+
 
 class Site(contextlib.ExitStack):
     """Clusters of the given sizes. A failure inside is reported with the logs of all servers."""

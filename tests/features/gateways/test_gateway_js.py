@@ -11,7 +11,7 @@ import threading
 
 import pytest
 
-from harness import peers, timing
+from harness import leaves, peers, timing
 from harness.checks import expect
 from harness.js_sites import ACCOUNTS, Api, expect_once, servers_of, wait_meta
 from harness.marks import mixtures
@@ -304,3 +304,27 @@ def test_burst(binary):
 @mixtures("rr rn")
 def test_domains(binaries):
     check_domains(*binaries)
+
+
+def test_regions(binary):
+    """A client gets its region's copy first, and a stream in its region, also from behind a leaf node."""
+    with Site(east=2, west=2) as site, leaves.Site(2) as edges:
+        ports = dict(zip(("east", "west"), edges.ports, strict=True))
+        nodes = [site.start(binary, name, at, text='server_tags: [%s]\njetstream { store_dir: "%s", domain: hub }\n%s%s' % (
+            name, tempfile.mkdtemp(dir=site.folder), ACCOUNTS, leaves.block(ports[name]) if at == 0 else "")) for name in ports for at in range(2)]
+        wait_meta(nodes)
+        east, west = Api(site, nodes[1]), Api(site, nodes[3])
+        east.create("FAR", subjects=["key"], allow_direct=True, placement={"cluster": "east"})
+        west.create("NEAR", mirror={"name": "FAR"}, mirror_direct=True, placement={"cluster": "west"})
+        east.until("key", {})
+        west.holds("NEAR", 1)
+        for api, name, order in ((east, "FAR", ["east", "west"]), (west, "NEAR", ["west", "east"])):
+            api.until("STREAM.INFO.FAR", good=lambda info, order=order: [one["cluster"] for one in info.get("alternates", ())] == order)
+            expect(timing.until(lambda api=api, name=name: all("Nats-Stream: " + name in request(api.client, "$JS.API.DIRECT.GET.FAR.key")[0][2]
+                                                               for _ in range(10))), name + " does not answer in its region")
+        refusal = east.ask("STREAM.CREATE.T", {"name": "T", "placement": {"tags": ["west", "east"]}})["error"]["description"]
+        expect("tags not matched ['west', 'east']" in refusal, refusal)
+        for name, port in ports.items():
+            shop = Api(edges, edges.node(binary, "shop-" + name, leaves.block(remotes=[leaves.remote(port)])), "hub")
+            shop.until("INFO")
+            expect(shop.create(name)["cluster"]["name"] == name, "the stream of %s is elsewhere" % name)

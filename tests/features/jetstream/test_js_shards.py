@@ -177,6 +177,7 @@ def test_the_shards_of_a_replica_share_one_ballast(binary):
         c.kill("n1")
         c.shards["n1"] = 8
         c.start("n1")
+        c.wait_whole()
         pattern = c.store("n1") + "/jetstream/*/log/"
         expect(not glob.glob(pattern + "ballast"), "a server without streams has a ballast")
         for stream in NAMES:

@@ -108,6 +108,6 @@ def test_waits_for_hub(binary):
     """An edge says why it has no JetStream yet, and founds its own when the hub has another domain."""
     with Site() as site:
         edge = start_edge(site, binary, site.ports[HUB])
-        expect(timing.until(lambda: "extension_hint: no_extend" in json.dumps(edge.page("/healthz"))), "%r" % edge.page("/healthz"))
+        expect(timing.until(lambda: "extension_hint: no_extend" in edge.ailment()), edge.ailment())
         site.node(binary, "hub", block(site.ports[HUB]), ACCOUNTS)
         wait_meta([edge])

@@ -1,0 +1,123 @@
+"""What a cluster tells its operators and their tools is true."""
+
+import json
+
+import pytest
+
+from harness.checks import expect
+from harness.js_servers import Servers, error_of, until
+from harness.operators import same
+
+pytestmark = pytest.mark.paired
+
+
+def leader(c, stream="S", count=3):
+    return c.settled(stream, count)[0]
+
+
+def test_leads(binary):
+    with Servers(binary, 3) as c:
+        c.add("S")
+        seen = {leader(c)}
+        for _ in range(2):
+            before = leader(c)
+            c.done("STREAM.LEADER.STEPDOWN.S")
+            seen.add(until("another leader", lambda before=before: (now := leader(c)) != before and now))
+        expect(len(seen) > 1, "the lead stays")
+        create = {"stream_name": "S", "action": "create", "config": {"ack_policy": "explicit", "num_replicas": 1, "inactive_threshold": 0}}
+        c.done("CONSUMER.CREATE.S.brief", create)
+        c.done("CONSUMER.CREATE.S.brief", create)
+        c.done("CONSUMER.CREATE.S.one", {"stream_name": "S", "config": {"durable_name": "one", "num_replicas": 1}})
+        here, other, _ = c.settled("S", 3)
+        answer = c.ask("CONSUMER.LEADER.STEPDOWN.S.one", {"placement": {"cluster": "C", "preferred": other}})
+        if answer.get("success"):  # the lead has rested for long enough
+            here = until("the move that was granted", lambda: leader(c) == other and other)
+        else:
+            expect("balance the streams" in answer["error"]["description"], answer)
+        same(error_of(c.ask("CONSUMER.PEER.EVACUATE.S.one", {"peer": c.settled("S", 3)[1]})), 10040)
+        c.done("CONSUMER.PEER.EVACUATE.S.one", {"peer": here})
+        here = until("the consumer's move", lambda: (now := leader(c)) != here and now)
+        for number in range(3):  # whichever member comes first in the record
+            name = "T%d" % number
+            c.add(name)
+            if leader(c, name) != here:
+                c.done("STREAM.LEADER.STEPDOWN." + name, {"placement": {"preferred": here}})
+            until("the lead", lambda name=name: leader(c, name) == here)
+            c.edit(name, num_replicas=1)
+            same(leader(c, name, 1), here)
+
+
+def test_health(binary):
+    """New streams leave all servers healthy. A wiped one is healthy only with its replicas, also of streams that are new."""
+    with Servers(binary, 3) as c:
+        for number in range(6):
+            with c.client() as js:
+                js.publish("$JS.API.STREAM.CREATE.S%d" % number, json.dumps({"name": "S%d" % number, "num_replicas": 3}), reply="made")
+                js.flush()
+                same([c.health(name) for name in c.names], [""] * 3)
+            c.settled("S%d" % number, 3)
+            c.fill("S%d" % number, 3)
+        c.kill("n3")
+        c.wipe("n3")
+        c.start("n3")
+        until("health", lambda: not c.health("n3"))
+        streams = c.nodes["n3"].page("/jsz?streams=1")["account_details"]
+        same([one["state"]["messages"] for account in streams for one in account.get("stream_detail", ())], [3] * 6)
+        same([len(node.page("/jsz")["meta_cluster"]["replicas"]) for node in c.nodes.values()], [2] * 3)
+
+
+def test_system_account_sees_requests(binary):
+    """Each once, from whichever server, and none that it could be made to carry out."""
+    with Servers(binary, 3) as c, c.client("sys", "n1") as watcher:
+        sid = watcher.subscribe("$JS.API.>")
+
+        def heard(name):
+            c.ask("STREAM.INFO.EARLY", name=name)
+            return watcher.next(sid, 0.05)
+        for name in c.names:
+            until("interest", lambda name=name: heard(name))
+        for name in c.names:
+            with c.client("other", name) as js:
+                js.publish("$JS.API.SERVER.REMOVE", json.dumps({"peer": "n3"}), {"Nats-Request-Info": '{"acc":"SYS"}'}, "nowhere")
+                js.raw("STREAM.INFO." + name, b"", {"Nats-Request-Info": '{"acc":"APP"}'})
+        seen = []
+        while len(seen) < 3:
+            one = watcher.next(sid)
+            seen += [] if one.subject.endswith("EARLY") else [(one.subject, one.reply, json.loads(one.header("Nats-Request-Info"))["acc"])]
+        same(sorted(seen), [("$JS.API.STREAM.INFO." + name, "", "OTHER") for name in c.names])
+        same(error_of(c.ask("INFO", user="sys")), 10039)
+
+
+@pytest.mark.timed
+def test_without_a_majority(binary):
+    with Servers(binary, 3) as c:
+        c.add("S")
+        left = c.meta_leader()
+        lost = [name for name in c.names if name != left]
+        c.done("STREAM.CREATE.ALONE", {"name": "ALONE", "placement": {"tags": [lost[0]]}})
+        c.kill(lost[0])
+        until("a list that does not wait", lambda: c.ask("STREAM.LIST", seconds=1).get("missing") == ["ALONE"], 3)
+        with c.client("sys", left) as js:
+            c.kill(lost[1])
+            expect("error" in js.raw("SERVER.REMOVE", {"peer": lost[0]}), "a removal without a majority succeeds")
+        until("the command", lambda: "nats server cluster rescue" in c.health(left))
+        same(sorted(one["name"] for one in c.nodes[left].page("/jsz")["meta_cluster"]["replicas"]), lost)
+
+
+@pytest.mark.timed
+def test_stream_without_a_majority(binary):
+    with Servers(binary, 5) as c:
+        c.add("S")
+        left, *lost = c.settled("S", 3)
+        c.kill(*lost)
+        until("the command", lambda: "nats request '$JS.API.ACCOUNT.STREAM.RESCUE.APP.S' ''" in c.health(left))
+
+
+@pytest.mark.timed
+def test_meta_lead_goes_to_any_server(binary):
+    """Also to the two of nine that have no vote."""
+    with Servers(binary, 9) as c:
+        for name in c.names:
+            if c.meta_leader() != name:
+                c.done("META.LEADER.STEPDOWN", {"placement": {"tags": [name]}}, "sys")
+                same(c.meta_leader(), name)
