@@ -45,6 +45,15 @@ struct rb_slice rb_js_account_hash(struct rb_js_account *account)
     return RB_S("hash");
 }
 
+uint32_t rb_js_stream_consumers_in(const struct rb_js_stream *stream, uint32_t tier)
+{
+    return stream->consumer_count;
+}
+
+void rb_js_stream_count_led(struct rb_js_stream *stream)
+{
+}
+
 void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rig *rig = rig_of(stream);
@@ -203,7 +212,7 @@ void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice na
                      RB_S("{}"));
 }
 
-bool rb_service_wanted(struct rb_core *core, struct rb_slice subject)
+bool rb_service_wanted(struct rb_account *account, struct rb_slice subject)
 {
     return !the_rig->importer_gone || !rb_slice_starts(subject, RB_S("_R_."));
 }

@@ -1,6 +1,5 @@
 """A JetStream that extends over leaf node links of the system account (docs/leafnodes.md#one-jetstream-for-hub-and-edge)."""
 
-import json
 import tempfile
 
 import pytest

@@ -279,7 +279,8 @@ struct wanted {
 static void ask_wanted(void *shard, void *arg)
 {
     struct wanted *wanted = arg;
-    wanted->count += rb_service_wanted(rb_shard_core(shard), rb_slice_text(wanted->reply));
+    wanted->count += rb_service_wanted(rb_account_find(rb_shard_core(shard), RB_S("A")),
+                                       rb_slice_text(wanted->reply));
 }
 
 static int wanted_by(struct fixture *f, const char *reply)
