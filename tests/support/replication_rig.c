@@ -50,8 +50,9 @@ void lane_server_start(struct lane_server *server, const char *name, uint32_t ho
     server->hooks = rb_system_account;
     server->hooks.create = create_events;
     server->hooks.start = start_events;
+    /* Without a system account no tunnel stands in for a link that comes late. */
     (void)snprintf(text, sizeof(text),
-                   "server_name: %s, listen: \"127.0.0.1:-1\"\n"
+                   "server_name: %s, no_sys_acc: true, listen: \"127.0.0.1:-1\"\n"
                    "cluster { listen: \"127.0.0.1:-1\", name: C, %s }\n",
                    name, cluster);
     rb_config_defaults(&server->config);

@@ -1,7 +1,8 @@
 /* outflow.c - a sender's frames on their way into the tunnel.
  *
  * 1. A sender takes the tunnel when it has had no link for half a second, and at once if another
- *    sender of its home and peer has found that out. A link that is made ends that.
+ *    sender of its home and peer has found that out. A link that is made ends that, and the frames
+ *    under way are lost; so a sender whose link is logging in waits for the outcome.
  * 2. All channels share the connections on the way, which deliver in order. So that votes do not
  *    wait there behind bulk, the other channels send only a window of unacknowledged bytes. The
  *    window grows while acks come within TARGET_NS of the shortest round trip, and else shrinks
@@ -142,7 +143,9 @@ static bool is_open(struct rb_sender *sender)
 {
     struct rb_replication_peer *peer = sender->peer;
     const uint64_t unlinked_ns = sender->outflow.unlinked_ns;
-    const bool due = unlinked_ns != 0 && sender->home->core->now_ns >= unlinked_ns + PATIENCE_NS;
+    const struct rb_link *link = sender->dialer.link;
+    const bool due = unlinked_ns != 0 && sender->home->core->now_ns >= unlinked_ns + PATIENCE_NS &&
+                     (link == NULL || link->state == RB_LINK_CONNECTING);
     const bool open = (peer->tunnelled || due) && rb_tunnel_reaches(sender->home, peer->address);
     peer->tunnelled |= open;
     return open;

@@ -226,7 +226,7 @@ static bool stands_in(const struct rb_js_stream *stream)
 static void stand_in(struct rb_js_stream *stream)
 {
     struct rb_js_api *api = stream->account->api;
-    if (api == NULL || !stream->reads || stream->config->mirror == NULL) {
+    if (api == NULL || !stream->reads) {
         return;
     }
     if (stands_in(stream)) {

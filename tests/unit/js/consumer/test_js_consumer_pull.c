@@ -242,6 +242,8 @@ static void a_paused_one_waits(void **state)
     rig_listen(rig, "$JS.EVENT.ADVISORY.CONSUMER.PAUSE.>", NULL);
     struct rb_js_consumer *consumer =
         pull_consumer(rig, "\"pause_until\":\"2023-11-14T22:13:30Z\""); /* in ten seconds */
+    assert_non_null(
+        strstr(rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.PAUSE.S.C"), "\"paused\":true"));
     rig_publish_many(rig, "s.a", 1);
     rig_pull(rig, consumer, "r.1",
              "{\"batch\":5,\"expires\":20000000000,\"idle_heartbeat\":4000000000}");
@@ -286,7 +288,7 @@ static void overflow_waits_for_work(void **state)
     char why[128];
     struct rb_js_consumer *consumer =
         pull_consumer(rig, "\"priority_policy\":\"overflow\",\"priority_groups\":[\"A\"]");
-    rig_pull(rig, consumer, "r.1", "5");
+    rig_pull(rig, consumer, "r.1", "{\"batch\":5}");
     rig_expect_status(rig, "r.1", "400 Bad Request - Priority Group missing", "\r\n");
     rig_pull(rig, consumer, "r.1", "{\"group\":\"B\"}");
     rig_expect_status(rig, "r.1", "400 Bad Request - Invalid Priority Group", "\r\n");
@@ -319,14 +321,14 @@ static void one_client_is_pinned(void **state)
     rig_pull(rig, consumer, "r.1", "{\"group\":\"A\",\"batch\":2}");
     rig_pull(rig, consumer, "r.2", "{\"group\":\"A\",\"batch\":2}");
     rig_publish_many(rig, "s.a", 3);
-    const char *advice = rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.PINNED.S.C");
-    assert_non_null(
-        strstr(advice, "\"account\":\"ACC\",\"stream\":\"S\",\"consumer\":\"C\",\"group\":\"A\","
-                       "\"pinned_id\":\""));
     const struct rig_sent *sent = rig_expect_message(rig, "r.1", 1, 1);
     assert_true(strncmp((char *)sent->bytes, "NATS/1.0\r\nNats-Pin-Id: ", 23) == 0);
     memcpy(pin, sent->bytes + 23, 22);
     assert_string_equal((char *)sent->bytes + sent->header_len, "a message");
+    const char *advice = rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.PINNED.S.C");
+    assert_non_null(
+        strstr(advice, "\"account\":\"ACC\",\"stream\":\"S\",\"consumer\":\"C\",\"group\":\"A\","
+                       "\"pinned_id\":\""));
     (void)rig_expect_message(rig, "r.1", 2, 1);
     rig_expect_nothing(rig); /* the other one waits */
     rig_pull(rig, consumer, "r.3", "{\"group\":\"A\",\"id\":\"wrong\"}");
@@ -345,8 +347,8 @@ static void one_client_is_pinned(void **state)
     assert_non_null(strstr(rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.UNPINNED.S.C"),
                            "\"reason\":\"admin\""));
     rig_publish_many(rig, "s.a", 2);
-    (void)rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.PINNED.S.C");
     (void)rig_expect_message(rig, "r.2", 4, 1);
+    (void)rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.PINNED.S.C");
     rig_expect_status(rig, "r.1", "423 Nats-Wrong-Pin-Id",
                       "Nats-Pending-Messages: 1\r\nNats-Pending-Bytes: 0\r\n\r\n");
     (void)rig_expect_message(rig, "r.2", 5, 1);

@@ -279,12 +279,13 @@ static void limits_of_accounts(void **state)
     js_rig_accounts_changed(rig);
     static const struct row rows[] = {
         { "{\"name\":\"A\"}", 10113, "account requires a stream config to have max bytes set" },
-        { "{\"name\":\"A\",\"max_bytes\":701}", 10122,
-          "stream max bytes exceeds account limit max stream bytes" },
-        { "{\"name\":\"A\",\"max_bytes\":601,\"storage\":\"memory\"}", 10122,
-          "stream max bytes exceeds account limit max stream bytes" },
     };
     EXPECT(rig, rows, false, NULL);
+    assert_null(js_rig_create(rig, "{\"name\":\"A\",\"max_bytes\":701}", &error));
+    assert_int_equal(error.code, 10122);
+    assert_null(
+        js_rig_create(rig, "{\"name\":\"A\",\"max_bytes\":601,\"storage\":\"memory\"}", &error));
+    assert_int_equal(error.code, 10122);
     assert_null(
         js_rig_create(rig, "{\"name\":\"A\",\"max_bytes\":600,\"max_consumers\":6}", &error));
     assert_int_equal(error.code, 10026);

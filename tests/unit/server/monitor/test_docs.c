@@ -444,7 +444,8 @@ static void meta_group_is_shown(void **state)
         "\"peer\":\"44jzkV9D\"},{\"name\":\"n3\",\"current\":false,\"offline\":true,\"active\":0,"
         "\"lag\":7,\"peer\":\"BXScrY9i\"}],"
         "\"cluster_size\":3,\"quorum_needed\":2,\"pending\":0}";
-    assert_null(strstr(ask_json(f, RB_DOC_JSZ, ""), "\"replicas\"")); /* the leader lists them */
+    assert_non_null(strstr(ask_json(f, RB_DOC_JSZ, ""), wanted));
+    assert_null(strstr(ask_json(f, RB_DOC_VARZ, ""), "\"replicas\"")); /* the leader lists them */
     assert_non_null(strstr(ask_json(f, RB_DOC_DASHBOARDZ, ""),
                            "\"meta\":{\"leader\":\"n2\",\"lag\":0,\"replicas\":[{\"name\":\"n2\""));
     (void)ask(f, RB_DOC_JSZ, "leader-only=1");
