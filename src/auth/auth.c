@@ -395,6 +395,11 @@ const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, u
     return user;
 }
 
+bool rb_auth_calls_out_anonymous(const struct rb_policy *policy, uint32_t type)
+{
+    return policy->callout != NULL && no_auth_user_of(policy, type) != NULL;
+}
+
 /*
  * The user that a connection without credentials stands for. nats-server fills in the configured
  * password and then checks it, so one that is a hash never fits; an nkey is not looked at where no

@@ -126,6 +126,8 @@ void rb_auth_cancel(struct rb_auth_wait *wait);
  * is no CONNECT is judged with an empty request when this is a named user (not an nkey's).
  */
 const struct rb_policy_user *rb_auth_anonymous(const struct rb_policy *policy, uint32_t type);
+/** True if there is a no_auth_user, and an auth callout that judges it. */
+bool rb_auth_calls_out_anonymous(const struct rb_policy *policy, uint32_t type);
 /**
  * Finds the trusted proxy that has signed the nonce; *ret_key is empty if the request claims none.
  * False: it claims one that is not trusted.

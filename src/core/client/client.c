@@ -233,10 +233,24 @@ static void fail_parse(struct rb_conn *conn, struct rb_slice input)
     rb_conn_want_end(conn, reason, false);
 }
 
+/* A client that begins without CONNECT logs in as if it had sent an empty one; its input waits for the callout. */
+static void imply_connect(struct rb_conn *conn, uint8_t first)
+{
+    conn->spoke = true;
+    if (first != 'C' && first != 'c' &&
+        rb_auth_calls_out_anonymous(conn->core->settings->policy, conn->type)) {
+        conn->implies_connect = true;
+        rb_conn_connect(conn, RB_S("{}"));
+    }
+}
+
 /* Parses until all input is used, the connection ends, or input must wait; returns the rest. */
 static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
 {
     struct rb_op op;
+    if (conn->parser.require_connect && !conn->spoke && input.len > 0) {
+        imply_connect(conn, input.ptr[0]);
+    }
     while (rb_conn_open(conn) && !rb_conn_must_wait(conn)) {
         switch (rb_parse_next(&conn->parser, &input, &op)) {
         case RB_PARSE_OP:

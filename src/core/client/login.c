@@ -340,7 +340,10 @@ static void finish_connect(struct rb_conn *conn)
         first = core->options.ping_interval_ns;
     }
     rb_client_arm(conn, first);
-    rb_conn_ok_if_verbose(conn);
+    if (!conn->implies_connect) {
+        rb_conn_ok_if_verbose(conn);
+    }
+    conn->implies_connect = false;
 }
 
 void rb_client_take_verdict(struct rb_conn *conn, const struct rb_verdict *verdict)

@@ -171,6 +171,8 @@ struct rb_conn {
     bool excess;          /* beyond max_connections */
     bool no_subs;         /* the account allows none */
     bool mark;            /* of checked subscriptions: RB_SUB_MARK is set, or not */
+    bool spoke;           /* its first byte came while CONNECT was required */
+    bool implies_connect; /* it sent none, and waits for a callout as no_auth_user */
     bool told_ldm;        /* an INFO has said that the server is in lame duck mode */
     bool rtt_estimated;   /* no PING measured it yet */
     bool quiet;           /* a repeated attempt to connect: the log has the first one */

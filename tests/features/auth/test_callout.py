@@ -131,11 +131,18 @@ def test_no_way_around(binary):
         witness.flush()
         hasty = site.enter_context(natsclient.Client(node.address))
         hasty.send(b"PUB a 1\r\nx\r\n")
+        service.answer(service.take(), error="no")
         expect("Authorization Violation" in hasty.rest(), "an operation before CONNECT is carried out")
         silent = site.try_login(node, None, Waiting)
         silent.pub("a", b"x")
         service.answer(service.take(), error="no")
         same((silent.end(), witness.answers(), witness.subjects("all")), (VIOLATION, True, []))
+        welcome = site.enter_context(natsclient.Client(node.address))
+        welcome.send(b"PING\r\n")
+        request = service.take()
+        service.answer(request, jwt=service.user(request))
+        welcome.receive_until(lambda stream: b"\r\n" in stream)
+        same(welcome.stream[:6], b"PONG\r\n")
 
 
 def test_slow_service(binary):

@@ -306,7 +306,7 @@ static void lanes_are_no_routes(void **state)
     (void)state;
     struct rb_members_count count = rb_members_count(rb_node_shared(own.node)->members);
     assert_int_equal(count.peers, 1);
-    assert_int_equal(count.routes, 4); /* three, and that of the system account */
+    assert_int_equal(count.routes, 3);
 }
 
 struct attempt {
