@@ -3,7 +3,13 @@
 set -u
 
 root=$(cd "$(dirname "$0")/.." && pwd)
-given_args=$*
+given_args=
+for one in "$@"; do
+    case $one in
+    *[!A-Za-z0-9_.,/=-]*) one="'$one'" ;;
+    esac
+    given_args="${given_args:+$given_args }$one"
+done
 rounds=5
 seconds=1.0
 warmup=0.3
@@ -477,7 +483,7 @@ for one in $(echo "$shards" | tr ',' ' '); do
     *[!0-9]*) fail "shards: not a number: $one" ;;
     esac
     labels="$labels ringbus/$one"
-    [ "$one" -le "$(nproc)" ] || labels="$labels nats-server/$one"
+    ! is_crowded "ringbus/$one" || labels="$labels nats-server/$one"
     [ -z "$beside" ] || for other in "$beside"/*; do
         [ -x "$other" ] || fail "beside: not a program: $other"
         labels="$labels ringbus/$one:${other##*/}"

@@ -4,7 +4,8 @@
  * A home is a shard of a server. While it sends frames to a server, it has a replication link to it for each
  * channel, so that a heartbeat never waits behind entries, nor entries behind a snapshot. A link keeps
  * the order of its frames; frames may be lost when it breaks, never in the middle of a link that
- * goes on. Where no link can be made, a tunnel stands in for it. src/cluster implements the replication links; src/js uses them.
+ * goes on. Where no link can be made, a tunnel stands in for it.
+ * src/cluster implements the replication links; src/js uses them.
  */
 #pragma once
 

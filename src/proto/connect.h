@@ -57,10 +57,9 @@ struct rb_leaf_connect {
     struct rb_doc_strings deny_pub;
     int64_t proto;
     bool is_hub, isolate, jetstream;
-    bool ringbus; /* extra field: the sender is a ringbus server */
-    bool
-        ringbus_system; /* extra field: its account is its system account, and it offers an extension */
-    uint32_t extension; /* extra field: rb_core_settings.extension, if it offers one */
+    bool ringbus;        /* extra field: the sender is a ringbus server */
+    bool ringbus_system; /* extra field: it offers an extension, with its system account */
+    uint32_t extension;  /* extra field: rb_core_settings.extension, if it offers one */
 };
 size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect);
 struct rb_arena *rb_leaf_connect_parse(struct rb_slice json, struct rb_leaf_connect *ret_connect);

@@ -35,9 +35,8 @@ enum {
     RB_LEAF_KEEPS_CLUSTER = 2,  /* $JSC.> and $NRG.> */
     RB_LEAF_KEEPS_DOMAIN = 4,   /* requests to the own domain do not leave */
     RB_LEAF_REFUSES_DOMAIN = 8, /* nor do they come in */
-    RB_LEAF_EXTENDS =
-        16, /* both sides may be one JetStream: stores, pulls, gets and the tunnel pass */
-    RB_LEAF_TAKES_API = 32, /* $JS.API.> comes in */
+    RB_LEAF_EXTENDS = 16,       /* one JetStream: stores, pulls, gets and the tunnel pass */
+    RB_LEAF_TAKES_API = 32,     /* $JS.API.> comes in */
 };
 #define RB_LEAF_WHOLE_API RB_S("$JS.API.>")
 

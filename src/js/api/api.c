@@ -12,12 +12,12 @@
 
 #include "core/account/account.h"
 #include "core/conn/conn.h"
+#include "core/deliver/trace.h"
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "json/syntax.h"
-#include "core/deliver/trace.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 

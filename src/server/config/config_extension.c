@@ -24,7 +24,7 @@ static bool denies_consensus(const struct rb_leaf_remote *remote)
     return found;
 }
 
-static bool dials_with_system_account(const struct rb_config *config)
+bool rb_config_dials_with_system_account(const struct rb_config *config)
 {
     const struct rb_policy *policy = config->policy;
     const struct rb_config_leaf *leaf = config->lists->leaf;
@@ -51,7 +51,7 @@ bool rb_config_accepts_extension(const struct rb_config *config)
 
 bool rb_config_offers_extension(const struct rb_config *config)
 {
-    return rb_config_accepts_extension(config) && dials_with_system_account(config);
+    return rb_config_accepts_extension(config) && rb_config_dials_with_system_account(config);
 }
 
 bool rb_config_settle_extension(struct rb_config *config)
@@ -59,7 +59,7 @@ bool rb_config_settle_extension(struct rb_config *config)
     const struct rb_config_lists *lists = config->lists;
     if (!config->jetstream.enabled || config->jetstream.extension_hint != RB_HINT_WILL_EXTEND ||
         (lists->cluster != NULL && lists->cluster->port != 0) || has_empty_default_domain(lists) ||
-        !dials_with_system_account(config)) {
+        !rb_config_dials_with_system_account(config)) {
         return true;
     }
     struct rb_cluster_options *cluster = rb_config_own_cluster(config);

@@ -6,7 +6,9 @@
 
 /** True if the server may be part of an extended JetStream, also without a JetStream of its own. */
 bool rb_config_accepts_extension(const struct rb_config *config);
-/** True if it also dials a hub with its system account. */
+/** True if it dials a hub with its system account, and lets consensus pass. */
+bool rb_config_dials_with_system_account(const struct rb_config *config);
+/** True if both hold. */
 bool rb_config_offers_extension(const struct rb_config *config);
 /**
  * Makes a single server that is to extend its hub's JetStream a cluster without routes, under its own

@@ -5,21 +5,9 @@
 #include <string.h>
 
 #include "cluster/members/options.h"
+#include "server/config/config_extension.h"
 
 #define STOPS "what-could-stop-a-swap"
-
-static bool shares_system_account(const struct rb_config *config)
-{
-    const struct rb_policy *policy = config->policy;
-    const struct rb_config_leaf *leaf = config->lists->leaf;
-    bool found = false;
-    for (uint32_t i = 0;
-         leaf != NULL && policy->system_account >= 0 && i < leaf->options.remote_count; i++) {
-        found |= rb_slice_equal(rb_slice_text(leaf->options.remotes[i].account),
-                                policy->accounts[policy->system_account].name);
-    }
-    return found;
-}
 
 static bool has_imports(const struct rb_policy *policy)
 {
@@ -51,8 +39,9 @@ size_t rb_config_differences(const struct rb_config *config, char *out, size_t c
     } all[] = {
         { js->enabled && linked, "jetstream",
           "ringbus shares no JetStream with nats-server: all servers swap at once", STOPS },
-        { js->enabled && (shares_system_account(config) || (hub && cluster)), "leafnodes",
-          "only a ringbus leaf node can extend the JetStream of a ringbus hub", STOPS },
+        { js->enabled && (rb_config_dials_with_system_account(config) || (hub && cluster)),
+          "leafnodes", "only a ringbus leaf node can extend the JetStream of a ringbus hub",
+          STOPS },
         { js->enabled, "jetstream",
           "the first start copies nats-server's store, and needs as much space again", STOPS },
         { js->enabled && !js->lazy, "jetstream",
@@ -81,7 +70,8 @@ size_t rb_config_differences(const struct rb_config *config, char *out, size_t c
           "an unusable push is refused, and resolvers catch up sooner",
           "operator-mode-and-auth-callout" },
         { config->policy->callout != NULL, "auth_callout",
-          "a login waits for the service, and needs CONNECT", "operator-mode-and-auth-callout" },
+          "a login waits for the service, and a reload keeps its users",
+          "operator-mode-and-auth-callout" },
         { ocsp || lists->tls.ocsp_peer.verify, "ocsp",
           "staples and responses are checked more strictly", "ocsp" },
         { lists->leaf != NULL, "leafnodes",
