@@ -44,6 +44,7 @@ struct rb_js_homes {
     _Atomic bool
         erased; /* home/erasure.c: since the start; the homes that have heard of it, as bits */
     _Atomic uint64_t erasure_homes;
+    _Atomic uint32_t starting_count; /* shards that take no requests yet */
     _Atomic bool told_of_loss;       /* home/siblings.c */
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     _Atomic bool takes_over;         /* the meta group may lack streams of that store */

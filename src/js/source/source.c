@@ -34,6 +34,7 @@
 #define UNREACHED_FAILURES 2u /* so 2 s between looks at a domain whose link is down */
 #define ASKS_MAX 64u          /* origins that are asked in one turn */
 #define ASKS_NS UINT64_C(2000000)
+#define START_NS (RB_SECOND_NS / 50)
 
 void rb_js_check_source(const struct rb_js_source *source)
 {
@@ -174,6 +175,8 @@ static void ask_when_due(struct rb_js_source *source)
     }
     if (source->try_ns > js->now_ns) {
         rb_js_source_arm(source, source->try_ns);
+    } else if (js->homes->starting_count > 0) { /* no origin on this server would answer */
+        rb_js_source_arm(source, js->now_ns + START_NS);
     } else if (js->asks >= ASKS_MAX) {
         rb_js_source_arm(source, js->now_ns + ASKS_NS);
     } else {

@@ -526,6 +526,7 @@ static bool advance(struct rb_jetstream_part *part)
             return false;
         }
         part->phase = SERVES;
+        jetstream->homes->starting_count--;
         rb_jetstream_arrive(jetstream, &jetstream->told_count);
         return false;
     case SERVES:

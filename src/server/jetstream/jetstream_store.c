@@ -412,7 +412,10 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
                                                .wake = options->wake,
                                                .ctx = options->ctx };
     err = rb_js_homes_create(&homes, &jetstream->homes);
-    err = err == RB_OK ? rb_jetstream_meet(jetstream) : err;
+    if (err == RB_OK) {
+        jetstream->homes->starting_count = options->shard_count;
+        err = rb_jetstream_meet(jetstream);
+    }
     if (err == RB_OK && jetstream->takeover != NULL &&
         !rb_js_takeover_start(jetstream->takeover, jetstream->homes)) {
         err = RB_ERR_LIMIT;

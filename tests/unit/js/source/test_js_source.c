@@ -393,6 +393,27 @@ static void consumer_of_a_stream_made_again(void **state)
     expect_bodies(rig, "S", 5);
 }
 
+/* Until the last shard has recovered, no origin can answer, and that is no fault of the origin. */
+static void slow_start(void **state)
+{
+    struct js_rig *rig = *state;
+    js_rig_make(rig, "{\"name\":\"M\",\"mirror\":{\"name\":\"O\"}}");
+    js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
+    publish(rig, "o.x", 0, 3);
+    wait_for(rig, "M", 3);
+    js_rig_cut(rig, false);
+    rig->log_count = 0;
+    js_rig_start(rig);
+    rig->js->homes->starting_count = 1;
+    js_rig_advance(rig, 10 * SECOND_NS);
+    js_rig_accounts_changed(rig);
+    rig->js->homes->starting_count = 0;
+    publish(rig, "o.x", 3, 1);
+    js_rig_advance(rig, SECOND_NS / 10);
+    assert_int_equal(state_of(rig, "M").messages, 4);
+    assert_false(js_rig_logged(rig, "does not answer"));
+}
+
 static void promotion(void **state)
 {
     struct js_rig *rig = *state;
@@ -518,6 +539,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(queues_serve_a_worker_and_copies, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(rollups_are_copied_and_remove_nothing, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(mirror_of_a_stream_made_again, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(slow_start, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(promotion, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(emptied, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(silent_origin, setup, js_rig_free),
