@@ -190,7 +190,6 @@ static void plan(struct world *w, bool large)
         const bool single = large ? i % 2 == 0 : seed_chance(&w->seed, 600);
         sites_add(w, single ? 1 : 3, seed_below(&w->seed, w->hub_count));
     }
-    w->sites[0].replicas = w->sites[w->site_count - 1].replicas; /* a move keeps their number */
 }
 
 bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, char failure[256])
@@ -208,12 +207,16 @@ bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, c
     w->now_ns = rb_sim_net_now(w->net);
     w->totals = totals;
     plan(w, large);
+    const bool moves = !large && number % 2 == 1;
+    if (moves) { /* which keeps the number of replicas */
+        w->sites[0].replicas = w->sites[w->site_count - 1].replicas;
+    }
     settle(w);
     faults(w, large ? 20 : 60);
-    if (large || number % 2 == 0) {
-        lost_disk(w);
-    } else {
+    if (moves) {
         thin_line(w);
+    } else {
+        lost_disk(w);
     }
     if (!w->seed.failed) {
         sites_end(w);
