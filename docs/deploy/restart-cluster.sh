@@ -32,10 +32,11 @@ lacking() {
         function value() { sub(/^[^:]*: *"?/, ""); sub(/"? *$/, ""); return $0 }
         /^ *"remotes":/ && remotes == "" { remotes = value() }
         /^ *"now":/ { pages++ }
-        /^ *"cluster_size":/ { size = value() }
+        /^ *"meta_cluster":/ { hearsay = 1 } # also a follower lists it; /varz has the list of the leader
+        /^ *"cluster_size":/ { size = value(); hearsay = 0 }
         /^ *"incomplete_groups":/ { groups = value() }
         /^ *"name":/ { name = value() }
-        /^ *"current": *false/ { behind[name]++ }
+        /^ *"current": *false/ && !hearsay { behind[name]++ }
         END {
             if (pages < 2) print machine ": /varz or /jsz gave no answer"
             else if (remotes + 1 < size + 0) print machine ": it reaches " remotes " of " size - 1 " other servers"

@@ -73,6 +73,7 @@ static void begin(struct run *run, struct rb_js_consumer *consumer)
     run->commits_first = rb_js_consumer_logs(consumer) && rb_js_stream_has_other_replicas(stream);
     run->scratch = NULL;
     run->scratch_cap = 0;
+    run->head.body_len = 0;
     uint8_t *at = put(run->reply, RB_S("$JS.ACK."));
     at += rb_js_consumer_scope(consumer, at);
     at = put(at, stream->name);

@@ -305,7 +305,13 @@ static void describe(const struct rb_js_meta *meta, const struct rb_js_group_sta
                      const struct rb_raft_progress *member, struct rb_js_server *server)
 {
     bool self = member->member.id.node == meta->js->options.peers->node;
-    uint64_t match = self || !status->leads ? status->commit_index : member->match_index;
+    const struct rb_js_other *other = rb_js_other_of(meta, member->member.id.node);
+    /* A follower knows what each other one has said last. */
+    const uint64_t match = self            ? status->commit_index
+                           : status->leads ? member->match_index
+                           : other == NULL || other->facts.log_index == RB_JS_LOG_UNKNOWN
+                               ? 0
+                               : other->facts.log_index;
     server->member = true;
     server->lag = status->commit_index > match ? status->commit_index - match : 0;
     server->current = server->online && (self ? meta->group.ready : server->lag <= LAG_MAX);

@@ -35,7 +35,7 @@ struct rb_js_server {
     bool is_edge;    /* it extends its hub's JetStream, and does not vote in the hub's meta group */
     bool spans;      /* its release knows groups of more than RB_JS_MEMBERS_MAX */
     bool member;     /* of the meta group */
-    bool current;    /* has all records; only the leader knows it of others */
+    bool current;    /* has all records; a follower knows it of others a second late */
     uint64_t lag;    /* records that it lacks; likewise */
     uint64_t heard_ns;                                   /* core's clock */
     int64_t storage_max, storage_used, storage_reserved; /* used: at least what streams have */

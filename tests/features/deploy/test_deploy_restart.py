@@ -211,7 +211,7 @@ def check_stops(cluster):
         code, text = run_script(cluster.folder, "-t", "2", names=[name])
         assert code == 1 and "nothing was restarted" in text and "reaches 1 of 2" in text, text
     cluster.restart("n1", cluster.configs["n1"])
-    cluster.servers["n1"].config = cluster.configs["n1"].replace("name: C,", "name: C, authorization { user: other, password: other },")
+    cluster.servers["n1"].config = cluster.configs["n1"].replace("name: C,", "name: D,")
     wait_healthy(cluster)
     pid = cluster.servers["n2"].pid
     code, text = run_script(cluster.folder, "-t", "2")

@@ -63,7 +63,8 @@ def test_health(binary):
         until("health", lambda: not c.health("n3"))
         streams = c.nodes["n3"].page("/jsz?streams=1")["account_details"]
         same([one["state"]["messages"] for account in streams for one in account.get("stream_detail", ())], [3] * 6)
-        same([len(node.page("/jsz")["meta_cluster"]["replicas"]) for node in c.nodes.values()], [2] * 3)
+        for node in c.nodes.values():
+            until("current members", lambda node=node: [one["current"] for one in node.page("/jsz")["meta_cluster"]["replicas"]] == [True] * 2)
 
 
 def test_system_account_sees_requests(binary):
