@@ -17,6 +17,7 @@
 #define HEAL_NS (60 * SECOND)
 #define LINE_BYTES_PER_S 100000u
 #define BULK_COUNT 64u
+#define SNAPSHOT_BYTES 1400000u   /* the bulk, earlier messages, their records and the index */
 #define BEHIND_BULK_NS (800 * MS) /* less than an election waits */
 
 static struct rb_js_meta_status status_of(const struct world *w, uint32_t server)
@@ -154,7 +155,7 @@ static void thin_line(struct world *w)
     site->place = far;
     site->placed = false;
     const uint64_t term = status_of(w, 0).term,
-                   line_ns = SECOND * BULK_COUNT * BODY_BYTES / LINE_BYTES_PER_S;
+                   line_ns = SECOND * SNAPSHOT_BYTES / LINE_BYTES_PER_S;
     const uint64_t end_ns = w->now_ns + 2 * line_ns * site->replicas + 10 * SECOND;
     while (!site->placed && w->now_ns < end_ns && !w->seed.failed) {
         client_probe(w, far);
