@@ -66,7 +66,9 @@ def rescue_stream(c, stream):
 
 def fill_all(c, stream, count, first=1):
     c.fill(stream, count, first)
-    until("all replicas to have all", lambda: set(c.holders(stream).values()) == {first + count - 1})
+    group = c.done("STREAM.INFO." + stream)["cluster"]
+    running = {group["leader"], *(one["name"] for one in group.get("replicas", ()))} & set(c.nodes)
+    until("all replicas to have all", lambda: c.holders(stream) == dict.fromkeys(running, first + count - 1))
 
 
 def stores_of(c, name):
