@@ -56,6 +56,8 @@ SIMULATORS = {
 }
 # Those that encrypt their disks in the seeds from 1,000,000 on: how many of these in the gate, in the system suite, in the sweep
 WITH_KEYS = {"wal": (20, 300, 3000), "store": (4, 60, 600), "system": (0, 8, 80)}
+# The seeds that these keep take four times as long under the sanitizers. So the gate runs them optimised, and the system suite sanitized.
+LONG_LISTS = ("system", "streams")
 PLATFORMS = "debian12 debian13 package dpdk newest glibc2.34 musl arm64 linux6.1".split()
 
 
@@ -130,12 +132,16 @@ def with_keys(column, build="build-asan"):
             for name, counts in WITH_KEYS.items() if counts[column]]
 
 
+def kept_seeds(names, build):
+    return [simulator(name, name + "_kept", "--file", os.path.join("tests/sim", SIMULATORS[name][0], "seeds.txt"), build=build) for name in names]
+
+
 def simulations(build):
     yield from with_keys(0, build)
-    for name, (folder, seeds, _) in SIMULATORS.items():
+    for name, (_, seeds, _) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds, build=build)
-        if name != "accounts":  # its seeds are in the list of "node"
-            yield simulator(name, name + "_kept", "--file", os.path.join("tests/sim", folder, "seeds.txt"), build=build)
+    # The seeds of "accounts" are in the list of "node".
+    yield from kept_seeds([name for name in SIMULATORS if name not in ("accounts", *LONG_LISTS)], build)
     schedules = f"{build}/tests/sim/raft/ringbus_raft_schedule 1 200 >{build}/schedules && etcdraft {build}/schedules"
     yield Job("etcd_raft", ["sh", "-c", schedules], summary=True, skip=lacks("etcdraft"))
 
@@ -218,11 +224,13 @@ SUITES = {
     "gate": {
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
         "compat": (["shipped"], compat),
+        "kept": (["simulators"], lambda: kept_seeds(LONG_LISTS, "build")),
         "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
         **untimed_parts("asan"),
     },
     "coverage": {
         **untimed_parts("coverage"),
+        "kept": (["coverage"], lambda: kept_seeds(LONG_LISTS, "build-coverage")),
         "migration": (["coverage"], lambda: [pytest("migration", "migration", str(ROOT / "build-coverage/ringbus"), "features/takeover",
                                                     env=with_nats_server(), workers=2)]),
     },
@@ -235,6 +243,7 @@ SUITES = {
         "wide": (["release"], lambda: [simulator("wide", "small", "--seeds", "3..40", build="build"),
                                        simulator("wide", "128_servers", "--seed", "9000000", build="build")]),
         "keys": (["asan"], lambda: with_keys(1)),
+        "kept": (["asan"], lambda: kept_seeds(LONG_LISTS, "build-asan")),
         "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
         "epoll": (["release"], epoll),
         "tsan": (["tsan"], tsan),
@@ -259,7 +268,7 @@ SUITES = {
         "observers": (["release"], lambda: [pytest("observers", "observers", RELEASE, env=with_nats_server())]),
     },
 }
-ONE_THREAD_EACH = ("seeds", "fuzz")  # parts outside the gate whose jobs may share the machine
+ONE_THREAD_EACH = ("kept", "seeds", "fuzz")  # parts outside the gate whose jobs may share the machine
 
 
 def build(variants, done, results, logs):
