@@ -7,6 +7,7 @@ import hashlib
 import json
 import re
 import tarfile
+import tempfile
 import time
 
 import pytest
@@ -290,8 +291,9 @@ def test_crossing(js, rec, running):
     oracle = servers.find_oracle()
     answer, archive, _, _ = save(js, "S")
     results = {}
-    config = jetstream.CONFIG.replace("STORE", jetstream.compare.CONFIG_WORDS["STORE"]({"certs": running.certs})) % ("", "")
-    with servers.Server(oracle, config=config) as other, Js(jetstream.compare.Running(other, False, running.certs, None)) as far:
+    with (tempfile.TemporaryDirectory(prefix="store-") as store,
+          servers.Server(oracle, config=jetstream.CONFIG.replace("STORE", store) % ("", "")) as other,
+          Js(jetstream.compare.Running(other, False, running.certs, None)) as far):
         there = restore(far, "S", answer, archive)
         results["to nats-server"] = masked(far.raw("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})["state"]) \
             if isinstance(there, dict) and "error" not in there else there
