@@ -9,6 +9,7 @@
 #include "js/api/api.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "core/account/account.h"
 #include "core/conn/conn.h"
@@ -18,6 +19,7 @@
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "json/syntax.h"
+#include "json/tree.h"
 #include "proto/header.h"
 #include "proto/subject.h"
 
@@ -61,6 +63,15 @@ static const char *const of_system[] = { "INFO",   "STREAM.>", "CONSUMER.>",
 #define LISTENED (sizeof(listened) / sizeof(listened[0]))
 #define LISTENED_PLAIN (LISTENED - 2)
 
+/* The header that an import or another server has added; empty: the request has none. */
+static struct rb_slice request_info(const struct rb_msg *msg)
+{
+    const struct rb_slice headers = rb_slice_of(msg->payload.ptr, msg->header_len);
+    return headers.len == 0 || !rb_header_valid(headers) /* the client's own */
+               ? RB_S("")
+               : rb_header_get(headers, RB_S("Nats-Request-Info"));
+}
+
 /* Identity of the requester: its connection, the report of its shard, or the header of a request
  * from another account. */
 static struct rb_slice client_of(const struct rb_msg *msg, uint8_t *out, size_t cap)
@@ -71,10 +82,7 @@ static struct rb_slice client_of(const struct rb_msg *msg, uint8_t *out, size_t 
     if (msg->sender.len > 0) {
         return msg->sender;
     }
-    struct rb_slice headers = rb_slice_of(msg->payload.ptr, msg->header_len);
-    struct rb_slice info = headers.len == 0 || !rb_header_valid(headers) /* the client's own */
-                               ? RB_S("")
-                               : rb_header_get(headers, RB_S("Nats-Request-Info"));
+    struct rb_slice info = request_info(msg);
     char why[RB_GOJSON_ERROR_MAX];
     if (info.len < 2 || info.ptr[0] != '{' || !rb_gojson_valid(info, why)) {
         return rb_slice_of(NULL, 0);
@@ -117,13 +125,15 @@ static struct rb_js_request *receive(struct rb_js_api *api, const struct rb_js_e
 }
 
 /* Subscribers in the system account see the requests of all accounts, without a way to answer. The server that has
- * the sender's connection copies them, and none that the system account could have carried out. */
+ * the sender's connection copies them, and none that the system account could have carried out. It copies nothing
+ * while a nats-server with JetStream listens there, which would carry the copy out. */
 static void show_to_system(const struct rb_js_request *request, const struct rb_msg *msg)
 {
     struct rb_core *core = request->js->core;
     struct rb_account *system = rb_account_system(core);
     if (system == NULL || (msg->from == NULL && msg->sender.len == 0) || request->of_system ||
-        !is_of_accounts(request->path) || !rb_account_wanted_plainly(system, request->subject)) {
+        !is_of_accounts(request->path) || !rb_account_wanted_plainly(system, request->subject) ||
+        rb_js_meta_beside_foreign(request->js)) {
         return;
     }
     struct rb_msg copy = { .subject = request->subject,
@@ -137,6 +147,23 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
     }
 }
 
+/* True for a request that an import has brought from another account. A nats-server imports all of its clients' requests
+ * into the system account, and passes the first answer on. A leaf node's system account may have another name, so the
+ * name alone proves nothing. */
+static bool is_imported(const struct rb_account *system, const struct rb_msg *msg)
+{
+    const struct rb_slice text = request_info(msg);
+    if (text.len == 0 ||
+        (msg->reply.len > 0 && memmem(msg->reply.ptr, msg->reply.len, "_R_.", 4) == NULL)) {
+        return false;
+    }
+    json_t *info = rb_json_load(text);
+    const char *name = json_string_value(json_object_get(info, "acc"));
+    const bool other = name == NULL || !rb_slice_equal(rb_slice_text(name), system->name);
+    json_decref(info);
+    return other;
+}
+
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
@@ -146,8 +173,8 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
                     rb_slice_starts(path, RB_S("CONSUMER.MSG.NEXT.")))) {
         return false; /* received only if JetStream is disabled, when these have no responder */
     }
-    if (system && is_of_accounts(path) && msg->reply.len == 0) {
-        return false; /* a copy */
+    if (system && ((is_of_accounts(path) && msg->reply.len == 0) || is_imported(account, msg))) {
+        return false; /* a copy, or no request of this account */
     }
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);

@@ -177,6 +177,14 @@ static bool may_begin(const struct rb_js_meta *meta, struct circle *circle, stru
            (circle->count > 1 || meta->js->now_ns >= meta->form->begun_ns + ALONE_NS);
 }
 
+bool rb_js_meta_beside_foreign(const struct rb_js *js)
+{
+    const struct rb_js_feed_options *options =
+        js->meta == NULL ? NULL : rb_js_feed_options(js->meta->feed);
+    char name[256];
+    return options != NULL && options->foreign != NULL && options->foreign(options->ctx, name);
+}
+
 /* Invariant 4. */
 static bool has_met_foreign(struct rb_js_meta *meta)
 {

@@ -195,6 +195,8 @@ bool rb_js_meta_led(const struct rb_js *js, uint64_t ns);
 
 /** True if this server answers nothing: the cluster went on without it, or it may be a clone. */
 bool rb_js_meta_set_aside(const struct rb_js *js);
+/** True if a nats-server with JetStream is in the cluster, or behind a gateway that no domain keeps apart. */
+bool rb_js_meta_beside_foreign(const struct rb_js *js);
 /** True if this home has yet to take something that home 0 has told. Call it in a cluster only. */
 bool rb_js_meta_lags(struct rb_js *js);
 /** Grows with each record, whichever home it is for. Likewise. */

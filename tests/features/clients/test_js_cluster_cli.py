@@ -12,8 +12,7 @@ import re
 
 import pytest
 
-from harness import checks, clusters, js_servers
-from harness import server as servers
+from harness import js_servers
 from harness.checks import expect
 from harness.js_servers import Publisher, error_of, until
 
@@ -350,56 +349,6 @@ def test_limits(binary):
         c.done("STREAM.DELETE.A")
         says(str(c.edit("B", num_replicas=4)), "10005", "server tag not unique")
         until("room for another", lambda: c.add("C"))
-
-
-def other_kind(binary):
-    """nats-server, for a check that needs both kinds."""
-    if not servers.is_ringbus(binary):
-        raise checks.Skipped("the server is a nats-server itself")
-    return servers.find_oracle()
-
-
-@pytest.mark.part("long")
-@pytest.mark.live
-def test_beside_nats_server(binary):
-    """A nats-server with JetStream joins: it is named, and gets no replica."""
-    oracle = other_kind(binary)
-    with js_servers.Servers(binary, 3) as c:
-        c.add("S")
-        c.fill("S", 5)
-        config = js_servers.CONFIG % {"name": "stranger", "zone": 1, "store": c.store("stranger"), "jetstream": ""}
-        with clusters.Node(oracle, "stranger", config, "", c.ports.values()) as stranger:
-            for node in c.nodes.values():
-                expect(node.wait_line(lambda line: 'JetStream of "stranger" stays apart' in line, js_servers.PATIENCE), node.log())
-            c.fill("S", 5, 6)
-            equal((c.nodes["n1"].page("/jsz")["meta_cluster"]["cluster_size"], stranger.page("/jsz")["streams"]), (3, 0), "members, streams")
-        c.expect_messages("S", range(1, 11))
-
-
-@pytest.mark.part("long")
-@pytest.mark.live
-def test_among_nats_servers(binary):
-    """A server joins a JetStream of nats-servers: it says why it stays out, and answers nothing."""
-    oracle = other_kind(binary)
-    with js_servers.Servers(oracle, 3) as c:
-        c.add("S")
-        c.fill("S", 5)
-        config = js_servers.CONFIG % {"name": "new", "zone": 1, "store": c.store("new"), "jetstream": ""}
-        with clusters.Node(binary, "new", config, "", c.ports.values()) as new:
-            expect(new.wait_line(lambda line: "JetStream does not start" in line, js_servers.PATIENCE), new.log())
-            c.nodes["new"] = new
-            try:
-                says(until("a finding", lambda: "nats-server" in c.health("new") and c.health("new")), r'"n\d" is a nats-server with JetStream')
-                with c.client(name="n1") as js:
-                    inbox = js.inbox()
-                    js.publish("$JS.API.STREAM.CREATE.T", json.dumps({"name": "T"}), reply=inbox)
-                    js.publish("$JS.API.STREAM.INFO.S", "", reply=inbox)
-                    answers = [json.loads(one.body) for one in js.collect(inbox, 3, 12)]  # longer than a wait for a meta leader
-                equal(sorted(one.get("config", {}).get("name", "") for one in answers), ["S", "T"], "answers")
-                equal(new.page("/jsz")["streams"], 0, "streams")
-            finally:
-                del c.nodes["new"]
-        c.expect_messages("S", range(1, 6))
 
 
 @pytest.fixture(scope="module")

@@ -5,8 +5,11 @@ import json
 import pytest
 
 from harness.checks import expect
+from harness.compare import Running
+from harness.jetstream import Js
 from harness.js_servers import Servers, error_of, until
 from harness.operators import same
+from harness.server import Server
 
 pytestmark = pytest.mark.paired
 
@@ -86,7 +89,27 @@ def test_system_account_sees_requests(binary):
             one = watcher.next(sid)
             seen += [] if one.subject.endswith("EARLY") else [(one.subject, one.reply, json.loads(one.header("Nats-Request-Info"))["acc"])]
         same(sorted(seen), [("$JS.API.STREAM.INFO." + name, "", "OTHER") for name in c.names])
-        same(error_of(c.ask("INFO", user="sys")), 10039)
+        same([error_of(c.ask("INFO", user="sys", name=name)) for name in c.names], [10039] * 3)
+
+
+def test_system_account_leaves_imported_requests(binary, tmp_path):
+    """A nats-server imports its clients' requests into the system account. They get no rights from that, and no second answer."""
+    config = """jetstream { store_dir: "%s" }
+        accounts { APP { jetstream: enabled, users: [{user: app, password: app}],
+                         imports: [{service: {account: SYS, subject: "$JS.API.>"}, to: "imported.>"}] }
+                   SYS { users: [{user: sys, password: sys}], exports: [{service: "$JS.API.>"}] } }
+        system_account: SYS""" % tmp_path
+    with Server(binary, config=config) as server, Js(Running(server, True, None, None), user="app", **{"pass": "app"}) as js:
+        js.api("STREAM.CREATE.S", {"name": "S"})
+        sid = js.subscribe("answer.*")
+        js.publish("imported.STREAM.INFO.S", b"", reply="answer.imported")
+        js.publish("imported.ACCOUNT.PURGE.APP", b"", reply="answer.imported")
+        js.publish("imported.ACCOUNT.PURGE.APP", b"")
+        for _ in range(3):
+            js.publish("$JS.API.STREAM.NAMES", b"", reply="answer.own")
+            while not (one := js.next(sid)).body:  # no responders
+                pass
+            same((one.subject, json.loads(one.body).get("streams")), ("answer.own", ["S"]))
 
 
 @pytest.mark.timed
