@@ -149,15 +149,15 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
 
 /* True for a request that an import has brought from another account. A nats-server imports all of its clients' requests
  * into the system account, and passes the first answer on. A leaf node's system account may have another name, so the
- * name alone proves nothing. */
+ * name alone proves nothing. Headers that name no account count as imported, since a client can spoil them. */
 static bool is_imported(const struct rb_account *system, const struct rb_msg *msg)
 {
-    const struct rb_slice text = request_info(msg);
-    if (text.len == 0 ||
+    if (msg->header_len == 0 ||
         (msg->reply.len > 0 && memmem(msg->reply.ptr, msg->reply.len, "_R_.", 4) == NULL)) {
         return false;
     }
-    json_t *info = rb_json_load(text);
+    const struct rb_slice text = request_info(msg);
+    json_t *info = text.len == 0 ? NULL : rb_json_load(text);
     const char *name = json_string_value(json_object_get(info, "acc"));
     const bool other = name == NULL || !rb_slice_equal(rb_slice_text(name), system->name);
     json_decref(info);
