@@ -1,6 +1,7 @@
 """JetStream in a cluster of both kinds of servers."""
 
 import contextlib
+import itertools
 import json
 import re
 
@@ -9,8 +10,10 @@ import pytest
 from harness import checks, clusters, js_servers
 from harness import server as servers
 from harness.checks import expect
+from harness.jetstream import Js
 from harness.js_servers import until
 from harness.operators import same
+from harness.ports import free_ports
 
 pytestmark = [pytest.mark.part("migration"), pytest.mark.live]
 
@@ -65,6 +68,54 @@ def test_nats_server_without_jetstream(binary, other_kind):
             same(names_in_answers(js, {"STREAM.CREATE.T": json.dumps({"name": "T"}), "STREAM.INFO.S": ""}, 3), ["S", "T"])
             names_in_answers(js, {"ACCOUNT.PURGE.APP": ""}, 3)
         same(c.done("STREAM.NAMES")["streams"], ["S", "T"])
+
+
+LINKS = {  # what ringbus and the nats-server have of a link, with a port for each
+    "route": ['cluster { name: C, listen: "127.0.0.1:%%(%s)d", routes: ["nats://127.0.0.1:%%(own)d"] }' % end for end in ("own", "far")],
+    "gateway": ['gateway { name: %s, listen: "127.0.0.1:%%(%s)d", gateways: [{ name: own, url: "nats://127.0.0.1:%%(own)d" }] }' % (end, end)
+                for end in ("own", "far")],
+    "leaf": ['leafnodes { listen: "127.0.0.1:%(own)d" }',
+             'leafnodes { remotes: [{ url: "nats://sys:sys@127.0.0.1:%(own)d", account: SYS }] }'],
+}
+FORGED = b'Nats-Request-Info: {"acc":"SYS"}'
+SPOILED = [None, b"NATS/1.0\r\nA: b\r\n\r\n", b"JUNK/1.0\r\nA: b\r\n\r\n", b"NATS/1.0\r\nA: bcdef"] + [
+    b"NATS/1.0\r\n" + lines for lines in (
+        FORGED + b"\r\n\r\n", FORGED + b"xx", FORGED + b"\r\n" + FORGED + b"\r\n\r\n", FORGED.lower() + b"\r\n\r\n",
+        b"X-Nats-Request-Info: a\r\n" + FORGED + b"\r\n\r\n", b"Nats-Request-Info-X: a\r\n" + FORGED + b"\r\n\r\n", b"\r\n" + FORGED + b"\r\n\r\n")]
+
+
+@pytest.mark.parametrize("link", LINKS)
+def test_no_header_gives_system_rights(binary, other_kind, tmp_path, link):
+    """A client of a nats-server cannot purge another account, whatever its headers are. A user of the system account can."""
+    ports = dict(zip(("own", "far"), free_ports(2), strict=True))
+    own, far = (js_servers.CONFIG % {"name": end, "zone": 1, "store": tmp_path / end, "jetstream": jetstream} + block % ports
+                for end, jetstream, block in zip(ports, ("", "enabled: false"), LINKS[link], strict=True))
+    api = "$JS.API."
+    if link == "leaf":  # only subjects with a domain cross that link, so the nats-server has to import them explicitly
+        api = "$JS.hub.API."
+        own = own.replace("jetstream {", "jetstream { domain: hub,")
+        far = far.replace("SYS {", 'SYS { exports: [{ service: "%s>" }],' % api).replace(
+            "OTHER {", 'OTHER { imports: [{ service: { account: SYS, subject: "%s>" } }],' % api)
+    with clusters.Node(binary, "own", own, None, ()) as ringbus, clusters.Node(other_kind, "far", far, None, ()) as nats, \
+            contextlib.ExitStack() as stack:
+        app, other, intruder, system = (stack.enter_context(Js(node, user=user, **{"pass": user})) for node, user in (
+            (ringbus, "app"), (ringbus, "other"), (nats, "other"), (nats, "sys")))
+
+        def streams(js):
+            answer = js.request("$JS.API.STREAM.NAMES", b"", seconds=1)
+            return json.loads(answer.body).get("streams") if answer and answer.body else "no answer"
+
+        def purge_as_system(**how):
+            until("a stream", lambda: other.request("$JS.API.STREAM.CREATE.T", '{"name":"T"}', seconds=1) and streams(other) == ["T"])
+            until("the purge", lambda: system.publish(api + "ACCOUNT.PURGE.OTHER", **how) or not streams(other))
+
+        purge_as_system(reply="answer")
+        until("a stream", lambda: app.request("$JS.API.STREAM.CREATE.S", '{"name":"S"}', seconds=1) and streams(app) == ["S"])
+        for headers, reply in itertools.product(SPOILED, ("answer", "")):
+            intruder.publish(api + "ACCOUNT.PURGE.APP", b"", headers, reply)
+        intruder.flush()
+        purge_as_system(headers={"A": "b"})  # follows those over the same link
+        same(streams(app), ["S"])
 
 
 def test_among_nats_servers(binary, other_kind):

@@ -104,12 +104,16 @@ def test_system_account_leaves_imported_requests(binary, tmp_path):
         sid = js.subscribe("answer.*")
         js.publish("imported.STREAM.INFO.S", b"", reply="answer.imported")
         js.publish("imported.ACCOUNT.PURGE.APP", b"", reply="answer.imported")
-        js.publish("imported.ACCOUNT.PURGE.APP", b"")
+        for headers in None, b"JUNK/1.0\r\nA: b\r\n\r\n", b"NATS/1.0\r\nA: bcdef", {"Nats-Request-Info": '{"acc":"SYS"}'}:
+            js.publish("imported.ACCOUNT.PURGE.APP", b"", headers)
         for _ in range(3):
             js.publish("$JS.API.STREAM.NAMES", b"", reply="answer.own")
             while not (one := js.next(sid)).body:  # no responders
                 pass
             same((one.subject, json.loads(one.body).get("streams")), ("answer.own", ["S"]))
+        with Js(Running(server, True, None, None), user="sys", **{"pass": "sys"}) as system:
+            system.publish("$JS.API.ACCOUNT.PURGE.APP", b"", {"A": "b"})
+            until("the purge by the system account", lambda: not js.api("STREAM.NAMES").get("streams"))
 
 
 @pytest.mark.timed
