@@ -266,9 +266,7 @@ bool js_rig_turn(struct js_rig *rig)
     js_rig_begin(rig);
     rb_steps_begin(rig->turn_steps_max == 0 ? RB_TURN_STEPS_MAX : rig->turn_steps_max);
     uint32_t count = rb_disk_poll(rig->disk, 0, &ops);
-    for (uint32_t i = 0; i < count; i++) {
-        rb_js_complete(rig->js, ops[i]);
-    }
+    rb_js_complete(rig->js, ops, count);
     bool worked = rb_js_turn(rig->js);
     worked |= rb_chores_run(&rig->core.chores, &rig->env, &rig->core.laps);
     return worked || count > 0;

@@ -4,8 +4,8 @@
 #include "js/js.h"
 
 RB_MUST_CHECK enum rb_err rb_js_create(const struct rb_js_options *options, struct rb_js **ret_js);
-/** Takes a completion of the disk; op->owner is the log, the store's home or `js`. */
-void rb_js_complete(struct rb_js *js, struct rb_disk_op *op);
+/** Gives the operations that one poll of the disk has returned to their owners. */
+void rb_js_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t count);
 /**
  * Begins a turn of the shard. `now_ns` (core's clock) is the time of whatever clients send until
  * the next call, and of rb_js_turn.

@@ -171,7 +171,7 @@ static void look_at_disk(struct rb_js *js)
     js->disk_full = full;
 }
 
-void rb_js_complete(struct rb_js *js, struct rb_disk_op *op)
+static void complete(struct rb_js *js, struct rb_disk_op *op)
 {
     if (op->owner == js->log) {
         rb_wal_complete(js->log, op);
@@ -188,6 +188,18 @@ void rb_js_complete(struct rb_js *js, struct rb_disk_op *op)
     } else {
         rb_assert(op->owner == js);
         rb_js_recover_disk(js, op);
+    }
+}
+
+void rb_js_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t count)
+{
+    /* Each stays in flight until its owner hears of it, or an earlier one could make the owner use it again. */
+    for (uint32_t i = 0; i < count; i++) {
+        ops[i]->in_flight = true;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        ops[i]->in_flight = false;
+        complete(js, ops[i]);
     }
 }
 

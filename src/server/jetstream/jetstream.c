@@ -324,24 +324,12 @@ enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream, struct rb_c
 
 /* The turn */
 
-void rb_jetstream_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t count)
-{
-    /* Each stays in flight until its owner hears of it, or an earlier one could make the owner use it again. */
-    for (uint32_t i = 0; i < count; i++) {
-        ops[i]->in_flight = true;
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        ops[i]->in_flight = false;
-        rb_js_complete(js, ops[i]);
-    }
-}
-
 static bool complete_all(struct home *home)
 {
     struct rb_disk_op **ops;
     bool worked = false;
     for (uint32_t count; (count = rb_disk_poll(home->disk, 0, &ops)) > 0;) {
-        rb_jetstream_complete(home->js, ops, count);
+        rb_js_complete(home->js, ops, count);
         worked = true;
         if (count < RB_DISK_DONE_MAX) {
             break;

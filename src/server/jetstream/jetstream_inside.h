@@ -85,6 +85,3 @@ bool rb_jetstream_remove_tree(const char *path);
 void rb_jetstream_fail(struct rb_jetstream *jetstream, const char *why);
 /** Returns a copy of the settings in force. */
 struct rb_js_settings rb_jetstream_settings(const struct rb_jetstream *jetstream);
-
-/** Gives the operations that one poll of the disk has returned to their owners. */
-void rb_jetstream_complete(struct rb_js *js, struct rb_disk_op *const *ops, uint32_t count);

@@ -189,7 +189,7 @@ static void turn(struct rb_inspection *in)
     in->core.now_ns = rb_env_now(&in->env);
     rb_js_begin(in->js, in->core.now_ns);
     const uint32_t count = rb_disk_poll(disk_of(in), 0, &ops);
-    rb_jetstream_complete(in->js, ops, count);
+    rb_js_complete(in->js, ops, count);
     (void)rb_js_turn(in->js);
     (void)rb_chores_run(&in->core.chores, &in->env, &in->core.laps);
 }
