@@ -145,6 +145,28 @@ static size_t join(uint8_t *out, size_t cap, const struct rb_slice *parts, size_
     return len;
 }
 
+size_t rb_header_replace(uint8_t *out, size_t cap, struct rb_slice block, struct rb_slice key,
+                         struct rb_slice value)
+{
+    struct rb_slice line = find_line(block, key);
+    if (line.ptr == NULL || breaks_line(value)) {
+        return 0;
+    }
+    size_t keep = key.len + 1;
+    keep += keep < line.len && line.ptr[keep] == ' '; /* the blank stays as it was */
+    struct rb_writer writer = rb_writer_over(out, cap);
+    rb_write_slice(&writer, rb_slice_of(block.ptr, (size_t)(line.ptr - block.ptr) + keep));
+    rb_write_slice(&writer, value);
+    while (line.ptr != NULL) {
+        const uint8_t *end = line.ptr + line.len;
+        struct rb_slice rest = rb_slice_of(end, (size_t)(block.ptr + block.len - end));
+        line = find_line(rest, key);
+        rest.len = line.ptr == NULL ? rest.len : (size_t)(line.ptr - end) - sizeof(crlf);
+        rb_write_slice(&writer, rest);
+    }
+    return writer.ok ? rb_writer_len(&writer) : 0;
+}
+
 size_t rb_header_set(uint8_t *out, size_t cap, struct rb_slice block, struct rb_slice key,
                      struct rb_slice value)
 {
@@ -158,21 +180,8 @@ size_t rb_header_set(uint8_t *out, size_t cap, struct rb_slice block, struct rb_
     if (!rb_header_valid(block)) {
         return 0;
     }
-    struct rb_slice line = find_line(block, key);
-    if (line.ptr != NULL) {
-        size_t keep = key.len + 1;
-        keep += keep < line.len && line.ptr[keep] == ' '; /* the blank stays as it was */
-        struct rb_writer writer = rb_writer_over(out, cap);
-        rb_write_slice(&writer, rb_slice_of(block.ptr, (size_t)(line.ptr - block.ptr) + keep));
-        rb_write_slice(&writer, value);
-        while (line.ptr != NULL) {
-            const uint8_t *end = line.ptr + line.len;
-            struct rb_slice rest = rb_slice_of(end, (size_t)(block.ptr + block.len - end));
-            line = find_line(rest, key);
-            rest.len = line.ptr == NULL ? rest.len : (size_t)(line.ptr - end) - sizeof(crlf);
-            rb_write_slice(&writer, rest);
-        }
-        return writer.ok ? rb_writer_len(&writer) : 0;
+    if (find_line(block, key).ptr != NULL) {
+        return rb_header_replace(out, cap, block, key, value);
     }
     struct rb_slice parts[] = {
         rb_slice_of(block.ptr, block.len - sizeof(crlf)),

@@ -28,6 +28,9 @@ uint32_t rb_header_status(struct rb_slice block);
  */
 size_t rb_header_set(uint8_t *out, size_t cap, struct rb_slice block, struct rb_slice key,
                      struct rb_slice value);
+/** As rb_header_set for a key that the block has, but the block may be malformed. 0 also if it lacks the key. */
+size_t rb_header_replace(uint8_t *out, size_t cap, struct rb_slice block, struct rb_slice key,
+                         struct rb_slice value);
 
 /** How a document is sent: without Content-Encoding, compressed, or with Content-Encoding:
  * identity. */

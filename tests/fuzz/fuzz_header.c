@@ -41,6 +41,11 @@ static void set_and_get(struct rb_slice block, struct rb_slice key, struct rb_sl
         rb_assert(rb_header_status(changed) == rb_header_status(block));
         rb_assert(rb_header_set(out, len - 1, block, key, value) == 0);
     }
+    len = rb_header_replace(out, cap, block, key, value);
+    if (len != 0) {
+        const struct rb_slice found = rb_header_get(rb_slice_of(out, len), key);
+        rb_assert(found.ptr != NULL && rb_slice_equal(found, without_blanks(value)));
+    }
     free(out);
 }
 

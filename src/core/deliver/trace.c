@@ -444,7 +444,10 @@ struct rb_buf *rb_trace_set_header(struct rb_core *core, const struct rb_msg *ms
     }
     struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
     size_t header_len = rb_header_set(buf->data, buf->cap, block, key, value);
-    if (header_len == 0) { /* a malformed header block is sent unchanged */
+    if (header_len == 0) {
+        header_len = rb_header_replace(buf->data, buf->cap, block, key, value);
+    }
+    if (header_len == 0) {
         memcpy(buf->data, block.ptr, block.len);
         header_len = block.len;
     }

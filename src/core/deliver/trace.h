@@ -67,7 +67,10 @@ void rb_trace_egress(struct rb_trace *trace, const struct rb_conn *conn, struct 
 void rb_trace_stream(struct rb_trace *trace, struct rb_slice stream, struct rb_slice subject,
                      bool nobody, struct rb_slice error);
 
-/** Returns a copy of `msg` with the header set; the caller releases it. NULL: no memory. */
+/**
+ * Returns a copy of `msg` with the header set; the caller releases it. NULL: no memory. A malformed block gets no
+ * new line, but a value that it has is replaced, so that nobody takes the client's value for the server's.
+ */
 struct rb_buf *rb_trace_set_header(struct rb_core *core, const struct rb_msg *msg,
                                    struct rb_slice key, struct rb_slice value,
                                    struct rb_msg *ret_msg);

@@ -377,7 +377,8 @@ def test_forged_headers(binary):
         own.sub("1", "up")
         own.sub("2", "trace.*")
         own.flush()
-        claims = (b'{"acc":"B"}', b'{"ACC":"B"}', b'{"acc":"B","x":"\xff"}', b'{"acc":"B"} x', b'\r\nNats-Request-Info: {"acc":"B"}')
+        claims = (b'{"acc":"B"}', b'{"ACC":"B"}', b'{"acc":"B","x":"\xff"}', b'{"acc":"B"} x', b'\r\nNats-Request-Info: {"acc":"B"}',
+                  b'{"acc":"B"}\r\na line without a colon')
         for line in [*(b"Nats-Request-Info: " + claim for claim in claims), b"Nats-Trace-Dest: trace.no", b"Nats-Trace-Dest: trace.ok"]:
             headers = b"NATS/1.0\r\n%s\r\n\r\n" % line
             raw.send(b"HMSG up inbox %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
