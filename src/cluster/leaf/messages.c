@@ -7,6 +7,7 @@
 #include "core/account/replies.h"
 #include "core/client/identity.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/request_info.h"
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
 #include "json/tree.h"
@@ -15,7 +16,6 @@
 #define MAPPED_MAX 4096
 /* Times max_control_line: subject and reply or queue must also fit into a line of a route. */
 #define NAMES_FACTOR 4
-#define REQUEST_INFO RB_S("Nats-Request-Info")
 
 /* Ends a hub's connection on which the spoke has sent what it was told not to, but for invariant 3
  * of permissions.c. */
@@ -166,7 +166,7 @@ void rb_leafs_hook_messages(struct rb_core_leafs *hooks)
 static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
 {
     struct rb_slice text =
-        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), REQUEST_INFO);
+        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), RB_REQUEST_INFO);
     struct rb_slice name = conn->account->name;
     if (text.ptr == NULL || rb_account_is_system(conn->account)) {
         return NULL;
@@ -190,7 +190,7 @@ static struct rb_buf *bind_request(struct rb_conn *conn, struct rb_msg *msg)
             ? json_dumps(info, JSON_COMPACT)
             : NULL;
     struct rb_buf *buf = bound == NULL ? NULL
-                                       : rb_trace_set_header(conn->core, msg, REQUEST_INFO,
+                                       : rb_trace_set_header(conn->core, msg, RB_REQUEST_INFO,
                                                              rb_slice_text(bound), msg);
     free(bound);
     json_decref(info);

@@ -6,6 +6,7 @@
 
 #include "base/duration.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/request_info.h"
 #include "core/deliver/trace.h"
 #include "proto/header.h"
 
@@ -83,6 +84,9 @@ bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg)
         return false;
     }
     struct rb_account *const system = rb_account_system(core);
+    if (account == system && rb_request_is_imported(system, msg)) {
+        return false;
+    }
     char prefix[RB_EXTENSION_SUBJECT_MAX], subject[SUBJECT_MAX];
     (void)rb_extension_subject(
         core, core->settings->offers_extension ? RB_EXTENSION_FROM_EDGES : RB_EXTENSION_FROM_HUB,

@@ -16,6 +16,7 @@
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/request_info.h"
 #include "core/deliver/response.h"
 #include "core/deliver/trace_inside.h"
 #include "proto/node_hash.h"
@@ -41,8 +42,7 @@ static struct rb_buf *add_info(struct rb_core *core, const struct rb_msg *msg, b
 {
     uint8_t info[INFO_MAX];
     size_t len = rb_conn_client_info(msg->from, share, info, sizeof(info));
-    return rb_trace_set_header(core, msg, RB_S("Nats-Request-Info"), rb_slice_of(info, len),
-                               ret_msg);
+    return rb_trace_set_header(core, msg, RB_REQUEST_INFO, rb_slice_of(info, len), ret_msg);
 }
 
 bool rb_is_js_request(struct rb_slice subject)
@@ -59,7 +59,7 @@ struct rb_buf *rb_service_name_sender(struct rb_core *core, const struct rb_msg 
     return msg->sender.len == 0 || !rb_slice_starts(msg->subject, RB_S("$JS.")) ||
                    rb_slice_starts(msg->subject, RB_S("$JS.SNAPSHOT."))
                ? NULL
-               : rb_trace_set_header(core, msg, RB_S("Nats-Request-Info"), msg->sender, ret_msg);
+               : rb_trace_set_header(core, msg, RB_REQUEST_INFO, msg->sender, ret_msg);
 }
 
 /* Returns the subject in the exporter's account, with its mappings applied. Empty: dropped or too

@@ -9,25 +9,20 @@
 #include "js/api/api.h"
 
 #include <stdio.h>
-#include <string.h>
 
 #include "core/account/account.h"
-#include "core/account/replies.h"
 #include "core/conn/conn.h"
+#include "core/deliver/request_info.h"
 #include "core/deliver/trace.h"
 #include "js/api/api_inside.h"
 #include "js/backup/backup.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "json/syntax.h"
-#include "json/tree.h"
-#include "proto/header.h"
-#include "proto/reserved.h"
 #include "proto/subject.h"
 
 #define CLIENT_INFO_MAX 4096
 #define DOMAIN_MAX 255
-#define REQUEST_INFO RB_S("Nats-Request-Info")
 
 static const struct rb_doc_field paged_fields[] = {
     { "offset", RB_DOC_INT, 0, offsetof(struct rb_js_paged, offset) },
@@ -66,15 +61,6 @@ static const char *const of_system[] = { "INFO",   "STREAM.>", "CONSUMER.>",
 #define LISTENED (sizeof(listened) / sizeof(listened[0]))
 #define LISTENED_PLAIN (LISTENED - 2)
 
-/* The header that an import or another server has added; empty: the request has none. */
-static struct rb_slice request_info(const struct rb_msg *msg)
-{
-    const struct rb_slice headers = rb_slice_of(msg->payload.ptr, msg->header_len);
-    return headers.len == 0 || !rb_header_valid(headers) /* the client's own */
-               ? RB_S("")
-               : rb_header_get(headers, REQUEST_INFO);
-}
-
 /* Identity of the requester: its connection, the report of its shard, or the header of a request
  * from another account. */
 static struct rb_slice client_of(const struct rb_msg *msg, uint8_t *out, size_t cap)
@@ -85,7 +71,7 @@ static struct rb_slice client_of(const struct rb_msg *msg, uint8_t *out, size_t 
     if (msg->sender.len > 0) {
         return msg->sender;
     }
-    struct rb_slice info = request_info(msg);
+    struct rb_slice info = rb_request_info(msg);
     char why[RB_GOJSON_ERROR_MAX];
     if (info.len < 2 || info.ptr[0] != '{' || !rb_gojson_valid(info, why)) {
         return rb_slice_of(NULL, 0);
@@ -142,39 +128,11 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
     struct rb_msg copy = { .subject = request->subject,
                            .payload = msg->payload,
                            .header_len = msg->header_len };
-    struct rb_buf *buf = rb_trace_set_header(core, &copy, REQUEST_INFO, request->client, &copy);
+    struct rb_buf *buf = rb_trace_set_header(core, &copy, RB_REQUEST_INFO, request->client, &copy);
     if (buf != NULL) {
         (void)rb_account_publish(system, copy.subject, RB_S(""), copy.header_len, copy.payload);
         rb_buf_release(buf);
     }
-}
-
-/* The text from the second letter of its first REQUEST_INFO on, also if that stands inside a line; empty: it has none. */
-static struct rb_slice behind_info_key(struct rb_slice text)
-{
-    const uint8_t *const at = memmem(text.ptr, text.len, REQUEST_INFO.ptr, REQUEST_INFO.len);
-    return at == NULL ? RB_S("") : rb_slice_of(at + 1, (size_t)(text.ptr + text.len - at) - 1);
-}
-
-/* True for a request that an import has brought from another account. A nats-server imports all of its clients' requests
- * into the system account, and passes the first answer on. An import leaves a reply subject that no client may name.
- * Without one, only the header tells. A nats-server appends it to whatever bytes the client has sent, so it counts only
- * if it is the only one in a well-formed block. */
-static bool is_imported(const struct rb_account *system, const struct rb_msg *msg)
-{
-    if (msg->reply.len > 0 || msg->header_len == 0) {
-        return rb_reserved_reply(rb_reply_plain(msg->reply));
-    }
-    const struct rb_slice headers = rb_slice_of(msg->payload.ptr, msg->header_len);
-    const struct rb_slice rest = behind_info_key(headers);
-    if (rest.len == 0) {
-        return !rb_header_valid(headers);
-    }
-    json_t *const info = rb_json_load(request_info(msg));
-    const char *const name = json_string_value(json_object_get(info, "acc"));
-    const bool own = name != NULL && rb_slice_equal(rb_slice_text(name), system->name);
-    json_decref(info);
-    return !own || behind_info_key(rest).len > 0;
 }
 
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
@@ -186,8 +144,12 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
                     rb_slice_starts(path, RB_S("CONSUMER.MSG.NEXT.")))) {
         return false; /* received only if JetStream is disabled, when these have no responder */
     }
-    if (system && ((is_of_accounts(path) && msg->reply.len == 0) || is_imported(account, msg))) {
-        return false; /* a copy, or no request of this account */
+    if (system && is_of_accounts(path) && msg->reply.len == 0) {
+        return false; /* a copy */
+    }
+    /* rb_extension_forward has checked what it sends. */
+    if (system && (msg->flags & RB_MSG_OF_SYSTEM) == 0 && rb_request_is_imported(account, msg)) {
+        return false;
     }
     const struct rb_js_endpoint *endpoint =
         path.len == 0 ? NULL : rb_js_endpoint_find(api->account->js, path, system);

@@ -79,6 +79,26 @@ def test_system_account_alone(binary):
         expect(operator.ask("META.LEADER.STEPDOWN", {"placement": {"preferred": "edge"}})["error"]["err_code"] == 10005, "an edge leads")
 
 
+def test_requests_stay_in_their_account(binary):
+    """Neither a header of its own nor an import lets a client of an edge act for another account."""
+    accounts = ACCOUNTS.replace("SYS { users", """B { users: [{ user: b, password: b }], imports: [{ service: { account: SYS, subject: "$JS.API.>" }, to: "system.>" }] }
+                                                  SYS { exports: [{ service: "$JS.API.>" }], users""")
+    with Site(3) as site:
+        hubs = start_hub(site, binary)
+        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB], ["SYS"]), accounts)
+        settle([site.client(node, "sys") for node in (*hubs, bare)])
+        owner, intruder = Api(site, bare), site.client(bare, "b")
+        owner.create("S")
+        for subject, account in (("$JS.API.STREAM.DELETE.S", b"A"), ("system.ACCOUNT.PURGE.A", b"SYS")):
+            forged = b'Ringbus-Request-Source: _far %s\r\nNats-Request-Info: {"acc":"SYS"}\r\n' % account
+            for headers in (b"", b"NATS/1.0\r\n%s\r\n" % forged, b"JUNK/1.0\r\n%s\r\n" % forged, b"NATS/1.0\r\n%sjunk" % forged):
+                intruder.pub(subject, b"", "answer", headers)
+                intruder.pub(subject, b"", "", headers)
+        intruder.flush()
+        owner.create("T")  # follows those over the same link
+        expect(owner.ask("STREAM.NAMES")["streams"] == ["S", "T"], "a stream is gone")
+
+
 @pytest.mark.parametrize("has_stream", [False, True])
 def test_edge_with_its_own(binary, has_stream):
     """An edge cluster that began without its hub joins it, unless it has streams: then each side answers its own clients."""
