@@ -7,6 +7,7 @@
  */
 #include "core/conn/codec_inside.h"
 
+#include "core/gates.h"
 #include "ringbus/check.h"
 
 #define SCRATCH_BYTES 32768
@@ -45,6 +46,17 @@ bool rb_codec_is_compressed(const struct rb_codec *codec)
     return codec != NULL && codec->s2 != NULL;
 }
 
+/* In pieces, since a gate stops input only between two of them, and a nats-server's blocks have up to 1 MiB. */
+static void pass_block(struct rb_conn *conn, struct rb_slice block)
+{
+    for (size_t at = 0; at < block.len && rb_conn_open(conn); at += RB_GATES_FREE_BYTES) {
+        const size_t left = block.len - at;
+        rb_codec_pass_on(
+            conn,
+            rb_slice_of(block.ptr + at, left < RB_GATES_FREE_BYTES ? left : RB_GATES_FREE_BYTES));
+    }
+}
+
 void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
 {
     struct rb_s2_reader *reader = &conn->codec->s2->reader;
@@ -61,7 +73,7 @@ void rb_codec_unpack(struct rb_conn *conn, struct rb_slice bytes)
         }
         next = rb_s2_take(reader, &bytes, scratch->data, scratch->cap, &block);
         if (next == RB_S2_BLOCK) {
-            rb_codec_pass_on(conn, block);
+            pass_block(conn, block);
         } else if (next == RB_S2_BAD) {
             rb_conn_log(conn, RB_LOG_ERR, "compressed input: %s", reader->why);
             rb_conn_want_end(conn, RB_CLOSE_READ, true);

@@ -314,9 +314,9 @@ def test_namesakes(binaries):
 
 @mixtures("rr rn")
 def test_fast_publisher(binaries):
-    """Four times what may wait for the hub's disk: the link is slowed, and no publish is refused. With one shard no mail adds to that."""
+    """Twenty times what may wait for the hub's disk: the link is slowed, and no publish is refused. With one shard no mail adds to that."""
     count = 20000
-    limited = {"options": "max_buffered_msgs: %d" % (count // 4), "text": "shards: 1"}
+    limited = {"options": "max_buffered_msgs: %d" % (count // 20), "text": "shards: 1"}
     with linked(binaries, hub=limited, remote="compression: s2_fast") as (hub, edge, _), edge.client() as js:
         hub.add("S", subjects=["in"])
         edge.fill("in", [0])
