@@ -2,7 +2,8 @@
 
 import socket
 
-_held = []  # one socket per port, until this program ends
+HELD_MAX = 256  # far more than a test needs; select() takes no descriptor from 1,024 on
+_held = []  # one socket for each of the latest ports
 
 
 def free_ports(count):
@@ -13,4 +14,6 @@ def free_ports(count):
         sock.bind(("127.0.0.1", 0))
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # after bind(), which would share a port that others keep so
     _held.extend(socks)
+    while len(_held) > HELD_MAX:
+        _held.pop(0).close()
     return [sock.getsockname()[1] for sock in socks]
