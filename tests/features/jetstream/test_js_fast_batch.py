@@ -45,6 +45,12 @@ class Fast:
         return self.said()
 
 
+def late_ones_sorted(answers):
+    """Once a batch has failed, the server refuses a new message at once, and those in the log when it applies them."""
+    first = next((at for at, (_, body) in enumerate(answers) if "10208" in body), len(answers))
+    return answers[:first] + sorted(answers[first:])
+
+
 @scenario(PATIENT)
 def test_ends(js, rec):
     js.stream("S", allow_batched=True)
@@ -174,7 +180,7 @@ def test_refused(js, rec):
                 continue # ringbus refuses these when they arrive, maybe before it answers what came before them
             for seq in range(1, 6):
                 e.send(seq, headers=headers if seq == 3 else None)
-            rec(name + ", all at once", e.ask(6, END))
+            rec(name + ", all at once", late_ones_sorted(e.ask(6, END)))
     rec("state", js.state("S"))
     rec("level is not kept", js.api("STREAM.MSG.GET.S", {"last_by_subj": "s.x"}))
 
