@@ -20,6 +20,7 @@ def report_of(node):
 
 
 def differences_of(node):
+    expect(node.wait_line(lambda line: "remove them" in line or "Keep them:" in line), node.log())  # the end of the report
     return [line.split(PREFIX + "differs: ")[1] for line in node.log().splitlines() if PREFIX + "differs: " in line]
 
 

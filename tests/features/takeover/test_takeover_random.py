@@ -227,8 +227,6 @@ def expect_alike(expected, found, before):
 def named_pending(*nodes):
     """The messages that the report names as pending below an ack floor, by stream and consumer. Nothing else may differ."""
     named = {}
-    for running in nodes:
-        expect(running.wait_line(lambda line: "remove them" in line or "Keep them:" in line), running.log())
     lines = [line for running in nodes for line in differences_of(running)]
     for line in lines:
         match = re.fullmatch(r"consumer 'APP > (\w+) > (\w+)': .* below its ack floor .*: ([\d, to]+)", line)
