@@ -148,4 +148,4 @@ def test_meta_lead_goes_to_any_server(binary):
         for name in c.names:
             if c.meta_leader() != name:
                 c.done("META.LEADER.STEPDOWN", {"placement": {"tags": [name]}}, "sys")
-                same(c.meta_leader(), name)
+                expect(c.meta_leader() == name, "%s does not lead:\n%s" % (name, "\n".join(node.log()[-1500:] for node in c.nodes.values())))
