@@ -46,7 +46,8 @@ bool rb_codec_is_compressed(const struct rb_codec *codec)
     return codec != NULL && codec->s2 != NULL;
 }
 
-/* In pieces, since a gate stops input only between two of them, and a nats-server's blocks have up to 1 MiB. */
+/* Passes a block on in pieces: back-pressure (gates.h) stops input only between pieces, and a nats-server sends blocks of
+ * up to 1 MiB. */
 static void pass_block(struct rb_conn *conn, struct rb_slice block)
 {
     for (size_t at = 0; at < block.len && rb_conn_open(conn); at += RB_GATES_FREE_BYTES) {

@@ -1,7 +1,8 @@
 /* request_info.c - see request_info.h.
  *
- * An import leaves a reply subject that no client may name. Without a reply subject only the header tells. A
- * nats-server appends it to whatever bytes its client has sent, so it counts only as the only one in a well-formed block.
+ * An imported request has a reply subject that no client may use, so that subject identifies it. If a request has no
+ * reply subject, the server reads the account from the header. A nats-server appends its header to whatever bytes the
+ * client has sent. So the server trusts the header only if the block is well-formed and has the key once.
  */
 #include "core/deliver/request_info.h"
 

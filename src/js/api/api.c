@@ -147,7 +147,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     if (system && is_of_accounts(path) && msg->reply.len == 0) {
         return false; /* a copy */
     }
-    /* rb_extension_forward has checked what it sends. */
+    /* A request from a hub or edge looks imported, so the server at which it entered has checked it (extension.c). */
     if (system && (msg->flags & RB_MSG_OF_SYSTEM) == 0 && rb_request_is_imported(account, msg)) {
         return false;
     }
