@@ -34,6 +34,8 @@ void rb_js_interest(struct rb_js *js, struct rb_account *account, struct rb_slic
 bool rb_js_inspected(const struct rb_js *js);
 /** "recovering 1,200,000 of 3,000,000 messages" or empty once it serves. */
 struct rb_slice rb_js_progress(struct rb_js *js, char *out, size_t cap);
+/** True if the recovery has ended a slice of its work, and wants the next turn at once. */
+bool rb_js_recovery_goes_on(const struct rb_js *js);
 /**
  * Writes a checkpoint of every stream and closes; rb_js_closed() tells when that is done. Streams give
  * their leads away first. Then they stop listening, in slices; from then on proposals are refused.

@@ -375,10 +375,15 @@ static bool group_wants_turn(const struct rb_js *js)
     return false;
 }
 
+bool rb_js_recovery_goes_on(const struct rb_js *js)
+{
+    return js->start != NULL && js->start->goes_on && !js->failed;
+}
+
 uint64_t rb_js_due(struct rb_js *js)
 {
     bool now = !rb_list_empty(&js->ready) || !rb_list_empty(&js->reviewed) ||
-               group_wants_turn(js) || (js->start != NULL && js->start->goes_on && !js->failed);
+               group_wants_turn(js) || rb_js_recovery_goes_on(js);
     uint64_t now_ns = rb_env_now(js->env);
     if ((now && !js->closing) || js->close_goes_on || rb_js_calls_wait(js)) {
         return now_ns;

@@ -48,11 +48,19 @@ bool rb_js_progress_tell(void *ctx)
     return !rb_js_takeover_ended(takeover);
 }
 
+static bool has_read(void *ctx)
+{
+    const struct rb_js_takeover *takeover = ctx;
+    rb_progress_begin(takeover->options.steps, "taking over the store of nats-server");
+    rb_progress_step(takeover->options.steps);
+    return rb_js_progress_tell(ctx);
+}
+
 void rb_js_progress_begin(struct rb_js_takeover *takeover, const char *doing, uint64_t total_bytes,
                           uint32_t stream_count)
 {
     pthread_mutex_lock(&takeover->lock);
-    takeover->store.goes_on = rb_js_progress_tell;
+    takeover->store.goes_on = has_read;
     takeover->store.ctx = takeover;
     takeover->store.read_bytes = 0;
     takeover->doing = doing;

@@ -11,6 +11,7 @@
  */
 #pragma once
 
+#include "base/progress.h"
 #include "js/js.h"
 
 #define RB_JS_TAKEOVER_ERROR_MAX 900
@@ -30,6 +31,7 @@ struct rb_js_takeover_options {
     uint32_t home_count; /* that an earlier start has made */
     uint32_t shard_count;
     struct rb_log *log;
+    struct rb_progress *steps; /* counts what is read; may be NULL */
     /* Any thread calls these two. */
     void (*progress)(void *ctx, const char *text);
     void (*failed)(void *ctx, const char *why);

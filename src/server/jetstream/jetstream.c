@@ -318,17 +318,38 @@ enum rb_err rb_jetstream_part_create(struct rb_jetstream *jetstream, struct rb_c
         if (err != RB_OK) {
             return err;
         }
+        rb_progress_step(jetstream->options.steps);
     }
     return RB_OK;
 }
 
 /* The turn */
 
+static void count_step(const struct rb_jetstream_part *part)
+{
+    if (part->phase != SERVES) {
+        rb_progress_step(part->jetstream->options.steps);
+    }
+}
+
+/* A home asks for the free space, and repeats what has failed, also while its start stands still. */
+static bool has_done_work(struct rb_disk_op *const *ops, uint32_t count)
+{
+    bool done = false;
+    for (uint32_t i = 0; i < count && !done; i++) {
+        done = ops[i]->kind != RB_DISK_SPACE && ops[i]->err == RB_OK;
+    }
+    return done;
+}
+
 static bool complete_all(struct home *home)
 {
     struct rb_disk_op **ops;
     bool worked = false;
     for (uint32_t count; (count = rb_disk_poll(home->disk, 0, &ops)) > 0;) {
+        if (has_done_work(ops, count)) {
+            count_step(home->part);
+        }
         rb_js_complete(home->js, ops, count);
         worked = true;
         if (count < RB_DISK_DONE_MAX) {
@@ -411,9 +432,20 @@ static void log_progress(struct rb_jetstream_part *part)
     }
 }
 
+/* Recovery also works in slices that need no disk. */
+static void count_slices(const struct rb_jetstream_part *part)
+{
+    for (uint32_t i = 0; i < part->count; i++) {
+        if (rb_js_recovery_goes_on(part->homes[i].js)) {
+            count_step(part);
+        }
+    }
+}
+
 static bool tell_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_jetstream_part *part = RB_CONTAINER(chore, struct rb_jetstream_part, tell);
+    count_step(part);
     for (; part->home_at < part->count; part->home_at++, part->account_at = 0) {
         /* New interest of a home is told to other shards, which needs room in their mail. */
         struct rb_js *js = part->homes[part->home_at].js;
@@ -497,6 +529,7 @@ static bool advance(struct rb_jetstream_part *part)
         return false;
     case RECOVERING:
         log_progress(part);
+        count_slices(part);
         if (all_serve(part)) {
             take_frames(part);
             part->phase = RECOVERED;
@@ -556,6 +589,9 @@ static void tell_refusal(struct rb_jetstream_part *part)
 bool rb_jetstream_part_turn(struct rb_jetstream_part *part)
 {
     bool worked = part->phase == CONVERTS && part->keying != NULL && rb_keying_turn(part->keying);
+    if (worked) {
+        count_step(part);
+    }
     while (homes_wait(part) && !part->failed && advance(part)) {
     }
     if (homes_wait(part)) {

@@ -18,6 +18,7 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "base/progress.h"
 #include "core/account/account.h"
 #include "ringbus/bounds.h"
 #include "server/config/config.h"
@@ -46,6 +47,7 @@ struct rb_jetstream_options {
     /** Says how far a long rb_jetstream_create() has come. May be NULL. */
     void (*progress)(void *ctx, const char *text);
     void *ctx;
+    struct rb_progress *steps; /* counts the work of the start; may be NULL */
     /** The homes' disks are simulated: there is no store directory, and log files are small. */
     bool simulated;
     bool simulated_staging;   /* the smallest messages count as large ones */

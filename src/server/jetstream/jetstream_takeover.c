@@ -36,6 +36,7 @@ enum rb_err rb_jetstream_find_foreign(struct rb_jetstream *jetstream, uint32_t h
                                                     .home_count = home_count,
                                                     .shard_count = own->shard_count,
                                                     .log = own->log,
+                                                    .steps = own->steps,
                                                     .progress = progress,
                                                     .failed = failed,
                                                     .ctx = jetstream };

@@ -316,6 +316,7 @@ static enum rb_err make_node(const struct rb_node_options *options, struct rb_no
     node->log = options->log;
     node->host = options->host;
     node->cancel = options->cancel;
+    node->steps = options->steps;
     (void)pthread_mutex_init(&node->lock, NULL);
     (void)pthread_mutex_init(&node->reload_lock, NULL);
     (void)pthread_mutex_init(&node->apply_lock, NULL);
@@ -378,7 +379,9 @@ static enum rb_err start_jetstream(struct rb_node *node, char error[RB_NODE_ERRO
                                             .leaf_table = node->shared.leaf_table,
                                             .wake = wake_shard,
                                             .progress = pass_progress,
-                                            .ctx = node };
+                                            .ctx = node,
+                                            .steps = node->steps };
+    rb_progress_begin(node->steps, "opening the store");
     enum rb_err err = rb_jetstream_create(&options, &node->jetstream, why);
     if (err != RB_OK) {
         node->jetstream = NULL;
@@ -456,16 +459,20 @@ enum rb_err rb_node_open(struct rb_node *node, char error[RB_NODE_ERROR_MAX])
     error[0] = '\0';
     raise_file_limit(node);
     reserve_files(node);
+    rb_progress_begin(node->steps, "fetching OCSP responses");
     enum rb_err err = rb_node_ocsp_prepare(node, &node->current->config, node->shared.settings,
                                            node->cancel, error);
     if (err == RB_OK) {
         rb_ocsp_commit(node->ocsp);
+        rb_progress_begin(node->steps, "loading accounts");
         err = node->shared.system->prepare_services(node->services, error);
     }
     if (err == RB_OK) {
         err = start_jetstream(node, error);
     }
     if (err == RB_OK) {
+        rb_progress_begin(node->steps, node->jetstream != NULL ? "recovering the store"
+                                                               : "starting its threads");
         err = start_threads(node, error);
     }
     node->quick_start = rb_cond_deadline(QUICK_START_NS);

@@ -58,6 +58,8 @@ struct rb_node_host {
     void (*ended)(void *ctx);
 };
 
+struct rb_progress;
+
 struct rb_node_options {
     const struct rb_config *config;       /* sealed; copied */
     struct rb_log *log;                   /* must outlive the node */
@@ -67,6 +69,8 @@ struct rb_node_options {
     bool in_process; /* rb_node_connect will be used; else shards pay nothing for it */
     /** Set to true to make rb_node_open give up soon; NULL: never. Must live until that returns. */
     const _Atomic bool *cancel;
+    /** Says what rb_node_open does, and counts its work on the store; NULL: nobody asks. Must outlive the node. */
+    struct rb_progress *steps;
     struct rb_node_host host;
 };
 

@@ -73,6 +73,7 @@ struct rb_node {
     bool go, abandon;           /* after all shards are up: run, or end at once */
     bool listened;              /* shard 0 has tried to listen */
     const _Atomic bool *cancel; /* of the start; NULL: none */
+    struct rb_progress *steps;  /* likewise */
     bool release;               /* shards may free themselves */
     bool hurry;                 /* the end must not wait for lame duck mode */
     enum node_state state;

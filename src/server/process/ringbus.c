@@ -1,10 +1,10 @@
 /* ringbus.c - the embedding interface.
  *
  *   rb_server_start --thread--> starter: configuration -> rb_running_start --> done
- *        `--waits, at most start_timeout--'               `--given up meanwhile: undoes all
+ *        `--waits while it makes progress--'              `--given up meanwhile: undoes all
  *
  * 1. The starter exists so that a start that hangs (a name server, a dead file server) does not
- *    hang the program. A start that takes too long is canceled, and its caller waits until it is
+ *    hang the program. A start that stands still for too long is canceled, and its caller waits until it is
  *    undone, so that the next one finds port and store free. Only a starter that still reads its
  *    configuration, or hangs in the kernel, is left alone. The last of starter and caller frees the
  *    server.
@@ -27,6 +27,8 @@
 
 #include "auth/custom.h"
 #include "base/cond.h"
+#include "base/duration.h"
+#include "base/progress.h"
 #include "base/thread.h"
 #include "cluster/members/members.h"
 #include "server/config/config_cluster.h"
@@ -38,6 +40,7 @@
 #include "transport/pipe/pipe.h"
 
 #define START_TIMEOUT_NS INT64_C(5000000000)
+#define STORE_TIMEOUT_NS INT64_C(30000000000)  /* a busy disk takes long for one flush */
 #define CANCEL_TIMEOUT_NS INT64_C(15000000000) /* JetStream may take 10 s to close */
 #define GATE_WAIT_NS 1000000
 #define URL_MAX (RB_ADDR_TEXT_MAX + 16)
@@ -61,6 +64,8 @@ struct rb_server {
     bool opening;
     bool started, given_up;
     _Atomic bool cancel;
+    struct rb_progress progress;
+    char how_far[RB_JETSTREAM_PROGRESS_MAX]; /* under `lock`; empty in the first second */
     char error[RB_CONFIG_ERROR_MAX];
     char url[URL_MAX], ws_url[URL_MAX], mqtt_url[URL_MAX], monitor_url[URL_MAX];
     char temporary[RB_CONFIG_TEXT_MAX]; /* a store made for this server; empty: none */
@@ -228,6 +233,14 @@ static enum rb_err open_log(struct rb_server *server, const struct rb_config *co
     return RB_OK;
 }
 
+static void note_progress(void *ctx, const char *text)
+{
+    struct rb_server *server = ctx;
+    pthread_mutex_lock(&server->lock);
+    (void)snprintf(server->how_far, sizeof(server->how_far), "%s", text);
+    pthread_mutex_unlock(&server->lock);
+}
+
 static bool start(struct rb_server *server)
 {
     struct rb_config config;
@@ -251,6 +264,7 @@ static bool start(struct rb_server *server)
         pthread_mutex_unlock(&server->lock);
     }
     if (err == RB_OK) {
+        rb_progress_begin(&server->progress, "setting itself up");
         server->hook = (struct rb_auth_hook){ .decide = pass_decide, .ctx = server };
         struct rb_start_options options = { .config = &config,
                                             .log = &server->log,
@@ -261,8 +275,10 @@ static bool start(struct rb_server *server)
                                             .in_process = server->options.in_process,
                                             .monitor_optional = rb_embed_switches().monitor,
                                             .cancel = &server->cancel,
+                                            .steps = &server->progress,
                                             .ctx = server,
-                                            .load = load_again };
+                                            .load = load_again,
+                                            .progress = note_progress };
         err = rb_running_start(&options, &server->running, server->error);
     }
     if (err == RB_OK) {
@@ -310,6 +326,7 @@ static struct rb_server *make_server(const struct rb_server_options *options)
     if (server == NULL) {
         return NULL;
     }
+    rb_progress_begin(&server->progress, "reading its configuration");
     rb_cond_init(&server->changed);
     (void)pthread_mutex_init(&server->lock, NULL);
     if (!rb_embed_copy(&server->options, options)) {
@@ -342,13 +359,35 @@ static bool await_starter(struct rb_server *server, int64_t timeout_ns)
     return server->started;
 }
 
-/* False: the start hangs, and the starter owns the server from here on. Else the start has ended,
- * also when canceled. */
-static bool wait_for_start(struct rb_server *server, pthread_t thread)
+/* The caller holds `lock`. False: the start has made no progress for too long; `late` says where. */
+static bool await_progress(struct rb_server *server, char late[RB_CONFIG_ERROR_MAX])
 {
-    int64_t timeout_ns = server->options.start_timeout_ns;
+    const int64_t asked_ns = server->options.start_timeout_ns;
+    uint64_t step_count = 0, before;
+    int64_t timeout_ns;
+    do {
+        before = step_count;
+        timeout_ns = asked_ns != 0 ? asked_ns : before == 0 ? START_TIMEOUT_NS : STORE_TIMEOUT_NS;
+        if (await_starter(server, timeout_ns)) {
+            return true;
+        }
+        step_count = atomic_load(&server->progress.step_count);
+    } while (step_count != before);
+    char text[RB_DURATION_TEXT_MAX];
+    (void)snprintf(late, RB_CONFIG_ERROR_MAX,
+                   "the server did not start in time: no progress for %s while %s%s%s",
+                   rb_duration_text(timeout_ns, text), atomic_load(&server->progress.doing),
+                   server->how_far[0] == '\0' ? "" : "; last report: ", server->how_far);
+    return false;
+}
+
+/* False: the start hangs, and the starter owns the server from here on. Else the start has ended,
+ * also when canceled. `late` is the error of both. */
+static bool wait_for_start(struct rb_server *server, pthread_t thread,
+                           char late[RB_CONFIG_ERROR_MAX])
+{
     pthread_mutex_lock(&server->lock);
-    bool started = await_starter(server, timeout_ns == 0 ? START_TIMEOUT_NS : timeout_ns);
+    bool started = await_progress(server, late);
     if (!started) {
         atomic_store(&server->cancel, true);
         bool opening = server->opening;
@@ -393,12 +432,13 @@ struct rb_server *rb_server_start(const struct rb_server_options *given, char *e
         free_server(server);
         return fail(error, error_cap, "cannot start a thread");
     }
-    if (!wait_for_start(server, thread)) {
-        return fail(error, error_cap, "the server did not start in time");
+    char late[RB_CONFIG_ERROR_MAX] = "";
+    if (!wait_for_start(server, thread, late)) {
+        return fail(error, error_cap, late);
     }
     if (atomic_load(&server->cancel)) {
         free_server(server);
-        return fail(error, error_cap, "the server did not start in time");
+        return fail(error, error_cap, late);
     }
     if (server->running == NULL) {
         (void)fail(error, error_cap, server->error);

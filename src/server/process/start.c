@@ -436,6 +436,7 @@ static enum rb_err start_node(struct rb_running *running, char error[RB_NODE_ERR
                                     .hook = options->hook,
                                     .in_process = options->in_process,
                                     .cancel = options->cancel,
+                                    .steps = options->steps,
                                     .host = { .ctx = running,
                                               .load = options->load == NULL ? NULL : load,
                                               .prepare = prepare,

@@ -23,6 +23,7 @@ struct rb_start_options {
     bool in_process;            /* same */
     bool monitor_optional;      /* a monitor whose port is taken is a WRN line, not a failure */
     const _Atomic bool *cancel; /* as rb_node_options */
+    struct rb_progress *steps;  /* same */
     void *ctx;                  /* of these, as in struct rb_node_host: */
     enum rb_err (*load)(void *ctx, const struct rb_config *running, struct rb_config *ret_config,
                         char error[RB_CONFIG_ERROR_MAX]);

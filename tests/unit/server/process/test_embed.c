@@ -241,7 +241,9 @@ static void slow_start_is_given_up(void **state)
     struct rb_server *server = rb_server_start(&options, error, sizeof(error));
     (void)clock_gettime(CLOCK_MONOTONIC, &end);
     assert_null(server);
-    assert_non_null(strstr(error, "in time"));
+    assert_string_equal(
+        error,
+        "the server did not start in time: no progress for 200ms while reading its configuration");
     assert_timed(end.tv_sec - begin.tv_sec < 3);
     int fd = open(path, O_WRONLY | O_CLOEXEC); /* lets it go on: a configuration that starts */
     assert_true(fd >= 0);
@@ -597,13 +599,13 @@ static void late_start_leaves_nothing(void **state)
     options.monitor_port = atoi(strrchr(rb_server_monitor_url(server), ':') + 1);
     rb_server_stop(server);
     int threads = count_entries("/proc/self/task"), fds = count_entries("/proc/self/fd"), late = 0;
-    static const int after_ms[] = { 1, 5, 10, 20, 40, 80, 160 };
-    for (size_t i = 0; i < sizeof(after_ms) / sizeof(after_ms[0]); i++) {
-        options.start_timeout_ns = after_ms[i] * INT64_C(1000000);
+    static const int after_us[] = { 100, 300, 1000, 2000, 5000, 10000, 40000 };
+    for (size_t i = 0; i < sizeof(after_us) / sizeof(after_us[0]); i++) {
+        options.start_timeout_ns = after_us[i] * INT64_C(1000);
         server = rb_server_start(&options, error, sizeof(error));
         if (server == NULL) {
             late++;
-            assert_string_equal(error, "the server did not start in time");
+            assert_non_null(strstr(error, "the server did not start in time: no progress for "));
             assert_int_equal(count_entries("/proc/self/fd"), fds);
         }
         rb_server_stop(server);
