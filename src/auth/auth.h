@@ -21,11 +21,15 @@
 struct rb_jwt_user;
 struct rb_tls_peer; /* tls/tls.h; auth reads the fields it needs through the accessors below */
 
+#define RB_AUTH_CHAIN_MAX 16 /* further certificates are left out */
+
 /** The leaf's names, copied from rb_tls_peer by the caller; for tlsmap.c and callbacks. */
 struct rb_auth_cert {
     const struct rb_slice *emails, *dns_names, *uris;
     uint32_t email_count, dns_count, uri_count;
     struct rb_slice subject, der;
+    struct rb_slice chain[RB_AUTH_CHAIN_MAX]; /* DER of all that the peer sent, from the leaf on */
+    uint32_t chain_count;
 };
 
 /** The credentials of a connection. Slices are borrowed during rb_auth_begin only (copied when the
@@ -40,6 +44,7 @@ struct rb_auth_request {
     const struct rb_auth_cert *cert; /* NULL: no client certificate (that was verified) */
     struct rb_addr peer;
     uint64_t cid;
+    uint64_t timeout_ns; /* what is left of the time for the login; 0: not known */
 };
 
 enum rb_verdict_kind { RB_VERDICT_REFUSE, RB_VERDICT_ACCEPT, RB_VERDICT_LATER };

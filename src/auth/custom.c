@@ -275,6 +275,22 @@ static const char *type_name(uint32_t type)
     rb_unreachable("a connection has one type");
 }
 
+static void offer_chain(struct offering *offering, const struct rb_auth_cert *cert,
+                        struct rb_auth_offer *offer)
+{
+    struct rb_auth_der *chain =
+        rb_arena_take(offering->arena, (cert->chain_count + 1) * sizeof(*chain));
+    bool copied = chain != NULL;
+    for (uint32_t i = 0; copied && i < cert->chain_count; i++) {
+        chain[i].bytes = (const uint8_t *)rb_arena_copy(offering->arena, cert->chain[i]);
+        chain[i].len = cert->chain[i].len;
+        copied = chain[i].bytes != NULL;
+    }
+    offer->chain = chain;
+    offer->chain_count = cert->chain_count;
+    offering->err = copied ? offering->err : RB_ERR_MEMORY;
+}
+
 static void offer_certificate(struct offering *offering, const struct rb_auth_cert *cert,
                               struct rb_auth_offer *offer)
 {
@@ -294,6 +310,7 @@ static void offer_certificate(struct offering *offering, const struct rb_auth_ce
     offer->email_count = cert->email_count;
     offer->dns_count = cert->dns_count;
     offer->uri_count = cert->uri_count;
+    offer_chain(offering, cert, offer);
 }
 
 static enum rb_err fill_offer(struct rb_arena *arena, const struct rb_auth_request *request,
@@ -319,6 +336,7 @@ static enum rb_err fill_offer(struct rb_arena *arena, const struct rb_auth_reque
         .lang = offer_text(&offering, request->lang),
         .version = offer_text(&offering, request->version),
         .nonce = offer_text(&offering, request->nonce),
+        .timeout_ns = (int64_t)request->timeout_ns,
     };
     offer_certificate(&offering, request->cert, offer);
     return offering.err;

@@ -87,7 +87,8 @@ struct rb_js_settings {
     uint32_t replicas_max;           /* on one server, of streams with several; 0: no limit */
     bool strict;
     bool acks_name_domain; /* and the account, as do subjects of flow control */
-    bool lazy; /* sync_interval was given as a duration: acknowledge before the disk has it */
+    bool lazy;      /* sync_interval was given as a duration: acknowledge before the disk has it */
+    bool temporary; /* the store is removed at the stop, so nobody reads a last checkpoint */
     int64_t max_ack_pending, max_request_batch, duplicate_window; /* of limits{}; 0: none */
     /* consumers of a stream that sets no limit itself; 0: RB_JS_CONSUMERS_MAX, negative: no
      * limit */

@@ -549,6 +549,12 @@ static enum rb_err fill(struct rb_tls_context *context, const struct rb_tls_opti
     if (context->bio == NULL || context->ssl == NULL) {
         return RB_ERR_MEMORY;
     }
+    if (options->server_name != NULL) {
+        context->server_name = strdup(options->server_name);
+        if (context->server_name == NULL) {
+            return RB_ERR_MEMORY;
+        }
+    }
     set_behaviour(context);
     enum rb_err err = set_protocol(context, options, error, error_cap);
     if (err == RB_OK) {
@@ -622,6 +628,7 @@ void rb_tls_context_release(struct rb_tls_context *context)
     }
     SSL_CTX_free(context->ssl);
     BIO_meth_free(context->bio);
+    free(context->server_name);
     free(context->pinned);
     free(context->authorities);
     free(context);

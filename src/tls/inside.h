@@ -28,6 +28,7 @@ struct rb_tls_context {
     char (*authorities)[65]; /* SHA-256 of each key in ca_file */
     uint32_t authority_count;
     uint64_t authorities_hash;
+    char *server_name;            /* NULL: that of each connection */
     int min_version;              /* as on the wire */
     struct rb_tls_status *status; /* NULL: no OCSP */
 };

@@ -141,6 +141,7 @@ void rb_tls_destroy(struct rb_tls *tls)
 enum rb_err rb_tls_set_host(struct rb_tls *tls, const char *host)
 {
     rb_assert(tls->context->client && tls->state == RB_TLS_STATE_HANDSHAKE);
+    host = tls->context->server_name != NULL ? tls->context->server_name : host;
     size_t len = strlen(host);
     if (len == 0 || len > HOST_LEN_MAX) {
         return RB_ERR_INVALID;

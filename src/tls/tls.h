@@ -40,8 +40,9 @@ struct rb_tls_options {
     uint32_t curve_count;
     const char *const *pinned; /* lower-case hex SHA-256 of the leaf's SubjectPublicKeyInfo */
     uint32_t pinned_count;
-    bool client;   /* dials (tests, later routes); server otherwise */
-    bool insecure; /* client only: do not verify the peer */
+    const char *server_name; /* client only: replaces the host of rb_tls_set_host */
+    bool client;             /* dials (tests, later routes); server otherwise */
+    bool insecure;           /* client only: do not verify the peer */
 };
 
 /**

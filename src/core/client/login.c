@@ -370,6 +370,9 @@ static void fill_cert(const struct rb_tls_peer *peer, struct rb_auth_cert *cert)
         cert->subject = peer->certs[0].subject;
         cert->der = peer->certs[0].der;
     }
+    for (uint32_t i = 0; i < peer->cert_count && i < RB_AUTH_CHAIN_MAX; i++) {
+        cert->chain[cert->chain_count++] = peer->certs[i].der;
+    }
 }
 
 static struct rb_slice first_of(struct rb_slice given, struct rb_slice cookie)
@@ -412,6 +415,7 @@ void rb_conn_authenticate(struct rb_conn *conn, const struct rb_policy *policy,
         .nonce = rb_slice_text(conn->nonce),
         .peer = conn->peer,
         .cid = conn->cid,
+        .timeout_ns = conn->timer.due_ns > core->now_ns ? conn->timer.due_ns - core->now_ns : 0,
     };
     if (conn->codec != NULL) {
         const struct rb_codec_cookies *cookies = rb_codec_cookies(conn->codec);

@@ -209,7 +209,7 @@ static bool end_writes(struct rb_js *js)
 static void begin_checkpoint(struct rb_js_stream *stream, void *ctx)
 {
     (void)rb_js_staging_end(stream);
-    if (stream->group.log_bytes > 0) {
+    if (stream->group.log_bytes > 0 && !stream->account->js->settings->temporary) {
         rb_js_checkpoint(stream, true);
     }
 }

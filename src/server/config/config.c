@@ -78,11 +78,11 @@ static int32_t find_no_auth_user(struct rb_load *load, const struct rb_conf_entr
 }
 
 /** Invariant 5. */
-static void read_blocks(struct rb_load *load)
+static void read_blocks(struct rb_load *load, bool gets_cert)
 {
     const struct rb_load_blocks *blocks = &load->blocks;
     struct rb_config *config = load->config;
-    if (blocks->tls_without_cert != NULL && !config->allow_non_tls) {
+    if (blocks->tls_without_cert != NULL && !config->allow_non_tls && !gets_cert) {
         rb_load_error(
             load, blocks->tls_without_cert,
             "missing 'cert_file' in TLS configuration: without a certificate no client can "
@@ -141,21 +141,22 @@ struct reading {
     const char *file; /* becomes config_file; NULL: the text came from the caller */
     bool closed;      /* see rb_config_load_closed */
     bool seal;
+    bool gets_cert; /* see rb_config_read_text */
 };
 
 /**
  * Reads the options of the tree into *changed, a copy of the caller's configuration without its
  * policy.
  */
-static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *conf, bool closed,
-                             char error[RB_CONFIG_ERROR_MAX])
+static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *conf,
+                             const struct reading *reading, char error[RB_CONFIG_ERROR_MAX])
 {
     struct rb_load *load = calloc(1, sizeof(*load));
     if (load == NULL) {
         return rb_config_no_memory(error);
     }
     load->config = changed;
-    load->closed = closed;
+    load->closed = reading->closed;
     load->policy = rb_config_draft(false, &load->lists);
     enum rb_err err = load->policy == NULL ? RB_ERR_MEMORY : RB_OK;
     if (err == RB_OK) {
@@ -164,7 +165,7 @@ static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *co
         changed->lists = load->lists;
         warn_of_text(load, conf->warnings);
         rb_load_options(load, conf->root, rb_top_options, changed);
-        read_blocks(load);
+        read_blocks(load, reading->gets_cert);
         write_messages(load, error);
         err = load->out_of_memory ? RB_ERR_MEMORY : load->errors.count > 0 ? RB_ERR_INVALID : RB_OK;
     }
@@ -190,8 +191,7 @@ static enum rb_err apply(struct rb_config *config, const struct reading *reading
     }
     bool is_empty = conf->root->count == 0;
     enum rb_err err = rb_conf_digest(conf, changed->config_digest);
-    err = err != RB_OK ? rb_config_no_memory(error)
-                       : read_tree(changed, conf, reading->closed, error);
+    err = err != RB_OK ? rb_config_no_memory(error) : read_tree(changed, conf, reading, error);
     rb_conf_deinit(conf);
     if (err == RB_OK && reading->seal) {
         err = rb_config_seal(changed, sealing);
@@ -232,9 +232,9 @@ enum rb_err rb_config_load_text(struct rb_config *config, const char *path, stru
 }
 
 enum rb_err rb_config_read_text(struct rb_config *config, const char *path, struct rb_slice text,
-                                char error[RB_CONFIG_ERROR_MAX])
+                                bool gets_cert, char error[RB_CONFIG_ERROR_MAX])
 {
-    static const struct reading reading = { 0 };
+    const struct reading reading = { .gets_cert = gets_cert };
     return read_text(config, &reading, path, text, error);
 }
 

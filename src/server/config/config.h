@@ -63,8 +63,9 @@ struct rb_tls_config {
     bool verify_optional; /* excludes the other two */
     /** Of a cluster: the other side's name and chain are not verified when this server dials. */
     bool insecure;
-    bool known_urls;    /* of a cluster: verify_cert_and_check_known_urls */
-    int64_t timeout_ns; /* 2 s */
+    const char *server_name; /* of an embedded cluster: as in struct rb_tls_options */
+    bool known_urls;         /* of a cluster: verify_cert_and_check_known_urls */
+    int64_t timeout_ns;      /* 2 s */
     bool handshake_first;
     int64_t handshake_first_fallback_ns; /* > 0: "auto" (50 ms) or as given; 0: always first */
     int64_t connection_rate_limit;       /* per second; 0: none */
@@ -186,7 +187,7 @@ struct rb_config_lists {
 struct rb_config_jetstream {
     bool enabled;
     bool lenient;          /* strict: false */
-    bool temporary;        /* the store is deleted with the server: small files suffice */
+    bool temporary;        /* the store is deleted with the server */
     bool acks_name_domain; /* the feature flag js_ack_fc_v2 */
     bool lazy; /* sync_interval was given as a duration: acknowledge before the data is on disk */
     char

@@ -11,8 +11,12 @@
 /** Values that override a `tls` block; NULL, "" or 0: the block's. */
 struct rb_tls_overlay {
     const char *cert_file, *key_file, *ca_file; /* the first two replace the block's certificates */
+    const char *min_version, *server_name;
+    const char *ciphers, *curves; /* names with commas between */
     int64_t timeout_ns;
+    uint64_t flags; /* RB_TLS_OVERLAY_* */
 };
+enum { RB_TLS_OVERLAY_VERIFY = 1, RB_TLS_OVERLAY_OPTIONAL = 2, RB_TLS_OVERLAY_INSECURE = 4 };
 
 /**
  * Options that override the block; NULL or 0: the block's value stays. An empty text counts as

@@ -118,29 +118,66 @@ static bool lay_text(struct rb_config *config, const char *text, const char **fi
     return true;
 }
 
+/** Splits a copy of `text` at its commas. False: no memory. */
+static bool lay_names(struct rb_config *config, const char *text, const char ***names,
+                      uint32_t *count)
+{
+    if (!has_text(text)) {
+        return true;
+    }
+    char *rest = rb_arena_copy(config->policy->arena, rb_slice_text(text));
+    *names = rb_arena_take(config->policy->arena, (strlen(text) + 1) * sizeof(**names));
+    for (*count = 0; *names != NULL && rest != NULL; ++*count) {
+        (*names)[*count] = strsep(&rest, ",");
+    }
+    return *count > 0;
+}
+
+static bool has_rules(const struct rb_tls_overlay *overlay)
+{
+    return has_text(overlay->min_version) || has_text(overlay->ciphers) ||
+           has_text(overlay->curves) || has_text(overlay->server_name) || overlay->flags != 0;
+}
+
 static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay *overlay,
                            struct rb_tls_config *tls, char error[RB_CONFIG_ERROR_MAX])
 {
     tls->timeout_ns = overlay->timeout_ns != 0 ? overlay->timeout_ns : tls->timeout_ns;
-    if (!has_text(overlay->cert_file) && !has_text(overlay->key_file) &&
-        !has_text(overlay->ca_file)) {
-        if (overlay->timeout_ns == 0 || tls->set) {
-            return RB_OK;
-        }
-        snprintf(error, RB_CONFIG_ERROR_MAX, "a TLS timeout needs a certificate and its key");
+    const bool has_files =
+        has_text(overlay->cert_file) || has_text(overlay->key_file) || has_text(overlay->ca_file);
+    if (!has_files && !tls->set && (overlay->timeout_ns != 0 || has_rules(overlay))) {
+        snprintf(error, RB_CONFIG_ERROR_MAX, "a TLS %s needs a certificate and its key",
+                 has_rules(overlay) ? "option" : "timeout");
         return RB_ERR_INVALID;
+    }
+    if (!has_files && !has_rules(overlay)) {
+        return RB_OK;
     }
     tls->set = true;
     tls->timeout_ns = tls->timeout_ns == 0 ? RB_TLS_TIMEOUT_DEFAULT_NS : tls->timeout_ns;
+    tls->insecure |= (overlay->flags & RB_TLS_OVERLAY_INSECURE) != 0;
     if (has_text(overlay->cert_file)) {
         tls->cert_count = 0; /* replaces the block's pairs */
     }
     if (!lay_text(config, overlay->cert_file, &tls->cert_file) ||
         !lay_text(config, overlay->key_file, &tls->key_file) ||
-        !lay_text(config, overlay->ca_file, &tls->ca_file)) {
+        !lay_text(config, overlay->ca_file, &tls->ca_file) ||
+        !lay_text(config, overlay->min_version, &tls->min_version) ||
+        !lay_text(config, overlay->server_name, &tls->server_name) ||
+        !lay_names(config, overlay->ciphers, &tls->ciphers, &tls->cipher_count) ||
+        !lay_names(config, overlay->curves, &tls->curves, &tls->curve_count)) {
         return rb_config_no_memory(error);
     }
     return rb_config_tls_try(tls, error);
+}
+
+/* `verify` or `verify_and_map` in the text is never weakened. */
+static void lay_verify(const struct rb_tls_overlay *clients, struct rb_tls_config *tls)
+{
+    const bool optional = (clients->flags & RB_TLS_OVERLAY_OPTIONAL) != 0 || tls->verify_optional;
+    tls->verify |=
+        (clients->flags & RB_TLS_OVERLAY_VERIFY) != 0 || (has_text(clients->ca_file) && !optional);
+    tls->verify_optional = optional && !tls->verify;
 }
 
 bool rb_cluster_overlay_given(const struct rb_cluster_overlay *overlay)
@@ -198,7 +235,8 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
     enum rb_err err = RB_OK;
     error[0] = 0;
     if (text != NULL) {
-        err = rb_config_read_text(config, path, rb_slice_text(text), error);
+        err = rb_config_read_text(config, path, rb_slice_text(text), has_text(clients->cert_file),
+                                  error);
     }
     if (err == RB_OK && !rb_config_begin(config)) {
         err = rb_config_no_memory(error);
@@ -207,7 +245,7 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
         return err;
     }
     struct rb_tls_config *tls = &rb_config_own_lists(config)->tls;
-    tls->verify |= has_text(clients->ca_file) && !tls->verify_optional;
+    lay_verify(clients, tls);
     err = lay_tls(config, clients, tls, sealing);
     if (err == RB_OK) {
         err = rb_config_lay_cluster(config, overlay, sealing);

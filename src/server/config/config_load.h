@@ -282,10 +282,10 @@ struct rb_config_lists *rb_config_own_lists(struct rb_config *config);
 bool rb_config_begin(struct rb_config *config);
 /**
  * rb_config_load_text and rb_config_load_file without the seal, so that other options can override
- * the text.
+ * the text. `gets_cert`: those have the certificate for clients, which the tls block may then lack.
  */
 RB_MUST_CHECK enum rb_err rb_config_read_text(struct rb_config *config, const char *path,
-                                              struct rb_slice text,
+                                              struct rb_slice text, bool gets_cert,
                                               char error[RB_CONFIG_ERROR_MAX]);
 RB_MUST_CHECK enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
                                               char error[RB_CONFIG_ERROR_MAX]);

@@ -205,6 +205,18 @@ static void add_member(struct rb_jetstream_meta *meta, const struct rb_js_server
         server->heard_ns == 0 || server->heard_ns > now_ns ? 0 : now_ns - server->heard_ns;
 }
 
+bool rb_jetstream_is_current(const struct rb_jetstream *jetstream)
+{
+    struct rb_js_meta_status status;
+    struct rb_js_server self;
+    if (jetstream->feed == NULL) {
+        return true;
+    }
+    rb_js_feed_status(jetstream->feed, &status);
+    return status.leader[0] != '\0' && rb_js_feed_servers(jetstream->feed, &self, 1) > 0 &&
+           self.current;
+}
+
 void rb_jetstream_view_meta(const struct rb_jetstream *jetstream,
                             struct rb_jetstream_meta *ret_meta)
 {

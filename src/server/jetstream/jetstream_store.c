@@ -185,6 +185,15 @@ bool rb_jetstream_remove_tree(const char *path)
     return nftw(path, remove_entry, 4, FTW_DEPTH | FTW_PHYS) == 0;
 }
 
+void rb_jetstream_remove_temporary(const struct rb_jetstream *jetstream, uint32_t shard)
+{
+    char path[DIRECTORY_BYTES + 40];
+    if (jetstream != NULL && jetstream->options.config->jetstream.temporary) {
+        (void)snprintf(path, sizeof(path), "%s/%u", jetstream->homes_directory, shard);
+        (void)rb_jetstream_remove_tree(path);
+    }
+}
+
 /* The directory loses its name first: a part of a log would look like damage. */
 void rb_jetstream_remove_home(const struct rb_jetstream *jetstream, uint32_t home)
 {
@@ -276,6 +285,7 @@ static void set_settings(struct rb_jetstream *jetstream)
         .domain = rb_slice_text(config->domain),
         .strict = !config->lenient,
         .lazy = config->lazy,
+        .temporary = config->temporary,
         .max_buffered_msgs = config->max_buffered_msgs,
         .max_buffered_bytes = config->max_buffered_bytes,
         .server_name = jetstream->options.server_name,

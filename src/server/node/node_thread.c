@@ -75,6 +75,7 @@ static void unmake_shard(struct node_shard *s)
         rb_shard_destroy(s->shard);
     }
     rb_driver_close(s->node->driver, s->index);
+    rb_jetstream_remove_temporary(s->node->jetstream, s->index);
 }
 
 static void pin_thread(const struct node_shard *s)
@@ -379,7 +380,9 @@ void *rb_node_shard_main(void *arg)
             (void)rb_shard_turn(s->shard, counted ? STOP_POLL_NS : trim_ns);
             if (!counted && rb_shard_stopped(s->shard)) {
                 counted = true;
-                atomic_fetch_add(&node->stopped_count, 1);
+                if (atomic_fetch_add(&node->stopped_count, 1) + 1 == node->shared.shard_count) {
+                    rb_node_wake_all(node);
+                }
             }
         }
         wait_for_release(node, s->shard);

@@ -22,6 +22,7 @@ static enum rb_err make_dial(const struct rb_tls_config *block, const struct rb_
     options.client = options.verify = true;
     options.certless = options.verify_optional = false;
     options.insecure = block->insecure;
+    options.server_name = block->server_name;
     if (options.pinned_count == 0) {
         options.pinned = outer->pinned;
         options.pinned_count = outer->pinned_count;

@@ -15,18 +15,37 @@
 #define TEXT(field) offsetof(struct rb_server_options, field)
 
 static const size_t text_offsets[] = {
-    TEXT(config_text),       TEXT(host),
-    TEXT(server_name),       TEXT(unix_socket),
-    TEXT(store_dir),         TEXT(cluster_name),
-    TEXT(cluster_host),      TEXT(cluster_routes),
-    TEXT(cluster_user),      TEXT(cluster_pass),
-    TEXT(cluster_cert_file), TEXT(cluster_key_file),
-    TEXT(cluster_ca_file),   TEXT(cluster_advertise),
-    TEXT(cluster_cert_pem),  TEXT(cluster_key_pem),
-    TEXT(cluster_ca_pem),    TEXT(tls_cert_pem),
-    TEXT(tls_key_pem),       TEXT(tls_ca_pem),
+    TEXT(config_text),
+    TEXT(host),
+    TEXT(server_name),
+    TEXT(unix_socket),
+    TEXT(store_dir),
+    TEXT(cluster_name),
+    TEXT(cluster_host),
+    TEXT(cluster_routes),
+    TEXT(cluster_user),
+    TEXT(cluster_pass),
+    TEXT(cluster_cert_file),
+    TEXT(cluster_key_file),
+    TEXT(cluster_ca_file),
+    TEXT(cluster_advertise),
+    TEXT(cluster_cert_pem),
+    TEXT(cluster_key_pem),
+    TEXT(cluster_ca_pem),
+    TEXT(tls_cert_pem),
+    TEXT(tls_key_pem),
+    TEXT(tls_ca_pem),
+    TEXT(tls_min_version),
+    TEXT(tls_cipher_suites),
+    TEXT(tls_curves),
+    TEXT(cluster_tls_min_version),
+    TEXT(cluster_tls_cipher_suites),
+    TEXT(cluster_tls_curves),
+    TEXT(cluster_tls_server_name),
 };
-#define FIRST_PEM TEXT(cluster_cert_pem) /* copies of these begin with RB_TLS_TEXT_MARK */
+/* Copies of the texts from the one to the other begin with RB_TLS_TEXT_MARK. */
+#define FIRST_PEM TEXT(cluster_cert_pem)
+#define LAST_PEM TEXT(tls_ca_pem)
 
 static const char **text_at(struct rb_server_options *options, size_t i)
 {
@@ -40,7 +59,7 @@ bool rb_embed_copy(struct rb_server_options *copy, const struct rb_server_option
     for (size_t i = 0; i < TEXT_COUNT; i++) {
         const char **text = text_at(copy, i);
         char *kept = NULL;
-        bool pem = text_offsets[i] >= FIRST_PEM;
+        bool pem = text_offsets[i] >= FIRST_PEM && text_offsets[i] <= LAST_PEM;
         if (*text != NULL && !(pem && **text == '\0') &&
             asprintf(&kept, "%s%s", pem ? RB_TLS_TEXT_MARK : "", *text) < 0) {
             kept = NULL;
@@ -85,6 +104,10 @@ const char *rb_embed_read(const struct rb_server_options *given,
         both(ret_options->cluster_key_file, ret_options->cluster_key_pem) ||
         both(ret_options->cluster_ca_file, ret_options->cluster_ca_pem)) {
         return "options: a cluster_*_file and its cluster_*_pem are both set";
+    }
+    if (ret_options->tls_verify < RB_VERIFY_DEFAULT ||
+        ret_options->tls_verify > RB_VERIFY_OPTIONAL) {
+        return "options: tls_verify is no choice";
     }
     return ret_options->cluster_tls_timeout_ns < 0 ? "options: cluster_tls_timeout_ns is negative"
                                                    : NULL;
@@ -147,6 +170,21 @@ static const char *pem_or(const char *pem, const char *file)
     return pem != NULL ? pem : file != NULL && file[0] != '\0' ? file : NULL;
 }
 
+static struct rb_tls_overlay clients_of(const struct rb_server_options *options)
+{
+    return (struct rb_tls_overlay){
+        .cert_file = options->tls_cert_pem,
+        .key_file = options->tls_key_pem,
+        .ca_file = options->tls_ca_pem,
+        .min_version = options->tls_min_version,
+        .ciphers = options->tls_cipher_suites,
+        .curves = options->tls_curves,
+        .flags = options->tls_verify == RB_VERIFY_REQUIRED   ? RB_TLS_OVERLAY_VERIFY
+                 : options->tls_verify == RB_VERIFY_OPTIONAL ? RB_TLS_OVERLAY_OPTIONAL
+                                                             : 0,
+    };
+}
+
 static struct rb_cluster_overlay cluster_of(const struct rb_server_options *options)
 {
     return (struct rb_cluster_overlay){
@@ -159,7 +197,12 @@ static struct rb_cluster_overlay cluster_of(const struct rb_server_options *opti
         .tls = { .cert_file = pem_or(options->cluster_cert_pem, options->cluster_cert_file),
                  .key_file = pem_or(options->cluster_key_pem, options->cluster_key_file),
                  .ca_file = pem_or(options->cluster_ca_pem, options->cluster_ca_file),
-                 .timeout_ns = options->cluster_tls_timeout_ns },
+                 .min_version = options->cluster_tls_min_version,
+                 .server_name = options->cluster_tls_server_name,
+                 .ciphers = options->cluster_tls_cipher_suites,
+                 .curves = options->cluster_tls_curves,
+                 .timeout_ns = options->cluster_tls_timeout_ns,
+                 .flags = options->cluster_tls_insecure ? RB_TLS_OVERLAY_INSECURE : 0 },
         .pool_size = options->cluster_pool_size,
         .advertise = options->cluster_advertise,
         .no_advertise = options->cluster_no_advertise ? &options->cluster_no_advertise : NULL,
@@ -183,10 +226,12 @@ enum rb_err rb_embed_load(const struct rb_server_options *options, const char *t
 {
     char problem[RB_CONFIG_ERROR_MAX] = "";
     struct rb_cluster_overlay cluster = cluster_of(options);
-    const struct rb_tls_overlay clients = { .cert_file = options->tls_cert_pem,
-                                            .key_file = options->tls_key_pem,
-                                            .ca_file = options->tls_ca_pem };
+    const struct rb_tls_overlay clients = clients_of(options);
     rb_config_defaults(config);
+    if (options->local) {
+        (void)snprintf(config->host, sizeof(config->host), "127.0.0.1");
+        config->port = -1;
+    }
     enum rb_err err = rb_config_load_over(config, "config", text, &clients, &cluster, error);
     if (err == RB_OK) {
         err = check_cluster(&cluster, config, problem) ? override(options, config, problem)

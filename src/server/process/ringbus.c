@@ -51,7 +51,9 @@ struct gate {
 };
 
 struct rb_server {
-    struct rb_server_options options; /* texts are copies */
+    struct rb_server_options options; /* of the start; texts are copies */
+    struct rb_server_options *newer;  /* of the last rb_server_reload_options; NULL: none */
+    pthread_mutex_t newer_lock;
     struct rb_running *running;
     struct rb_node *node;
     struct rb_log log;
@@ -156,18 +158,32 @@ static void remove_store(struct rb_server *server)
     }
 }
 
+static enum rb_err load_options(struct rb_server *server, const struct rb_server_options *options,
+                                const char *text, struct rb_config *config,
+                                char error[RB_CONFIG_ERROR_MAX])
+{
+    enum rb_err err = rb_embed_load(options, text, config, error);
+    return err == RB_OK ? need_store(server, config) : err;
+}
+
+/* Loads `text` under the options in force; NULL: their own text. */
 static enum rb_err load_text(struct rb_server *server, const char *text, struct rb_config *config,
                              char error[RB_CONFIG_ERROR_MAX])
 {
-    enum rb_err err = rb_embed_load(&server->options, text, config, error);
-    return err == RB_OK ? need_store(server, config) : err;
+    pthread_mutex_lock(&server->newer_lock);
+    const struct rb_server_options *options =
+        server->newer != NULL ? server->newer : &server->options;
+    enum rb_err err =
+        load_options(server, options, text != NULL ? text : options->config_text, config, error);
+    pthread_mutex_unlock(&server->newer_lock);
+    return err;
 }
 
 static enum rb_err load_again(void *ctx, const struct rb_config *running,
                               struct rb_config *ret_config, char error[RB_CONFIG_ERROR_MAX])
 {
     struct rb_server *server = ctx;
-    enum rb_err err = load_text(server, server->options.config_text, ret_config, error);
+    enum rb_err err = load_text(server, NULL, ret_config, error);
     if (err != RB_OK) {
         rb_config_deinit(ret_config);
     }
@@ -244,7 +260,7 @@ static void note_progress(void *ctx, const char *text)
 static bool start(struct rb_server *server)
 {
     struct rb_config config;
-    enum rb_err err = load_text(server, server->options.config_text, &config, server->error);
+    enum rb_err err = load_text(server, NULL, &config, server->error);
     if (err == RB_OK) {
         err = open_log(server, &config);
     }
@@ -291,6 +307,14 @@ static bool start(struct rb_server *server)
     return err == RB_OK;
 }
 
+static void free_options(struct rb_server_options *options)
+{
+    if (options != NULL) {
+        rb_embed_free(options);
+        free(options);
+    }
+}
+
 static void free_server(struct rb_server *server)
 {
     if (server->running != NULL) {
@@ -300,6 +324,8 @@ static void free_server(struct rb_server *server)
     rb_logout_close(server->logout);
     (void)pthread_mutex_destroy(&server->lock);
     (void)pthread_cond_destroy(&server->changed);
+    (void)pthread_mutex_destroy(&server->newer_lock);
+    free_options(server->newer);
     rb_embed_free(&server->options);
     free(server);
 }
@@ -329,6 +355,7 @@ static struct rb_server *make_server(const struct rb_server_options *options)
     rb_progress_begin(&server->progress, "reading its configuration");
     rb_cond_init(&server->changed);
     (void)pthread_mutex_init(&server->lock, NULL);
+    (void)pthread_mutex_init(&server->newer_lock, NULL);
     if (!rb_embed_copy(&server->options, options)) {
         free_server(server);
         return NULL;
@@ -509,6 +536,12 @@ const char *rb_server_transport(const struct rb_server *server)
     return rb_node_transport(server->node);
 }
 
+bool rb_server_jetstream_current(const struct rb_server *server)
+{
+    const struct rb_jetstream *jetstream = rb_node_shared(server->node)->jetstream;
+    return jetstream != NULL && rb_jetstream_is_current(jetstream);
+}
+
 const char *rb_server_version(void)
 {
     return RB_VERSION;
@@ -553,6 +586,49 @@ bool rb_server_reload(struct rb_server *server, const char *config_text, char *e
         (void)snprintf(error, error_cap, "%s", text);
     }
     return err == RB_OK;
+}
+
+/* On success *options is what they have replaced. */
+static enum rb_err reload_with(struct rb_server *server, struct rb_server_options **options,
+                               char error[RB_CONFIG_ERROR_MAX])
+{
+    struct rb_config config;
+    enum rb_err err = load_options(server, *options, (*options)->config_text, &config, error);
+    if (err == RB_OK && error[0] != '\0') {
+        rb_log_wrn(&server->log, "%s", error);
+    }
+    if (err == RB_OK) {
+        err = rb_node_reload(server->node, &config, error);
+    }
+    if (err == RB_OK) {
+        pthread_mutex_lock(&server->newer_lock);
+        struct rb_server_options *before = server->newer;
+        server->newer = *options;
+        pthread_mutex_unlock(&server->newer_lock);
+        *options = before;
+    }
+    rb_config_deinit(&config);
+    return err;
+}
+
+bool rb_server_reload_options(struct rb_server *server, const struct rb_server_options *options,
+                              char *error, size_t error_cap)
+{
+    char text[RB_CONFIG_ERROR_MAX];
+    struct rb_server_options known;
+    const char *problem = rb_embed_read(options, &known);
+    struct rb_server_options *copy = problem != NULL ? NULL : malloc(sizeof(*copy));
+    if (problem == NULL && (copy == NULL || !rb_embed_copy(copy, &known))) {
+        problem = rb_err_text(RB_ERR_MEMORY);
+    }
+    if (problem == NULL && reload_with(server, &copy, text) != RB_OK) {
+        problem = text;
+    }
+    free_options(copy);
+    if (problem != NULL) {
+        (void)fail(error, error_cap, problem);
+    }
+    return problem == NULL;
 }
 
 bool rb_server_lame_duck(struct rb_server *server)

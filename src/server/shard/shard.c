@@ -136,7 +136,7 @@ static int64_t wait_ns(struct rb_shard *shard, int64_t max_ns)
         wait = 0; /* JetStream's next turn starts the reads that the last of them asked for */
     }
     if (shard->stopping && !shard->ends) {
-        wait = earlier(wait, CLOSE_POLL_NS);
+        wait = earlier(wait, shard->all_closed || shard->closes_on ? 0 : CLOSE_POLL_NS);
     }
     if (wait < 0 || (max_ns >= 0 && max_ns < wait)) {
         wait = max_ns;
@@ -213,6 +213,17 @@ static void step_event(struct rb_shard *shard, const struct rb_event *event)
     }
 }
 
+/* Invariant 6: the last acknowledgements are in the mail before any shard sees that all parts are closed. */
+static void leave_jetstreams(struct rb_shard *shard)
+{
+    struct rb_node_shared *shared = shard->options.shared;
+    rb_shard_publish_mail(shard);
+    const bool last = atomic_fetch_sub(&shared->jetstreams, 1) == 1;
+    for (uint32_t i = 0; last && shared->wake != NULL && i < shard->count; i++) {
+        shared->wake(shared->wake_ctx, i);
+    }
+}
+
 /* Invariant 6. True when JetStream is closed, or was given up. */
 static bool end_jetstream(struct rb_shard *shard)
 {
@@ -223,7 +234,7 @@ static bool end_jetstream(struct rb_shard *shard)
     rb_jetstream_part_close(shard->jetstream);
     if (rb_jetstream_part_closed(shard->jetstream)) {
         shard->jetstream = NULL;
-        atomic_fetch_sub(&shard->options.shared->jetstreams, 1);
+        leave_jetstreams(shard);
         return true;
     }
     uint64_t by_ns = rb_jetstream_part_progress_ns(shard->jetstream) + CLOSE_NS;
@@ -237,7 +248,7 @@ static bool end_jetstream(struct rb_shard *shard)
                    "acknowledged is there",
                    (uint32_t)(CLOSE_NS / 1000000000));
         shard->gave_up = true;
-        atomic_fetch_sub(&shard->options.shared->jetstreams, 1);
+        leave_jetstreams(shard);
     }
     return shard->gave_up;
 }
@@ -363,6 +374,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     }
     shard->chores_ran = rb_chores_run(&core->chores, core->env, &core->laps);
     worked |= shard->chores_ran;
+    shard->closes_on = worked || !shard->stopping;
     see_stopping(shard);
     rb_shard_look_for_room(shard);
     if (!worked) {

@@ -25,7 +25,8 @@ struct rb_shard {
     void (*applied)(void *ctx, enum rb_err err); /* while `applying` */
     void *applied_ctx;
     bool all_closed, ends; /* JetStream of every shard is closed; connections are being ended */
-    bool chores_ran;       /* in the last turn */
+    bool closes_on; /* the last turn has begun the stop or done work: the next step need not wait */
+    bool chores_ran;                     /* in the last turn */
     struct rb_jetstream_part *jetstream; /* NULL: none */
     uint64_t close_by_ns;                /* deadline for JetStream, once the shard stops */
     struct rb_log_limit accept_limit, turn_limit;
