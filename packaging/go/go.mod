@@ -1,0 +1,3 @@
+module ringbus
+
+go 1.21
