@@ -140,6 +140,7 @@ all_deps = [
   dep_m,
   dep_dpdk,
 ]
+library_names = ['liburing', 'libssl', 'libcrypto', 'libxcrypt', 'libsodium', 'jansson', 'libxxhash', 'liblz4', 'zlib']
 installed = not meson.is_subproject()
 exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/signals.c', dependencies: [lib_server],
   include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
@@ -150,7 +151,7 @@ if get_option('static_program')
     static_objects += library.extract_all_objects(recursive: false)
   endforeach
   static_deps = [dep_threads, dep_m]
-  foreach name : ['liburing', 'libssl', 'libcrypto', 'libxcrypt', 'libsodium', 'jansson', 'libxxhash', 'liblz4', 'zlib']
+  foreach name : library_names
     static_deps += dependency(name, static: true)
   endforeach
   executable('ringbus-static', 'src/server/process/static.c', objects: static_objects, dependencies: static_deps,
@@ -174,7 +175,12 @@ if get_option('sanitizers') == 'none' and not get_option('fuzz')
       test('hardened', find_program('tests/deploy/hardened.sh'), suite: 'unit', args: [exe_ringbus, lib_ringbus.get_shared_lib()])
     endif
     install_headers('include/ringbus/ringbus.h', 'include/ringbus/auth.h', subdir: 'ringbus')
-    import('pkgconfig').generate(lib_ringbus, name: 'ringbus', description: 'NATS server to embed')
+    # As Requires.private, the libraries' own development packages would be needed even to link the shared one.
+    private_libs = run_command('pkg-config', '--static', '--libs', library_names, dep_dpdk.found() ? 'libdpdk' : [], check: false)
+    import('pkgconfig').generate(name: 'ringbus', description: 'NATS server to embed', libraries: ['-L${libdir}', '-lringbus'],
+      libraries_private: private_libs.stdout().split() + ['-pthread', '-lm'],
+      variables: {'gomodule': '${prefix}' / get_option('datadir') / 'ringbus/go'})
+    install_subdir('packaging/go', install_dir: get_option('datadir') / 'ringbus')
     subdir('docs/deploy')
   endif
 endif

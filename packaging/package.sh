@@ -62,14 +62,8 @@ dpkg-deb --root-owner-group --build "$root" "$out/ringbus_${version}_$arch.deb" 
 # It keeps its symbols, for stack traces. The licences of its libraries must be passed on with it.
 static=$out/$name-linux-$arch
 strip --strip-debug -o "$static" "$build/ringbus-static"
-{
-    cat "$source/LICENSE"
-    for package in libc6-dev liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev libzstd1 ca-certificates; do
-        dpkg-query -W -f='\n======== ${source:Package} ${source:Version}\n' "$package"
-        cat "/usr/share/doc/$package/copyright"
-    done
-    cat /usr/share/common-licenses/LGPL-2.1
-} >"$out/LICENSES.txt"
+"$here/licenses.sh" libc6-dev liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev libzstd1 \
+    ca-certificates >"$out/LICENSES.txt"
 
 # ---------------------------------------------------------------- the container image
 python3 "$here/image.py" --program "$static" --config "$here/ringbus.conf" --license "$out/LICENSES.txt" \

@@ -32,7 +32,7 @@ SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 GATE_SCRATCH_BYTES = 4 << 30
 
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
-PYTEST_PARTS = "interop smoke clients migration crash deploy dpdk long faults takeover observers".split()
+PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk long faults takeover observers".split()
 
 # The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
 GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
@@ -226,6 +226,7 @@ SUITES = {
         "compat": (["shipped"], compat),
         "kept": (["simulators"], lambda: kept_seeds(LONG_LISTS, "build")),
         "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
+        "embed": (["shipped"], lambda: [pytest("embed", "embed", RELEASE)]),
         **untimed_parts("asan"),
     },
     "coverage": {
@@ -245,6 +246,7 @@ SUITES = {
         "keys": (["asan"], lambda: with_keys(1)),
         "kept": (["asan"], lambda: kept_seeds(LONG_LISTS, "build-asan")),
         "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
+        "embed": (["shipped"], lambda: [pytest("embed", "embed", RELEASE, env=with_nats_server())]),
         "epoll": (["release"], epoll),
         "tsan": (["tsan"], tsan),
         "dpdk": (["dpdk-tests"], dpdk),

@@ -53,24 +53,12 @@ by_pkg_config() {
     # shellcheck disable=SC2046 # words
     ${CC:-cc} "$here/program.c" -o "$scratch/program" $(echo "$words" | sed "s|-lringbus|$library|")
 }
+# It needs no other library's pkg-config file.
 shared() {
-    by_pkg_config -lringbus && LD_LIBRARY_PATH=$lib "$scratch/program"
+    PKG_CONFIG_LIBDIR=$lib/pkgconfig pkg-config --cflags --libs ringbus && by_pkg_config -lringbus && LD_LIBRARY_PATH=$lib "$scratch/program"
 }
 static() {
     by_pkg_config -l:libringbus.a --static && "$scratch/program"
-}
-
-examples=$tree/share/doc/ringbus/examples
-# The installed ringbus.pc names the prefix without the folder that stands before it here.
-in_go() {
-    mkdir -p "$scratch/pc" && sed "s|^prefix=.*|prefix=$tree|" "$lib/pkgconfig/ringbus.pc" >"$scratch/pc/ringbus.pc" &&
-        (cd "$examples/go" && PKG_CONFIG_PATH=$scratch/pc go vet && PKG_CONFIG_PATH=$scratch/pc go build -buildvcs=false -o "$scratch/go") &&
-        LD_LIBRARY_PATH=$lib "$scratch/go" | tee "$scratch/out" &&
-        grep -qx 'a wrong password is refused' "$scratch/out" && [ "$(grep -c '^n[23] got hello' "$scratch/out")" -eq 2 ]
-}
-in_python() {
-    LD_LIBRARY_PATH=$lib python3 "$examples/embedded.py" | tee "$scratch/out" &&
-        grep -qx 'a wrong password is refused' "$scratch/out" && grep -qx 'got hello' "$scratch/out"
 }
 
 by_cmake() {
@@ -100,8 +88,6 @@ check "documents" documents
 check "manual page" manual
 check "C program, shared library by pkg-config" shared
 check "C program, static library by pkg-config" static
-if command -v go >/dev/null; then check "Go example" in_go; else echo "SKIP Go example: needs Go"; fi
-check "Python example" in_python
 check "C program by CMake" by_cmake
 check "subproject of meson from a git repository" subproject
 echo "$passed passed, $failed failed"

@@ -1,3 +1,0 @@
-module ringbus-example
-
-go 1.19

@@ -1,0 +1,225 @@
+"""The Python package, with nats-py as the client."""
+
+import asyncio
+import contextlib
+import ctypes
+import logging
+import os
+import pathlib
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+
+import nats
+import pytest
+import ringbus
+from ringbus import _library
+
+from harness import ROOT, timing
+from harness.checks import expect
+
+pytestmark = pytest.mark.part("embed")
+
+PATIENT = "authorization { timeout: %d }" % timing.LIMIT
+
+
+async def ignore(_):
+    pass
+
+
+def connect(server, **options):
+    return nats.connect(server.client_url, allow_reconnect=False, connect_timeout=timing.LIMIT, error_cb=ignore, **options)
+
+
+def may_connect(server, **options):
+    async def attempt():
+        with contextlib.suppress(nats.errors.Error, OSError, asyncio.IncompleteReadError):
+            client = await connect(server, **options)  # this also returns when the server ends the connection without a word
+            try:
+                await client.request("nobody", timeout=timing.LIMIT)
+            except nats.errors.NoRespondersError:
+                pass
+            await client.close()
+            return True
+        return False
+    return asyncio.run(attempt())
+
+
+async def store(server, replicas=1):
+    async with await connect(server) as client:
+        js = client.jetstream(timeout=timing.LIMIT)
+        await js.add_stream(name="S", num_replicas=replicas)
+        return (await js.publish("S", b"x")).seq
+
+
+def test_structs_are_those_of_the_headers(folder):
+    structs = {"rb_server_options": _library.ServerOptions, "rb_auth_offer": _library.AuthOffer, "rb_auth_der": _library.AuthDer,
+               "rb_auth_rules": _library.AuthRules, "rb_auth_grant": _library.AuthGrant, "rb_log_opts": _library.LogOpts}
+    claims = ["sizeof(struct %s) == %d" % (name, ctypes.sizeof(struct)) for name, struct in structs.items()]
+    claims += ["offsetof(struct {0}, {1}) == {2.offset} && sizeof(((struct {0} *)0)->{1}) == {2.size}".format(name, field, getattr(struct, field))
+               for name, struct in structs.items() for field, _ in struct._fields_]
+    source = "#include <ringbus/ringbus.h>\n" + "".join('_Static_assert(%s, "");\n' % claim for claim in claims)
+    subprocess.run(["cc", "-fsyntax-only", "-xc", "-I", ROOT / "include", "-"], input=source, text=True, check=True)
+
+
+def test_defaults_and_store(folder):
+    with ringbus.Server() as first, ringbus.Server(store_dir=folder, config_text="max_payload: 4096", name="kept") as second:
+        expect(first.client_url != second.client_url and first.monitor_url is None and second.name == "kept", "the servers are mixed up")
+        port = int(first.client_url.removeprefix("nats://127.0.0.1:"))
+        expect("0100007F:%04X 00000000:0000 0A" % port in pathlib.Path("/proc/net/tcp").read_text(), "it does not listen on loopback alone")
+        expect([asyncio.run(store(server)) for server in (first, second)] == [1, 1], "a message is not stored")
+    expect(not os.path.exists(first.store_dir) and not first.running and not first.jetstream_is_current(), "the server has not ended")
+    with ringbus.Server(store_dir=folder) as again:
+        expect(asyncio.run(store(again)) == 2, "the message is gone")
+
+
+@pytest.mark.parametrize("kind, text, given", [
+    (ringbus.Error, "config:2:1: unknown field", {"config_text": "\nwrong: 1"}),
+    (TypeError, "unknown option: storedir", {"storedir": "data"}),
+    (TypeError, "name must be a text", {"name": 7}),
+    (ValueError, "port is 4294971518", {"port": 2**32 + 4222}),
+    (ValueError, "config_text contains a NUL", {"config_text": "debug: true\0authorization { token: a }"}),
+    (ValueError, "excludes store_dir", {"jetstream": False, "store_dir": "data"}),
+    (TypeError, "not SSLContext", {"tls": ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)}),
+    (ValueError, "needs a cert and a key", {"tls": ringbus.TLS(cert="", key="")}),
+    (ringbus.Error, "failed to find any PEM data", {"tls": ringbus.TLS(cert="/dev/null", key="/dev/null")}),
+    (FileNotFoundError, "nowhere.pem", {"tls": ringbus.TLS(cert="nowhere.pem", key="nowhere.pem")}),
+    (TypeError, "cluster.routes must be a list", {"cluster": ringbus.Cluster(port=-1, routes="nats://host:6222")}),
+])
+def test_bad_options(kind, text, given):
+    with pytest.raises(kind, match=text):
+        ringbus.Server(**given)
+
+
+def test_tls_and_what_a_login_shows(certs):
+    def client(*names):
+        context = ssl.create_default_context(cafile=certs + "/ca.pem")
+        if names:
+            context.load_cert_chain(*("%s/%s.pem" % (certs, name) for name in names))
+        return context
+
+    logins, chain = [], client("client-inter-chain", "client-inter-key")
+    own = {"cert": pathlib.Path(certs, "peer.pem").read_text(), "key": pathlib.Path(certs, "peer-key.pem"), "ca": certs + "/ca.pem"}
+    with ringbus.Server(tls=ringbus.TLS(**own), authenticator=lambda login: logins.append(login) or ringbus.Grant(),
+                        config_text=PATIENT + "\ntls { timeout: %d }" % timing.LIMIT) as server:
+        expect(not may_connect(server, tls=client()) and not may_connect(server, tls=client("other-client", "other-client-key")), "a stranger is in")
+        expect(may_connect(server, tls=chain, user="ann", password="secret", name="billing"), "a certified client is refused")
+        server.reload(tls=ringbus.TLS(**own, verify="optional"))
+        expect(may_connect(server, tls=client()), "the certificate is not optional")
+    first, second = logins
+    sent = tuple(ssl.PEM_cert_to_DER_cert(pathlib.Path(certs, name).read_text()) for name in ("client-inter.pem", "inter-ca.pem"))
+    expect((first.user, first.password, first.name, first.type, first.address[0], first.certificate_subject, first.certificates) ==
+           ("ann", "secret", "billing", "STANDARD", "127.0.0.1", "CN=inter", sent) and first.nonce and not first.nkey_verified, first)
+    expect(second.certificates == () and "secret" not in repr(first), second)
+
+
+def test_what_refuses_a_login(caplog):
+    answers = {
+        "gave no grant": lambda: None,
+        "ZeroDivisionError": lambda: 1 / 0,
+        "not bool": lambda: True,
+        "gave no answer": sys.exit,
+        "account is not configured": lambda: ringbus.Grant(account="NOWHERE"),
+        "contains a NUL": lambda: ringbus.Grant(account="$G\0other"),
+        "invalid subject": lambda: ringbus.Grant(permissions=ringbus.Permissions(publish_deny=["a..b"])),
+        "must be a list": lambda: ringbus.Grant(permissions=ringbus.Permissions(publish_deny="secret")),
+        "lifetime is over": lambda: ringbus.Grant(lifetime=0),
+        "good": ringbus.Grant,
+    }
+    with ringbus.Server(authenticator=lambda login: answers[login.token](), logger=logging.getLogger("bus"), config_text=PATIENT) as server:
+        for reason in answers:
+            expect(may_connect(server, token=reason) == (reason == "good"), reason)
+            expect(reason == "good" or timing.until(lambda: any(reason in line for line in caplog.messages)), "the log lacks " + reason)
+
+
+def test_coroutine_looks_into_a_bucket():
+    async def authenticate(login):
+        if login.token == "own":
+            return ringbus.Grant(account="SHOP")
+        entry = await users.get(login.user)
+        return ringbus.Grant(user=login.user, account="SHOP", permissions=ringbus.Permissions(publish_allow=[entry.value.decode()]))
+
+    async def main():
+        nonlocal users
+        with ringbus.Server(authenticator=authenticate, shards=1, jetstream=True, config_text=PATIENT + "\naccounts { SHOP { jetstream: on } }") as server:
+            own = await connect(server, token="own")
+            users = await own.jetstream(timeout=timing.LIMIT).create_key_value(bucket="users")
+            await users.put("ann", b"orders.ann")
+            orders = await own.subscribe("orders.*")
+            await own.flush(timing.LIMIT)
+            clients = await asyncio.gather(*(connect(server, user="ann", password="-") for _ in range(100)))
+            for subject in ("orders.bob", "orders.ann"):
+                await clients[0].publish(subject)
+            expect((await orders.next_msg(timing.LIMIT)).subject == "orders.ann", "a publish was permitted")
+            with pytest.raises(nats.errors.Error, match="Authorization Violation"):
+                await connect(server, user="bob", password="-")
+            await asyncio.gather(*(client.close() for client in (own, *clients)))
+
+    users = None
+    asyncio.run(main())
+
+
+def test_answer_after_the_end():
+    began, ended = threading.Event(), threading.Event()
+
+    def slow(_):
+        began.set()
+        ended.wait(timing.LIMIT)
+        return ringbus.Grant()
+
+    with ringbus.Server(authenticator=slow, config_text=PATIENT) as server:
+        client = socket.create_connection(("127.0.0.1", int(server.client_url.rpartition(":")[2])), timing.LIMIT)
+        client.sendall(b"CONNECT {}\r\nPING\r\n")
+        expect(began.wait(timing.LIMIT), "the authenticator is not called")
+    ended.set()
+    with client, client.makefile("rb") as lines:
+        expect(b"PONG" not in lines.read(), "a client is in")
+    expect(timing.until(lambda: not any(one.name.startswith("ringbus-login") for one in threading.enumerate())), "a thread is left")
+
+
+def test_reload_and_lame_duck():
+    text = 'authorization { token: %s, timeout: 120 }, lame_duck_grace_period: "100ms"'
+    with ringbus.Server(config_text=text % "old") as server:
+        with pytest.raises(ringbus.Error, match="shards"):
+            server.reload(config_text=text % "new", shards=63)
+        expect(may_connect(server, token="old"), "a refused reload has changed the token")
+        server.reload(config_text=text % "new")
+        server.reload()
+        expect(may_connect(server, token="new") and not may_connect(server, token="old"), "the token has not changed")
+        server.lame_duck()
+        with pytest.raises(ringbus.Error, match="shut down"):
+            server.reload()
+
+
+def test_debug_switch_passes_the_level(monkeypatch, caplog):
+    for switch in ("", "1"):
+        monkeypatch.setenv("UNIBUS_NATS_DEBUG", switch)
+        with ringbus.Server(logger=logging.getLogger("quiet"), monitor_port=ringbus.ANY_PORT) as server:
+            may_connect(server)
+        expect(any(record.levelno == logging.DEBUG for record in caplog.records) == bool(switch), caplog.text)
+
+
+def test_cluster_loses_a_server(certs):
+    tls = ringbus.TLS(cert=certs + "/peer.pem", key=certs + "/peer-key.pem", ca=certs + "/ca.pem")
+    with ringbus.LocalCluster(shards=1, cluster=ringbus.Cluster(user="route", password="a,b@c:/%", tls=tls)) as cluster:
+        expect(asyncio.run(store(cluster.servers[0], 3)) == 1, "nothing is stored")
+        urls = cluster.client_urls
+        cluster.restart(0)
+        cluster.wait_until_current(timing.LIMIT)
+
+        async def last():
+            async with await connect(cluster.servers[0]) as client:
+                with contextlib.suppress(nats.errors.Error):
+                    return (await client.jetstream().stream_info("S")).state.last_seq
+        expect(timing.until(lambda: asyncio.run(last()) == 1) and cluster.client_urls == urls, "the message or the port is lost")
+    expect(not any(server.running or os.path.exists(server.store_dir) for server in cluster.servers), "a server or its store is left")
+
+
+def test_end_of_the_program_and_of_a_forked_child(build, folder):
+    program = ("import logging, os, sys, ringbus\nserver = ringbus.Server(logger=logging.getLogger(), authenticator=print)\n"
+               "if os.fork() == 0: sys.exit()\nos.wait()\nprint(os.path.exists(server.store_dir))")
+    env = os.environ | {"PYTHONPATH": str(ROOT / "packaging/python"), "LD_LIBRARY_PATH": str(build), "TMPDIR": str(folder)}
+    done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+    expect((done.returncode, done.stdout, os.listdir(folder)) == (0, "True\n", []), done)
