@@ -3,6 +3,9 @@
 global:
   scrape_interval: 15s
 
+rule_files:
+  - prometheus-rules.yml # an agent takes no rules: give them to the central Prometheus
+
 scrape_configs:
   - job_name: ringbus # one job per cluster
     static_configs:

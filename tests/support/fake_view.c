@@ -405,10 +405,10 @@ static void fill_streams(const struct fake_view *fake, struct rb_report *report,
         account->led_streams = 1;
     }
     if (fake->replicas && report->request.js_replicas) {
-        static struct rb_report_replica followed[] = { { RB_S("fake <1>"), true, false, 0 },
-                                                       { RB_S("two"), true, false, 0 } };
-        static struct rb_report_replica led[] = { { RB_S("fake <1>"), true, false, 0 },
-                                                  { RB_S("two"), false, true, 17 } };
+        static struct rb_report_replica followed[] = { { RB_S("fake <1>"), .current = true },
+                                                       { RB_S("two"), .current = true } };
+        static struct rb_report_replica led[] = { { RB_S("fake <1>"), .current = true },
+                                                  { RB_S("two"), .offline = true, .lag = 17 } };
         streams[0].replicas = followed;
         streams[1].replicas = led;
         streams[0].replica_count = streams[1].replica_count = 2;

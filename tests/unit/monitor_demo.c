@@ -15,7 +15,7 @@ static uint64_t step;
 
 static enum rb_err open_now(void *ctx, struct rb_monitor_view *view)
 {
-    /* Time goes by request, five of which are a refresh of the dashboard: pictures are the same on any machine. */
+    /* Time goes by request, so pictures are the same on any machine. */
     fake.now_wall_ns += 400000000;
     step++;
     uint64_t wave = step / 40 % 5 * (step / 40 % 5) + step * 7919 % 13;

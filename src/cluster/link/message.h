@@ -68,4 +68,5 @@ static inline void rb_link_read_msg(struct rb_link *link, struct rb_account *acc
     rb_link_count(&traffic.shard->in_msgs, &traffic.shard->in_bytes, op->payload.len);
     rb_link_count(&traffic.account->in_msgs, &traffic.account->in_bytes, op->payload.len);
     rb_link_count(&account->in_msgs, &account->in_bytes, op->payload.len);
+    rb_top_count(&conn->core->top, account->id, op->subject, op->payload.len);
 }

@@ -129,9 +129,7 @@ static inline __attribute__((always_inline)) void count_publish(struct rb_conn *
     rb_counter_add(&core->stats.in_bytes, op->total_len);
     rb_counter_add(&account->in_msgs, 1);
     rb_counter_add(&account->in_bytes, op->total_len);
-    if ((conn->in_msgs & (RB_TOP_SAMPLE - 1)) == 0) {
-        rb_top_add(&core->top, account->id, op->subject, op->total_len);
-    }
+    rb_top_count(&core->top, account->id, op->subject, op->total_len);
 }
 
 bool rb_client_admit(struct rb_conn *conn, const struct rb_op *op, uint8_t mapped[RB_MAPPED_MAX],

@@ -209,6 +209,16 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
  * delivering, or has nothing to deliver.
  */
 struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, size_t cap);
+/** What the leader of a consumer can tell of its workers. */
+struct rb_js_consumer_health {
+    /** For so long it has neither delivered nor got an ack, unless its configuration asks for that. */
+    uint64_t still_ns;
+    uint64_t redelivery_count; /* by this server */
+    uint64_t repeated_count;   /* unacked messages that were delivered more than once */
+    uint64_t worst_seq;        /* an unacked one with three deliveries or more; 0: none */
+    uint32_t worst_deliveries;
+};
+struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer);
 
 /* All consumers of a stream */
 

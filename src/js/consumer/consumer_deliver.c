@@ -320,6 +320,8 @@ static void count_again(struct run *run, struct rb_js_pending_entry *entry)
     rb_js_consumer_want(consumer,
                         run->js->now_ns + rb_js_pending_wait_ns(consumer->config, entry->count));
     rb_counter_add(&run->js->stats.redelivered, 1);
+    in->redelivery_count++;
+    in->repeated_seq = entry->count > 2 ? entry->seq : in->repeated_seq;
 }
 
 static void count_delivery(struct run *run, const struct choice *choice, uint64_t time_ns)

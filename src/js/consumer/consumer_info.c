@@ -118,3 +118,38 @@ struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, s
     }
     return rb_slice_text(why_now(consumer));
 }
+
+static uint64_t later(uint64_t a_ns, uint64_t b_ns)
+{
+    return a_ns > b_ns ? a_ns : b_ns;
+}
+
+static uint64_t still_ns(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    const struct rb_js *js = rb_js_consumer_js(consumer);
+    /* The sessions of MQTT clients that are away keep their messages by design. */
+    if (in->paused || in->hold_ns > js->now_ns || consumer->stream->traits.mqtt) {
+        return 0;
+    }
+    uint64_t moved_ns =
+        later(later((uint64_t)consumer->delivered.last_ns, (uint64_t)consumer->ack_floor.last_ns),
+              later(consumer->created_ns, consumer->stream->led_since_ns));
+    if (!rb_js_consumer_is_push(consumer) && in->waiting == 0 &&
+        in->acks.live == 0) { /* perhaps between two pulls */
+        moved_ns = later(moved_ns, rb_js_consumer_used_ns(consumer));
+    }
+    return js->wall_ns > moved_ns ? js->wall_ns - moved_ns : 0;
+}
+
+struct rb_js_consumer_health rb_js_consumer_health(const struct rb_js_consumer *consumer)
+{
+    const struct rb_js_consumer_inside *in = consumer->inside;
+    const struct rb_js_pending_entry *worst = rb_js_pending_find(&in->acks, in->repeated_seq);
+    const bool repeats = worst != NULL && worst->count > 2; /* a reset begins the counts anew */
+    return (struct rb_js_consumer_health){ .still_ns = still_ns(consumer),
+                                           .redelivery_count = in->redelivery_count,
+                                           .repeated_count = in->acks.again,
+                                           .worst_seq = repeats ? worst->seq : 0,
+                                           .worst_deliveries = repeats ? worst->count : 0 };
+}

@@ -205,6 +205,8 @@ struct rb_js_consumer_inside {
     uint64_t full_ns;        /* rate limit: when the bucket will be full again */
     uint64_t place_due_ns;   /* when the position is to be logged; 0: it is logged */
     uint64_t retry_ns;       /* when to propose again after the log refused; 0: not needed */
+    /* Of this leader: all redeliveries; the message that it has last delivered for a third time or more. */
+    uint64_t redelivery_count, repeated_seq;
     bool opened, running, again;
     bool silent; /* there were deliveries or acks that the log has not got */
     bool active; /* push: a client listens to the deliver subject */

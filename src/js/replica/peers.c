@@ -479,6 +479,7 @@ uint32_t rb_js_peers_incomplete(struct rb_js_peers *p, uint64_t without)
         if (replica_runs(r) && replica_leads(r) && r->number != without) {
             count += lacks_follower(r);
         }
+        r->earlier_commit = r->counted_commit;
         r->counted_commit = r->commit;
     }
     return count;

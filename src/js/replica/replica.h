@@ -124,6 +124,8 @@ RB_MUST_CHECK enum rb_err rb_js_replica_set(struct rb_js_group *group, struct rb
  * has confirmed the entry at `index`.
  */
 bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index);
+/** An index that was committed a second ago or earlier; 0 without replicas. */
+uint64_t rb_js_replica_earlier_commit(const struct rb_js_group *group);
 /** Which learners of a group become voters. */
 struct rb_js_franchise {
     uint32_t voters_max; /* further members stay learners while that many vote */

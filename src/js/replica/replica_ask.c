@@ -98,6 +98,11 @@ void rb_js_replica_limit(struct rb_js_group *group, const struct rb_js_franchise
     }
 }
 
+uint64_t rb_js_replica_earlier_commit(const struct rb_js_group *group)
+{
+    return group->replica == NULL ? 0 : group->replica->earlier_commit;
+}
+
 bool rb_js_replica_can_spare(const struct rb_js_group *group, uint64_t node, uint64_t index)
 {
     const struct rb_js_replica *r = group->replica;

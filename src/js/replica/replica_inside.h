@@ -168,10 +168,10 @@ struct rb_js_replica {
     struct rb_raft_id self, leader, vote;
     enum rb_raft_role role;
     uint64_t term, commit;
-    uint64_t told_commit;    /* what leaders said is committed; this replica may lack it */
-    uint64_t counted_commit; /* `commit` at the last rb_js_peers_incomplete() */
-    uint64_t tended;         /* the last entry when the learners were looked at */
-    uint64_t own_index;      /* the first entry of the term that this replica leads */
+    uint64_t told_commit; /* what leaders said is committed; this replica may lack it */
+    uint64_t counted_commit, earlier_commit; /* `commit` at the last two rb_js_peers_incomplete() */
+    uint64_t tended;                         /* the last entry when the learners were looked at */
+    uint64_t own_index; /* the first entry of the term that this replica leads */
     /* when it drew its incarnation, or outlived damage: the position of the log, and the last entry that it kept */
     uint64_t renewed_at, renewed_index;
     uint64_t snapshot_index,

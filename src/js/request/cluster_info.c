@@ -18,7 +18,7 @@
 
 struct replica {
     struct rb_slice server;
-    bool current, offline, pending;
+    bool current, offline, pending, late;
     uint64_t active_ns, lag;
 };
 
@@ -67,6 +67,7 @@ static struct replica look_at(const struct rb_js_stream *stream, struct rb_slice
     replica.active_ns = since(js, heard_ns);
     if (status.leads && member.match_index < status.commit_index) {
         replica.lag = status.commit_index - member.match_index;
+        replica.late = member.match_index < rb_js_replica_earlier_commit(&stream->group);
     }
     replica.current =
         member.member.voter && replica.lag == 0 && !replica.offline && replica.active_ns < SEEN_NS;
@@ -130,6 +131,7 @@ uint32_t rb_js_member_states(const struct rb_js_stream *stream, struct rb_js_mem
         out[i] = (struct rb_js_member_state){ .server = replica.server,
                                               .current = replica.current,
                                               .offline = replica.offline,
+                                              .late = replica.late,
                                               .lag = replica.lag };
     }
     return count;

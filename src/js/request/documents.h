@@ -24,6 +24,7 @@ void rb_js_group_name(const struct rb_js_stream *stream, struct rb_slice consume
 struct rb_js_member_state {
     struct rb_slice server; /* borrowed from the stream's record */
     bool current, offline;
+    bool late;    /* it lacks entries that were committed a second ago */
     uint64_t lag; /* committed entries that it lacks */
 };
 /** Writes at most `max` servers of a stream in a cluster, sorted by name; returns their number. */

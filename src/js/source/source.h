@@ -53,5 +53,8 @@ void rb_js_source_timer(struct rb_js_source *source);
  */
 const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *stream, uint32_t n,
                                                      uint64_t *ret_lag, int64_t *ret_active_ns);
+/** Of a stream that leads: says why the n-th source, or the mirror, copies nothing; empty: it works. */
+struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, char *out,
+                                 size_t cap);
 /** Writes the n-th source, or the mirror, as in stream info: {..}. */
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n);

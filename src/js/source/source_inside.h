@@ -128,7 +128,7 @@ struct rb_js_source {
     uint64_t stalled_on;    /* hash of the flow control request that the consumer waits for */
     uint32_t stalled_count; /* heartbeats that repeated it after it was answered */
     /* Monotonic times. */
-    uint64_t try_ns;
+    uint64_t made_ns, try_ns;
     uint64_t asked_ns;    /* of the first request that has no answer */
     uint64_t sign_ns;     /* of the last request, answer, message or heartbeat */
     uint64_t heard_ns;    /* of the last message or heartbeat, if `heard` */

@@ -1,5 +1,7 @@
 /* source_set.c - the set of a stream's mirror and sources: created and ended by its configuration,
  * shown in stream info. */
+#include <stdio.h>
+
 #include "base/map.h"
 #include "base/steps.h"
 #include "js/doc/short_hash.h"
@@ -183,6 +185,7 @@ static enum rb_err make(struct rb_js_stream *stream, const struct rb_js_source_c
     }
     source->stream = stream;
     source->role = role;
+    source->made_ns = js->now_ns;
     rb_timer_init(&source->alarm.timer, RB_JS_TIMER_SOURCE);
     source->alarm.owner = source;
     if (rb_arena_create(ARENA_BYTES, &source->arena) != RB_OK) {
@@ -400,6 +403,28 @@ const struct rb_js_source_config *rb_js_source_watch(const struct rb_js_stream *
                          ? (int64_t)(stream->account->js->now_ns - source->heard_ns) + 1
                          : -1;
     return config;
+}
+
+struct rb_slice rb_js_source_why(const struct rb_js_stream *stream, uint32_t n, char *out,
+                                 size_t cap)
+{
+    enum rb_js_source_role role;
+    const struct rb_js_source_config *config = nth(stream->config, n, &role);
+    const struct rb_js_source *source = find(stream, config, role);
+    if (source == NULL) {
+        return RB_S("");
+    }
+    if (source->error.code != 0) {
+        return rb_slice_text(source->error.text);
+    }
+    const uint64_t silent_ns =
+        stream->account->js->now_ns - (source->heard ? source->heard_ns : source->made_ns);
+    if (silent_ns <= rb_js_source_silence_ns(source)) {
+        return RB_S("");
+    }
+    (void)snprintf(out, cap, "it has been silent for %llu s",
+                   (unsigned long long)(silent_ns / 1000000000));
+    return rb_slice_text(out);
 }
 
 void rb_js_source_write(struct rb_out *out, const struct rb_js_stream *stream, uint32_t n)

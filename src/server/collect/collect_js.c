@@ -1,5 +1,6 @@
 /* collect_js.c - copies the state of a shard's JetStream for monitoring, in slices. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/steps.h"
 #include "js/meta/assignment.h"
@@ -22,6 +23,25 @@ static struct rb_slice keep(struct rb_report *report, struct rb_out *out)
     }
     rb_out_deinit(out);
     return kept;
+}
+
+/* `consumer` NULL: those of the stream itself. */
+static bool wants_documents(const struct rb_report_request *request, struct rb_slice stream,
+                            const struct rb_slice *consumer)
+{
+    return request->js_documents &&
+           (request->js_stream[0] == '\0' ||
+            (rb_slice_equal(stream, rb_slice_text(request->js_stream)) &&
+             (consumer == NULL || rb_slice_equal(*consumer, rb_slice_text(request->js_consumer)))));
+}
+
+static struct rb_slice copy_config(struct rb_report *report, const struct rb_js *js,
+                                   const struct rb_js_stream_config *config)
+{
+    struct rb_out out;
+    rb_out_init(&out, js->budget);
+    rb_doc_write(&out, &rb_js_stream_config_type, config);
+    return keep(report, &out);
 }
 
 static int64_t ago(const struct rb_js *js, const struct rb_js_consumer_place *place)
@@ -51,15 +71,18 @@ static void copy_consumer(struct rb_report *report, struct rb_js *js,
         .delivered_ago_ns = ago(js, &consumer->delivered),
         .acked_ago_ns = ago(js, &consumer->ack_floor),
         .why = rb_report_text(report, rb_js_consumer_why(consumer, why, sizeof(why))),
+        .health = rb_js_consumer_health(consumer),
     };
-    if (report->request.js_documents) {
+    const bool documents =
+        wants_documents(&report->request, consumer->stream->name, &consumer->name);
+    if (documents) {
         struct rb_out out;
         rb_out_init(&out, js->budget);
         rb_js_write_consumer_info(&out, consumer, false);
         rb_js_write_consumer_why(&out, consumer);
         to->info = keep(report, &out);
     }
-    if ((report->request.js_documents || report->request.js_raft) && js->meta != NULL) {
+    if ((documents || report->request.js_raft) && js->meta != NULL) {
         char group[32];
         rb_js_group_name(consumer->stream, consumer->name, group);
         to->group = rb_report_text(report, rb_slice_text(group));
@@ -78,6 +101,10 @@ static void copy_origins(struct rb_report *report, const struct rb_js_stream *st
         const struct rb_js_source_config *config =
             rb_js_source_watch(stream, i, &from->lag, &from->active_ns);
         from->name = rb_report_text(report, config->name);
+        if (to->leads) {
+            char why[64];
+            from->why = rb_report_text(report, rb_js_source_why(stream, i, why, sizeof(why)));
+        }
         if (config->external != NULL) {
             from->api = rb_report_text(report, config->external->api);
             from->deliver = rb_report_text(report, config->external->deliver);
@@ -96,6 +123,7 @@ static void copy_servers(struct rb_report *report, const struct rb_js_stream *st
             .server = rb_report_text(report, states[i].server),
             .current = states[i].current,
             .offline = states[i].offline,
+            .late = states[i].late,
             .lag = states[i].lag,
         };
     }
@@ -150,7 +178,13 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
         .consumer_count = stream->consumer_count,
         .max_messages = stream->config->max_msgs,
         .max_bytes = stream->config->max_bytes,
+        .discards_new = stream->config->discard == RB_JS_DISCARD_NEW && !stream->config->sealed,
+        .in_memory = stream->config->storage == RB_JS_MEMORY,
     };
+    const bool documents = wants_documents(&report->request, stream->name, NULL);
+    if (documents) {
+        to->config = copy_config(report, js, stream->config);
+    }
     if (stream->phase != RB_JS_STREAM_SERVING) {
         return;
     }
@@ -171,11 +205,8 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     to->last_seq = state.last_seq;
     to->subject_count = state.subjects;
     copy_origins(report, stream, to);
-    if (report->request.js_documents) {
+    if (documents) {
         struct rb_out out;
-        rb_out_init(&out, js->budget);
-        rb_doc_write(&out, &rb_js_stream_config_type, stream->config);
-        to->config = keep(report, &out);
         rb_out_init(&out, js->budget);
         rb_json_object(&out);
         rb_js_write_stream_state(&out, stream);
@@ -233,6 +264,9 @@ struct rb_js_collect {
     struct rb_js_account *account;
     uint32_t account_at, stream_at, stream_end; /* in report->js_accounts, and its streams */
     uint32_t consumer_at, consumer_end;         /* of the last copied stream */
+    bool seeks_absent; /* among the assignments of `account`, after this one: */
+    size_t last_len;
+    uint8_t last[RB_JS_NAME_MAX];
 };
 
 #define STREAM_STEPS 4
@@ -354,6 +388,65 @@ static void step_stream(struct rb_report *report, struct rb_js_collect *collect)
     }
 }
 
+static bool is_absent(const struct rb_js *js, const struct rb_js_assignment *assignment)
+{
+    const struct rb_js_servers *servers = rb_js_meta_servers(js);
+    const struct rb_slice *holder;
+    uint32_t count = 0;
+    for (; (holder = rb_js_holder(assignment->doc, count)) != NULL; count++) {
+        const struct rb_js_server *server = rb_js_server_named(servers, *holder);
+        if (rb_slice_equal(*holder, js->settings->server_name) ||
+            (server != NULL && server->online)) {
+            return false;
+        }
+    }
+    return count > 0 && assignment->version > 0 && !assignment->doc->deleted;
+}
+
+static void copy_absent(struct rb_report *report, const struct rb_js_assignment *assignment)
+{
+    const struct rb_js_meta_record *doc = assignment->doc;
+    const struct rb_js_account *account = assignment->account;
+    const uint32_t count = doc->members.count + doc->leaving.count;
+    struct rb_report_absent *to = rb_report_add_absent(report);
+    struct rb_report_replica *replicas = rb_report_take(report, count * sizeof(*replicas));
+    if (to == NULL || replicas == NULL) {
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        replicas[i] =
+            (struct rb_report_replica){ .server = rb_report_text(report, *rb_js_holder(doc, i)),
+                                        .offline = true };
+    }
+    *to = (struct rb_report_absent){ .account = rb_report_text(report, account->account->name),
+                                     .label =
+                                         rb_report_text(report, rb_account_label(account->account)),
+                                     .stream = { .name = rb_report_text(report, doc->config.name),
+                                                 .absent = true,
+                                                 .in_memory = doc->config.storage == RB_JS_MEMORY,
+                                                 .replicas = replicas,
+                                                 .replica_count = count } };
+    if (wants_documents(&report->request, doc->config.name, NULL)) {
+        to->stream.config = copy_config(report, account->js, &doc->config);
+    }
+}
+
+/* Only the account's home knows streams without a replica here, so each is found once. */
+static void step_absent(struct rb_report *report, struct rb_js_collect *collect)
+{
+    const struct rb_js_assignment *assignment =
+        rb_js_assignment_after(collect->account, rb_slice_of(collect->last, collect->last_len));
+    collect->seeks_absent =
+        assignment != NULL && assignment->doc->config.name.len <= sizeof(collect->last);
+    if (collect->seeks_absent) {
+        collect->last_len = assignment->doc->config.name.len;
+        memcpy(collect->last, assignment->doc->config.name.ptr, collect->last_len);
+        if (is_absent(collect->js, assignment)) {
+            copy_absent(report, assignment);
+        }
+    }
+}
+
 static void step_account(struct rb_report *report, struct rb_js_collect *collect)
 {
     struct rb_slice only = rb_slice_text(report->request.js_account);
@@ -364,6 +457,8 @@ static void step_account(struct rb_report *report, struct rb_js_collect *collect
     }
     collect->account = account;
     collect->account_at = report->js_account_count;
+    collect->seeks_absent = report->request.js_absent && collect->js->meta != NULL;
+    collect->last_len = 0;
     copy_account(report, account);
     if (!report->incomplete) {
         list_streams(report, collect);
@@ -405,12 +500,16 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
             collect->js = NULL;
             collect->stream_at = collect->stream_end = 0;
             collect->consumer_at = collect->consumer_end = 0;
+            collect->seeks_absent = false;
         } else if (collect->consumer_at < collect->consumer_end) {
             step_consumer(report, collect);
             taken = STREAM_STEPS + documents;
         } else if (collect->stream_at < collect->stream_end) {
             step_stream(report, collect);
             taken = STREAM_STEPS + documents;
+        } else if (collect->js != NULL && collect->seeks_absent) {
+            step_absent(report, collect);
+            taken = STREAM_STEPS;
         } else if (collect->js != NULL && collect->next != &collect->js->accounts) {
             step_account(report, collect);
         } else {

@@ -34,6 +34,7 @@ void rb_report_deinit(struct rb_report *report)
     free(report->gateways);
     free(report->interests);
     free(report->js_accounts);
+    free(report->absents);
     if (report->arena != NULL) {
         rb_arena_destroy(report->arena);
     }
@@ -79,6 +80,12 @@ struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report)
 {
     return grow(report, &report->js_accounts, &report->js_account_count, &report->js_account_cap,
                 sizeof(*report->js_accounts));
+}
+
+struct rb_report_absent *rb_report_add_absent(struct rb_report *report)
+{
+    return grow(report, &report->absents, &report->absent_count, &report->absent_cap,
+                sizeof(*report->absents));
 }
 
 struct rb_report_sub *rb_report_add_sub(struct rb_report *report)

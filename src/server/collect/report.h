@@ -12,6 +12,7 @@
 
 #include "auth/policy.h"
 #include "core/account/account.h"
+#include "js/consumer/consumer.h"
 #include "ringbus/errors.h"
 #include "ringbus/mem.h"
 #include "ringbus/metric.h"
@@ -85,17 +86,20 @@ struct rb_report_consumer {
     uint64_t delivered_consumer_seq, delivered_stream_seq, floor_consumer_seq, floor_stream_seq;
     uint64_t ack_pending, redelivered, waiting, pending;
     int64_t delivered_ago_ns, acked_ago_ns; /* -1: never */
+    struct rb_js_consumer_health health;
 };
 /** The origin of a stream's messages: a mirror's stream or a source. */
 struct rb_report_origin {
     struct rb_slice name, api, deliver; /* the prefixes are empty for one of the same account */
     uint64_t lag;
-    int64_t active_ns; /* time since its last sign of life; -1: never */
+    int64_t active_ns;   /* time since its last sign of life; -1: never */
+    struct rb_slice why; /* on the leader: reason why nothing is copied; else empty */
 };
 /** A server that has a replica of a stream. Only the stream's leader knows `current` and `lag`. */
 struct rb_report_replica {
     struct rb_slice server;
     bool current, offline;
+    bool late;    /* it lacks entries that were committed a second ago */
     uint64_t lag; /* committed entries that it lacks */
 };
 /**
@@ -111,11 +115,13 @@ struct rb_report_stream {
     struct rb_slice raft; /* members of its group's object in /raftz; empty: it has no group */
     bool leads;           /* this server; always true outside a cluster */
     struct rb_slice why;  /* reason why it is not served, or takes no messages; else empty */
-    bool offline;
-    bool damaged; /* it is served, and `why` says what it lacks */
+    bool offline, absent; /* absent: see rb_report_absent */
+    bool damaged;         /* it is served, and `why` says what it lacks */
     uint64_t created_ns, messages, bytes, first_seq, last_seq, consumer_count, subject_count;
     int64_t max_messages, max_bytes; /* -1: no limit */
-    struct rb_report_origin *from;   /* the sources of the stream, or the stream that it mirrors */
+    bool discards_new; /* at those limits it refuses messages; false if it is sealed */
+    bool in_memory;
+    struct rb_report_origin *from; /* the sources of the stream, or the stream that it mirrors */
     uint32_t from_count;
     bool mirrors;
     struct rb_report_replica *replicas; /* in a cluster, when asked for; this server's too */
@@ -131,6 +137,12 @@ struct rb_report_js_account {
     uint64_t led_streams, led_consumers;
     struct rb_report_stream *streams; /* only when asked for */
     uint32_t listed_count;            /* of `streams` */
+};
+
+/** A stream of the cluster whose servers are all away. It has only name, replicas and configuration. */
+struct rb_report_absent {
+    struct rb_slice account, label;
+    struct rb_report_stream stream;
 };
 
 #define RB_ACCOUNT_NAME_MAX 512
@@ -159,6 +171,9 @@ struct rb_report_request {
     bool js_documents;                    /* config, state and info of streams and consumers */
     bool js_raft;                         /* the groups of these streams, and the meta group */
     char js_account[RB_ACCOUNT_NAME_MAX]; /* only this one; empty: all */
+    bool js_absent;                       /* rb_report.absents */
+    /* With js_documents: only this stream has them, and of its consumers only that one; empty stream: all. */
+    char js_stream[RB_ACCOUNT_NAME_MAX], js_consumer[RB_ACCOUNT_NAME_MAX];
 };
 
 struct rb_collect;
@@ -181,7 +196,8 @@ struct rb_report {
     struct rb_report_interest *interests; /* with `gateways` */
     uint32_t leaf_count, leaf_cap, gateway_count, gateway_cap, interest_count, interest_cap;
     struct rb_report_js_account *js_accounts;
-    uint32_t js_account_count, js_account_cap;
+    struct rb_report_absent *absents;
+    uint32_t js_account_count, js_account_cap, absent_count, absent_cap;
     /** Reason: the log has stopped, or the disk is full; empty: all is well. */
     struct rb_slice js_failure;
     struct rb_slice js_meta_raft; /* as rb_report_stream.raft */
@@ -244,6 +260,7 @@ void rb_report_deinit(struct rb_report *report);
 struct rb_report_conn *rb_report_add_conn(struct rb_report *report);
 struct rb_report_account *rb_report_add_account(struct rb_report *report);
 struct rb_report_js_account *rb_report_add_js_account(struct rb_report *report);
+struct rb_report_absent *rb_report_add_absent(struct rb_report *report);
 struct rb_report_sub *rb_report_add_sub(struct rb_report *report);
 struct rb_report_route *rb_report_add_route(struct rb_report *report);
 struct rb_report_lane *rb_report_add_lane(struct rb_report *report);

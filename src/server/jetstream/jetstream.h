@@ -103,6 +103,7 @@ struct rb_jetstream_totals {
     int64_t max_memory, max_storage;
     uint64_t memory, storage, reserved_memory, reserved_storage, api_total, api_errors;
     uint64_t accounts, streams, consumers, messages; /* accounts: those that may use JetStream */
+    uint64_t disk_bytes, disk_free_bytes;            /* of the file system; size 0: not known */
     uint64_t missing_homes;                          /* as bits */
     char progress[RB_JETSTREAM_PROGRESS_MAX];        /* of a long start; else empty */
 };

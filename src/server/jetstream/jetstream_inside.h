@@ -21,6 +21,7 @@ struct rb_jetstream {
                          8]; /* that one, unless nats-server has an account named like a home */
     struct rb_js_takeover *takeover; /* NULL: there is no store of nats-server */
     int lock_fd;
+    uint64_t disk_bytes; /* the size of its file system at the start; 0: not known */
     uint32_t home_count;
     _Atomic uint64_t missing_homes; /* as bits */
     struct rb_js_shared shared;

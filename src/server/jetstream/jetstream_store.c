@@ -245,6 +245,14 @@ static int64_t free_on_disk(const char *directory)
     return (int64_t)((uint64_t)found.f_bavail * (uint64_t)found.f_frsize / 4 * 3);
 }
 
+static uint64_t size_of_disk(const char *directory)
+{
+    struct statvfs found;
+    return statvfs(directory, &found) != 0
+               ? 0
+               : ((uint64_t)found.f_blocks - found.f_bfree + found.f_bavail) * found.f_frsize;
+}
+
 static void set_limits(struct rb_js_settings *settings, const struct rb_config_jetstream *config)
 {
     settings->acks_name_domain = config->acks_name_domain;
@@ -356,6 +364,8 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
         .api_total = atomic_load(&shared->api_total),
         .api_errors = atomic_load(&shared->api_errors),
         .accounts = accounts,
+        .disk_bytes = rb_jetstream_ready(jetstream) ? jetstream->disk_bytes : 0,
+        .disk_free_bytes = atomic_load(&shared->space.free_bytes),
         .missing_homes = jetstream->missing_homes,
         .streams = count_of(&shared->streams),
         .consumers = count_of(&shared->consumers),
@@ -415,6 +425,7 @@ enum rb_err rb_jetstream_create(const struct rb_jetstream_options *options,
         return err;
     }
     rb_jetstream_miss_homes(jetstream);
+    jetstream->disk_bytes = options->simulated ? 0 : size_of_disk(jetstream->directory);
     set_settings(jetstream);
     const struct rb_js_homes_options homes = { .shard_count = options->shard_count,
                                                .home_count = jetstream->home_count,

@@ -1,14 +1,12 @@
-/* dashboard_js.c - JetStream at a glance, for /dashboardz: the largest streams, the consumers that have the most
- * to deliver, and what stands still and why. */
-#include "server/monitor/docs.h"
+/* dashboard_js.c - JetStream at a glance, for /dashboardz: sums, the meta group, the largest streams, the consumers that
+ * have the most to deliver, and what stands still and why. */
+#include "server/monitor/dashboard_inside.h"
 
 #define SHOWN 20u
 
 /* What a table shows of the report. */
 struct row {
-    const struct rb_report_js_account *account;
-    const struct rb_report_stream *stream;
-    const struct rb_report_consumer *consumer; /* NULL: the row is about the stream */
+    struct rb_js_place place;
     bool stuck;
     uint64_t amount;
 };
@@ -18,9 +16,11 @@ struct table {
     uint32_t count;
 };
 
-/* Sums over the consumers that this server leads, also those that no table shows. */
-struct backlog {
-    uint64_t pending, ack_pending, stalled;
+struct glance {
+    const struct rb_monitor_view *view;
+    struct table streams, consumers;
+    /* Sums over what this server leads, also over what no table shows. */
+    uint64_t led_streams, led_consumers, led_messages, pending, ack_pending, stalled;
 };
 
 static bool is_above(const struct row *a, const struct row *b)
@@ -42,11 +42,14 @@ static void offer(struct table *table, struct row row)
     table->rows[at] = row;
 }
 
-static struct rb_slice reason(const struct row *row)
+static struct rb_slice reason(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                              struct rb_fault *fault)
 {
-    return row->consumer != NULL      ? row->consumer->why
-           : row->stream->why.len > 0 ? row->stream->why
-                                      : row->stream->behind;
+    const struct rb_slice own = place->consumer != NULL      ? place->consumer->why
+                                : place->stream->why.len > 0 ? place->stream->why
+                                                             : place->stream->behind;
+    rb_fault_of(view, place, fault);
+    return own.len > 0 ? own : rb_slice_text(fault->cause);
 }
 
 static bool has_offline_replica(const struct rb_report_stream *stream)
@@ -59,32 +62,36 @@ static bool has_offline_replica(const struct rb_report_stream *stream)
     return false;
 }
 
-static void fill(const struct rb_report *report, struct table *streams, struct table *consumers,
-                 struct backlog *backlog)
+static void look_at(void *ctx, const struct rb_js_place *place)
 {
-    for (uint32_t i = 0; i < report->js_account_count; i++) {
-        const struct rb_report_js_account *account = &report->js_accounts[i];
-        for (uint32_t k = 0; k < account->listed_count; k++) {
-            const struct rb_report_stream *stream = &account->streams[k];
-            struct row row = { account, stream, NULL, false, stream->bytes };
-            row.stuck = reason(&row).len > 0 || has_offline_replica(stream);
-            offer(streams, row);
-            for (uint32_t n = 0; n < stream->listed_count; n++) {
-                const struct rb_report_consumer *one = &stream->consumers[n];
-                row = (struct row){ account, stream, one, one->why.len > 0, one->pending };
-                /* only the leader knows what a consumer has to deliver */
-                if (stream->leads && !one->direct && one->pending + one->ack_pending > 0) {
-                    offer(consumers, row);
-                    backlog->pending += one->pending;
-                    backlog->ack_pending += one->ack_pending;
-                    backlog->stalled += row.stuck;
-                }
-            }
+    struct glance *glance = ctx;
+    const struct rb_report_stream *stream = place->stream;
+    struct rb_fault fault;
+    offer(&glance->streams,
+          (struct row){ *place,
+                        reason(glance->view, place, &fault).len > 0 || has_offline_replica(stream),
+                        stream->bytes });
+    if (!stream->leads) { /* only the leader knows what a consumer has to deliver */
+        return;
+    }
+    glance->led_streams++;
+    glance->led_consumers += stream->consumer_count;
+    glance->led_messages += stream->messages;
+    for (uint32_t i = 0; i < stream->listed_count; i++) {
+        const struct rb_report_consumer *one = &stream->consumers[i];
+        struct row row = { *place, false, one->pending };
+        row.place.consumer = one;
+        if (!one->direct && one->pending + one->ack_pending > 0) {
+            row.stuck = reason(glance->view, &row.place, &fault).len > 0;
+            offer(&glance->consumers, row);
+            glance->pending += one->pending;
+            glance->ack_pending += one->ack_pending;
+            glance->stalled += one->why.len > 0;
         }
     }
 }
 
-static void add_replicas(const struct rb_report_stream *stream, struct rb_out *json)
+void rb_dashboard_replicas(const struct rb_report_stream *stream, struct rb_out *json)
 {
     if (stream->replica_count == 0) {
         return;
@@ -104,32 +111,35 @@ static void add_replicas(const struct rb_report_stream *stream, struct rb_out *j
     rb_json_array_end(json);
 }
 
-static void add_row(const struct row *row, struct rb_out *json)
+static void add_row(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                    struct rb_out *json)
 {
+    struct rb_fault fault;
     rb_json_object(json);
-    rb_json_set_string(json, "account", row->account->name);
-    rb_json_set_string(json, "stream", row->stream->name);
-    if (row->consumer == NULL) {
-        rb_json_set_uint(json, "messages", row->stream->messages);
-        rb_json_set_uint(json, "bytes", row->stream->bytes);
-        rb_json_set_uint(json, "consumers", row->stream->consumer_count);
-        rb_json_set_string(json, "leader", row->stream->leader);
-        add_replicas(row->stream, json);
+    rb_json_set_string(json, "account", place->account);
+    rb_json_set_string(json, "stream", place->stream->name);
+    if (place->consumer == NULL) {
+        rb_json_set_uint(json, "messages", place->stream->messages);
+        rb_json_set_uint(json, "bytes", place->stream->bytes);
+        rb_json_set_uint(json, "consumers", place->stream->consumer_count);
+        rb_json_set_string(json, "leader", place->stream->leader);
+        rb_dashboard_replicas(place->stream, json);
     } else {
-        rb_json_set_string(json, "name", row->consumer->name);
-        rb_json_set_uint(json, "pending", row->consumer->pending);
-        rb_json_set_uint(json, "ack_pending", row->consumer->ack_pending);
-        rb_json_set_int(json, "delivered_ago_ns", row->consumer->delivered_ago_ns);
+        rb_json_set_string(json, "name", place->consumer->name);
+        rb_json_set_uint(json, "pending", place->consumer->pending);
+        rb_json_set_uint(json, "ack_pending", place->consumer->ack_pending);
+        rb_json_set_int(json, "delivered_ago_ns", place->consumer->delivered_ago_ns);
     }
-    rb_json_opt_string(json, "why", reason(row));
+    rb_json_opt_string(json, "why", reason(view, place, &fault));
     rb_json_object_end(json);
 }
 
-static void add_table(const struct table *table, const char *key, struct rb_out *json)
+static void add_table(const struct rb_monitor_view *view, const struct table *table,
+                      const char *key, struct rb_out *json)
 {
     rb_json_set_array(json, key);
     for (uint32_t i = 0; i < table->count; i++) {
-        add_row(&table->rows[i], json);
+        add_row(view, &table->rows[i].place, json);
     }
     rb_json_array_end(json);
 }
@@ -148,15 +158,14 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *json)
     rb_json_object_end(json);
 }
 
-void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_out *json)
+void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct rb_out *json)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
-    struct table streams = { .count = 0 }, consumers = { .count = 0 };
-    struct backlog backlog = { 0 };
+    struct glance glance = { .view = view };
     if (!js->enabled || view->report == NULL) {
         return;
     }
-    fill(view->report, &streams, &consumers, &backlog);
+    rb_report_each_stream(view->report, look_at, &glance);
     rb_json_set_object(json, "jetstream");
     rb_json_set_uint(json, "streams", js->streams);
     rb_json_set_uint(json, "consumers", js->consumers);
@@ -164,12 +173,17 @@ void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_out *json)
     rb_json_set_uint(json, "storage", js->storage);
     rb_json_set_int(json, "max_storage", js->max_storage);
     rb_json_set_uint(json, "memory", js->memory);
-    rb_json_set_uint(json, "pending", backlog.pending);
-    rb_json_set_uint(json, "ack_pending", backlog.ack_pending);
-    rb_json_set_uint(json, "stalled", backlog.stalled);
+    rb_json_set_uint(json, "pending", glance.pending);
+    rb_json_set_uint(json, "ack_pending", glance.ack_pending);
+    rb_json_set_uint(json, "stalled", glance.stalled);
+    rb_json_set_uint(json, "led_streams", glance.led_streams);
+    rb_json_set_uint(json, "led_consumers", glance.led_consumers);
+    rb_json_set_uint(json, "led_messages", glance.led_messages);
     rb_json_opt_string(json, "failure", view->report->js_failure);
     add_meta(&js->meta, json);
-    add_table(&streams, "largest", json);
-    add_table(&consumers, "waiting", json);
+    if (tables) {
+        add_table(view, &glance.streams, "largest", json);
+        add_table(view, &glance.consumers, "waiting", json);
+    }
     rb_json_object_end(json);
 }

@@ -327,9 +327,8 @@ bool rb_doc_plan(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
         request->gateway_subs = options->subs || options->subs_detail;
         return request->gateways;
     case RB_DOC_DASHBOARDZ:
-        request->js = request->js_streams = request->js_consumers = view->jetstream.enabled;
-        request->js_replicas = true;
-        return request->js;
+        rb_dashboard_plan(view, options, request);
+        return true;
     default:
         return false;
     }
@@ -368,7 +367,7 @@ bool rb_doc_build(enum rb_monitor_doc kind, const struct rb_monitor_view *view,
     case RB_DOC_EXPVARZ:
         return rb_doc_expvarz(view, json);
     case RB_DOC_DASHBOARDZ:
-        return rb_doc_dashboardz(view, json);
+        return rb_doc_dashboardz(view, options, json, error);
     case RB_DOC_COUNT:
         break;
     }

@@ -79,6 +79,11 @@ struct rb_doc_options {
     /* healthz */
     bool js_enabled, js_enabled_only, js_meta_only, js_server_only, operators_valid, details;
     char stream[RB_DOC_TEXT_MAX], consumer[RB_DOC_TEXT_MAX];
+    /* dashboardz */
+    char view[RB_DOC_TEXT_MAX], server[RB_DOC_TEXT_MAX];
+    char search[RB_DOC_TEXT_MAX], column[RB_DOC_TEXT_MAX], after[RB_DOC_TEXT_MAX];
+    bool descending, of_cluster, hurry;
+    bool for_peer; /* another server has asked, for its own dashboard */
 };
 #define RB_DOC_ACCOUNTS_MAX 1024 /* in one accstatz request */
 
@@ -142,9 +147,12 @@ bool rb_doc_ipqueuesz(struct rb_out *json);
 bool rb_doc_raftz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                   bool system, struct rb_out *json, struct rb_doc_error *error);
 bool rb_doc_expvarz(const struct rb_monitor_view *view, struct rb_out *json);
-/** Member "jetstream" of /dashboardz; nothing without JetStream. */
-void rb_doc_js_glance(const struct rb_monitor_view *view, struct rb_out *json);
-bool rb_doc_dashboardz(const struct rb_monitor_view *view, struct rb_out *json);
+/** Checks the options of /dashboardz, which the next two rely on. False: `error`. */
+bool rb_dashboard_check(const struct rb_doc_options *options, struct rb_doc_error *error);
+void rb_dashboard_plan(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                       struct rb_report_request *request);
+bool rb_doc_dashboardz(const struct rb_monitor_view *view, const struct rb_doc_options *options,
+                       struct rb_out *json, struct rb_doc_error *error);
 
 /* Pages that are not JSON documents. */
 void rb_page_root(const struct rb_monitor_view *view, const char *base_path, struct rb_out *out);

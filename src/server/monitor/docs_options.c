@@ -110,6 +110,16 @@ static const struct option raftz_options[] = {
     { "group", "group", TEXT, AT(name) },
     { 0 },
 };
+/* As JSON they are one member, "query": see take_peers_query(). */
+static const struct option dashboardz_options[] = {
+    { "view", NULL, TEXT, AT(view) },         { "cluster", NULL, BOOL, AT(of_cluster) },
+    { "hurry", NULL, BOOL, AT(hurry) },       { "server", NULL, TEXT, AT(server) },
+    { "acc", NULL, TEXT, AT(account) },       { "stream", NULL, TEXT, AT(stream) },
+    { "consumer", NULL, TEXT, AT(consumer) }, { "cid", NULL, UINT, AT(cid) },
+    { "search", NULL, TEXT, AT(search) },     { "sort", NULL, TEXT, AT(column) },
+    { "desc", NULL, BOOL, AT(descending) },   { "after", NULL, TEXT, AT(after) },
+    { "limit", NULL, INT, AT(limit) },        { 0 },
+};
 static const struct option no_options[] = { { 0 } };
 
 static const struct option *options_of(enum rb_monitor_doc kind)
@@ -120,7 +130,7 @@ static const struct option *options_of(enum rb_monitor_doc kind)
         [RB_DOC_SUBSZ] = subsz_options,       [RB_DOC_ACCOUNTZ] = accountz_options,
         [RB_DOC_ACCSTATZ] = accstatz_options, [RB_DOC_JSZ] = jsz_options,
         [RB_DOC_HEALTHZ] = healthz_options,   [RB_DOC_IPQUEUESZ] = ipqueuesz_options,
-        [RB_DOC_RAFTZ] = raftz_options,
+        [RB_DOC_RAFTZ] = raftz_options,       [RB_DOC_DASHBOARDZ] = dashboardz_options,
     };
     return tables[kind] == NULL ? no_options : tables[kind];
 }
@@ -288,7 +298,7 @@ bool rb_doc_from_query(enum rb_monitor_doc kind, struct rb_slice query,
             return false;
         }
     }
-    return true;
+    return kind != RB_DOC_DASHBOARDZ || rb_dashboard_check(options, error);
 }
 
 /* JSON */
@@ -387,6 +397,20 @@ static bool take_accounts(const json_t *value, struct rb_doc_options *options,
     return true;
 }
 
+/* The query of a browser, which another server has passed on. So options of a later release pass an earlier one. */
+static bool take_peers_query(const json_t *query, struct rb_doc_options *options,
+                             struct rb_doc_error *error)
+{
+    if (query != NULL && !json_is_string(query)) {
+        return mismatch(error, "query", query, "string");
+    }
+    const bool good = rb_doc_from_query(
+        RB_DOC_DASHBOARDZ, rb_slice_of(json_string_value(query), json_string_length(query)),
+        options, error);
+    options->for_peer = query != NULL;
+    return good;
+}
+
 static bool take_object(enum rb_monitor_doc kind, json_t *object, struct rb_doc_options *options,
                         struct rb_doc_error *error)
 {
@@ -427,7 +451,9 @@ bool rb_doc_from_json(enum rb_monitor_doc kind, struct rb_slice body,
         return rb_doc_fail(error, 400, "invalid options: %s", why.text);
     }
     bool ok = true;
-    if (json_is_object(json)) {
+    if (json_is_object(json) && kind == RB_DOC_DASHBOARDZ) {
+        ok = take_peers_query(json_object_get(json, "query"), options, error);
+    } else if (json_is_object(json)) {
         ok = take_object(kind, json, options, error);
     } else if (!json_is_null(json)) {
         ok = rb_doc_fail(error, 400, "json: cannot unmarshal %s into Go value of type options",

@@ -25,6 +25,8 @@ void rb_metric_family(struct rb_out *out, const char *name, const char *type, co
 void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out);
 /** The exporter's families of each leaf node and gateway connection, and ringbus_*_up. */
 void rb_metrics_links(const struct rb_monitor_view *view, struct rb_out *out);
+/** ringbus_finding and ringbus_findings. */
+void rb_metrics_findings(const struct rb_monitor_view *view, struct rb_out *out);
 /** The jetstream_* families of the exporter. */
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out);
 /** ringbus_stream_*, ringbus_consumer_* and ringbus_meta_*: what is stuck, and who lags. */

@@ -4,10 +4,12 @@
  * Only a stream's leader knows what its replicas lack and whether its consumers deliver, so only the
  * leader writes those samples: a sum over all servers counts each replica and consumer once.
  */
+#include "server/monitor/findings.h"
 #include "server/monitor/metrics_inside.h"
 
 /* The stream that a walk is at. */
 struct place {
+    const struct rb_monitor_view *view;
     struct rb_out *out;
     const char *family;
     struct rb_slice account;
@@ -29,7 +31,10 @@ static void add_sample(const struct place *at, const char *label, struct rb_slic
 
 static void add_healthy(const struct place *at)
 {
-    add_sample(at, NULL, RB_S(""), at->stream->why.len == 0 && at->stream->behind.len == 0);
+    struct rb_fault fault;
+    rb_fault_of(at->view, &(struct rb_js_place){ .stream = at->stream }, &fault);
+    add_sample(at, NULL, RB_S(""),
+               fault.kind >= RB_FINDING_FIRST_WARNING && at->stream->behind.len == 0);
 }
 
 static void add_stalled(const struct place *at)
@@ -61,7 +66,8 @@ static const struct family {
     void (*add)(const struct place *at);
 } families[] = {
     { "ringbus_stream_healthy",
-      "0: the stream here is offline, takes no messages, has no leader or catches up.",
+      "0: the stream is offline, damaged or full, has no leader, has lost an origin, or catches up "
+      "here.",
       add_healthy },
     { "ringbus_consumer_stalled", "1: the consumer has messages, but does not deliver them.",
       add_stalled },
@@ -70,16 +76,25 @@ static const struct family {
     { "ringbus_stream_replica_lag_entries", "Committed entries that the replica lacks.", add_lag },
 };
 
-static void add_family(const struct rb_report *report, const struct family *family,
+struct walk {
+    const struct family *family;
+    struct place place;
+};
+
+static void visit(void *ctx, const struct rb_js_place *of)
+{
+    struct walk *walk = ctx;
+    walk->place.account = of->account;
+    walk->place.stream = of->stream;
+    walk->family->add(&walk->place);
+}
+
+static void add_family(const struct rb_monitor_view *view, const struct family *family,
                        struct rb_out *out)
 {
     rb_metric_family(out, family->name, "gauge", NULL, family->help);
-    for (uint32_t a = 0; a < report->js_account_count; a++) {
-        const struct rb_report_js_account *account = &report->js_accounts[a];
-        for (uint32_t s = 0; s < account->listed_count && !out->failed; s++) {
-            family->add(&(struct place){ out, family->name, account->name, &account->streams[s] });
-        }
-    }
+    rb_report_each_stream(view->report, visit,
+                          &(struct walk){ family, { view, out, family->name } });
 }
 
 static void add_gauge(struct rb_out *out, const char *name, const char *help, uint64_t value)
@@ -113,7 +128,7 @@ void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out)
               "1: a write of a log has failed, or the disk is full.",
               view->report->js_failure.len > 0);
     for (size_t i = 0; i < COUNT(families); i++) {
-        add_family(view->report, &families[i], out);
+        add_family(view, &families[i], out);
     }
     if (view->jetstream.meta.cluster != NULL) {
         add_meta(&view->jetstream.meta, out);

@@ -576,6 +576,7 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out)
                            COUNT(jetstream_families), out);
     }
     rb_metrics_replicas(view, out);
+    rb_metrics_findings(view, out);
     rb_metrics_routes(view, out);
     if (view->shard_count > 0 && view->shards[0].has_port) {
         add_shard_families(view->shards, view->shard_count, port_families, COUNT(port_families),

@@ -8,6 +8,7 @@
  * 3. Between pages the second thread samples the counters for the history, which no other thread
  *    reads.
  * 4. The transport lives on the thread; only its factory's wake() is called from outside.
+ * 5. A page of the whole cluster waits for the other servers in `gathering`, while further pages are made.
  */
 #include "server/monitor/monitor.h"
 
@@ -22,11 +23,16 @@
 #include "ringbus/check.h"
 #include "base/thread.h"
 #include "server/monitor/docs.h"
+#include "server/monitor/findings.h"
 #include "server/monitor/http_server.h"
+#include "server/monitor/peer_pages.h"
 #include "tls/tls.h"
 
 #define PORT_TRIES 16 /* to find a free port that both addresses have */
 #define PATH_MAX_BYTES 512
+#define PEERS_NS (3 * RB_SECOND_NS)
+#define PEERS_HURRY_NS (RB_SECOND_NS / 2)
+#define PEERS_POLL_NS UINT64_C(2000000)
 
 /* The state of a thread that makes pages; each has its own. */
 struct reader {
@@ -41,6 +47,8 @@ struct job {
     struct rb_list link;
     const struct page *page;
     struct rb_http_response response;
+    struct rb_peer_pages *peers; /* invariant 5; NULL: the page is of this server alone */
+    uint64_t peers_by_ns;
     size_t query_len;
     uint8_t query[];
 };
@@ -60,7 +68,8 @@ struct rb_monitor {
     /* Under the lock; NULL: http. Never switches between http and https. */
     struct rb_tls_context *tls;
     struct rb_list asked, made; /* jobs, under the lock */
-    uint32_t asked_count;       /* same */
+    uint32_t asked_count;       /* same; with those in `gathering` */
+    struct rb_list gathering;   /* of the second thread */
     bool ready;                 /* under the lock */
     enum rb_err err;            /* of starting; with `error` valid once ready */
     char error[RB_MONITOR_ERROR_MAX];
@@ -189,10 +198,19 @@ static void serve_doc(const struct reader *reader, const struct page *page, stru
     if (rb_doc_plan(kind, view, &options, &wanted) && !collect(reader, view, &wanted, response)) {
         return;
     }
-    response->body.indent = page->indent;
+    response->body.indent = options.of_cluster ? 0 : page->indent;
     response->content_type = "application/json";
-    response->any_origin = true;
+    response->any_origin = !options.of_cluster; /* no other site's script reads a whole cluster */
+    if (options.of_cluster) {                   /* end_cluster_page() closes these */
+        rb_json_object(&response->body);
+        rb_json_set_array(&response->body, "servers");
+        rb_json_object(&response->body);
+        rb_json_set_text(&response->body, "name", view->server_name);
+        rb_json_set_object(&response->body, "answer");
+        rb_json_key(&response->body, "data");
+    }
     if (!rb_doc_build(kind, view, &options, false, &response->body, &error)) {
+        response->body.len = 0;
         plain(response, error.status, error.text);
         return;
     }
@@ -231,12 +249,8 @@ static void serve_page(const struct reader *reader, const struct page *page,
                                             .sub_account = -1,
                                             .urls = view->cluster_name[0] != '\0',
                                             .routes = view->cluster_name[0] != '\0',
-                                            .leafs = true,
-                                            .gateways = view->config->lists->gateway != NULL,
-                                            .js = view->jetstream.enabled,
-                                            .js_streams = true,
-                                            .js_consumers = true,
-                                            .js_replicas = true };
+                                            .leafs = true };
+        rb_findings_plan(view, true, &wanted);
         if (collect(reader, view, &wanted, response)) {
             response->content_type = "text/plain; version=0.0.4; charset=utf-8";
             rb_page_metrics(view, &response->body);
@@ -274,34 +288,106 @@ static uint64_t take_sample(struct rb_monitor *monitor)
     return sample.at_ns + RB_HISTORY_PERIOD_NS;
 }
 
+/* Asks the other servers, which then work while this one makes its own part. False: the job is of this server alone. */
+static bool begin_cluster_page(struct rb_monitor *monitor, struct job *job, struct rb_slice query)
+{
+    struct rb_doc_options options;
+    struct rb_doc_error error;
+    if (job->page->page != RB_PAGE_DASHBOARDZ ||
+        !rb_doc_from_query(RB_DOC_DASHBOARDZ, query, &options, &error) || !options.of_cluster) {
+        return false;
+    }
+    job->peers = monitor->options.ask_peers != NULL
+                     ? monitor->options.ask_peers(monitor->options.peers_ctx, query)
+                     : rb_peer_pages_create(NULL, query);
+    job->peers_by_ns = rb_env_now(&monitor->env) + (options.hurry ? PEERS_HURRY_NS : PEERS_NS);
+    job->response.body.failed |= job->peers == NULL;
+    return job->peers != NULL;
+}
+
+static void end_cluster_page(struct job *job)
+{
+    struct rb_out *json = &job->response.body;
+    if (job->response.status == 200) {
+        rb_json_object_end(json);
+        rb_json_object_end(json);
+        rb_peer_pages_write(job->peers, json);
+        rb_json_array_end(json);
+        rb_json_object_end(json);
+    }
+    rb_peer_pages_release(job->peers);
+}
+
+static void hand_over(struct rb_monitor *monitor, struct job *job)
+{
+    pthread_mutex_lock(&monitor->lock);
+    monitor->asked_count--;
+    rb_list_append(&monitor->made, &job->link);
+    pthread_mutex_unlock(&monitor->lock);
+    monitor->options.factory.wake(monitor->options.factory.ctx);
+}
+
+/* Invariant 5 */
+static void finish_gathered(struct rb_monitor *monitor, uint64_t now_ns)
+{
+    for (struct rb_list *link = monitor->gathering.next, *next; link != &monitor->gathering;
+         link = next) {
+        struct job *job = RB_CONTAINER(link, struct job, link);
+        next = link->next;
+        if (now_ns >= job->peers_by_ns || job->response.status != 200 ||
+            rb_peer_pages_settled(job->peers)) {
+            rb_list_remove(link);
+            end_cluster_page(job);
+            hand_over(monitor, job);
+        }
+    }
+}
+
+static void run_job(struct rb_monitor *monitor, struct job *job)
+{
+    const struct rb_slice query = rb_slice_of(job->query, job->query_len);
+    const bool gathers = begin_cluster_page(monitor, job, query);
+    make_page(&monitor->pages, job->page, query, &job->response);
+    if (gathers) {
+        rb_list_append(&monitor->gathering, &job->link);
+    } else {
+        hand_over(monitor, job);
+    }
+}
+
+/* NULL: none has come until `due_ns`. */
+static struct job *take_job(struct rb_monitor *monitor, uint64_t due_ns)
+{
+    const struct timespec due = { .tv_sec = (time_t)(due_ns / RB_SECOND_NS),
+                                  .tv_nsec = (long)(due_ns % RB_SECOND_NS) };
+    pthread_mutex_lock(&monitor->lock);
+    if (rb_list_empty(&monitor->asked) && !atomic_load(&monitor->stopping)) {
+        (void)pthread_cond_timedwait(&monitor->changed, &monitor->lock, &due);
+    }
+    struct rb_list *link = rb_list_pop(&monitor->asked);
+    pthread_mutex_unlock(&monitor->lock);
+    return link == NULL ? NULL : RB_CONTAINER(link, struct job, link);
+}
+
 /* The second thread: makes pages and keeps the history. */
 static void *make_pages(void *arg)
 {
     struct rb_monitor *monitor = arg;
     uint64_t sample_due_ns = 0;
     (void)pthread_setname_np(pthread_self(), "monitor-pages");
-    pthread_mutex_lock(&monitor->lock);
     while (!atomic_load(&monitor->stopping)) {
-        if (rb_env_now(&monitor->env) >= sample_due_ns) {
+        const uint64_t now_ns = rb_env_now(&monitor->env);
+        if (now_ns >= sample_due_ns) {
             sample_due_ns = take_sample(monitor);
         }
-        struct rb_list *link = rb_list_pop(&monitor->asked);
-        if (link == NULL) {
-            struct timespec due = { .tv_sec = (time_t)(sample_due_ns / RB_SECOND_NS),
-                                    .tv_nsec = (long)(sample_due_ns % RB_SECOND_NS) };
-            (void)pthread_cond_timedwait(&monitor->changed, &monitor->lock, &due);
-            continue;
+        finish_gathered(monitor, now_ns);
+        struct job *job = take_job(
+            monitor, rb_list_empty(&monitor->gathering) ? sample_due_ns : now_ns + PEERS_POLL_NS);
+        if (job != NULL) {
+            run_job(monitor, job);
         }
-        monitor->asked_count--;
-        pthread_mutex_unlock(&monitor->lock);
-        struct job *job = RB_CONTAINER(link, struct job, link);
-        make_page(&monitor->pages, job->page, rb_slice_of(job->query, job->query_len),
-                  &job->response);
-        pthread_mutex_lock(&monitor->lock);
-        rb_list_append(&monitor->made, link);
-        monitor->options.factory.wake(monitor->options.factory.ctx);
     }
-    pthread_mutex_unlock(&monitor->lock);
+    finish_gathered(monitor, UINT64_MAX);
     return NULL;
 }
 
@@ -578,6 +664,7 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     monitor->health = (struct reader){ .monitor = monitor, .source = options->health };
     rb_list_init(&monitor->asked);
     rb_list_init(&monitor->made);
+    rb_list_init(&monitor->gathering);
     rb_env_init_system(&monitor->env);
     (void)pthread_mutex_init(&monitor->lock, NULL);
     rb_cond_init(&monitor->changed); /* on the clock of monitor->env */

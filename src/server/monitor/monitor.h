@@ -59,6 +59,7 @@ struct rb_top_subject {
     struct rb_slice subject;
     uint64_t msgs,
         bytes; /* estimates since the shard started: counted samples times the sampling rate */
+    uint32_t account; /* id */
 };
 #define RB_TOP_SUBJECTS_MAX 64 /* per shard */
 
@@ -118,6 +119,7 @@ struct rb_monitor_view {
     /* Leaf nodes and gateways */
     uint16_t leaf_port, gateway_port; /* bound; 0: none */
     int64_t leaf_tls_not_after_s, gateway_tls_not_after_s;
+    int64_t remote_tls_not_after_s; /* the earliest of those that remotes show to their hubs */
     const struct rb_monitor_remote *remotes; /* one for each of the configuration's */
     bool accepting; /* the client listener accepts connections (false: starting, lame duck) */
     int64_t tls_not_after_s, ws_tls_not_after_s, mqtt_tls_not_after_s; /* 0: no certificate */
@@ -190,6 +192,7 @@ void rb_process_usage_read(struct rb_process_usage *usage, uint64_t now_ns);
 /* The monitor: an HTTP server on loopback with a thread of its own, and a second one that makes the
  * pages. */
 
+struct rb_peer_pages;
 struct rb_tls_context;
 
 /** Makes the transport of the monitor's thread. */
@@ -222,6 +225,9 @@ struct rb_monitor_options {
     int32_t port;           /* -1: any free one */
     const char *base_path;  /* "/", "" or "/base" */
     struct rb_tls_context *tls; /* NULL: http; else https, see rb_monitor_set_tls */
+    /** Passes a query for /dashboardz on to the cluster (peer_pages.h), and gives a count; NULL: no memory. May be NULL: there is no cluster. */
+    struct rb_peer_pages *(*ask_peers)(void *ctx, struct rb_slice query);
+    void *peers_ctx;
 };
 
 struct rb_monitor;

@@ -94,17 +94,21 @@ static void fill_top(struct source *source, uint32_t index)
 {
     const struct rb_top *top = &source->glances[index]->top;
     struct rb_top_subject *subjects = source->tops[index];
+    uint32_t count = 0;
     for (uint32_t i = 0; i < top->count; i++) {
         const struct rb_top_entry *entry = &top->entries[i];
-        subjects[i] = (struct rb_top_subject){
-            .subject = rb_slice_of(entry->subject, entry->subject_len),
-            .msgs = entry->msgs * RB_TOP_SAMPLE,
-            .bytes = entry->bytes * RB_TOP_SAMPLE,
-        };
+        if (rb_top_is_busy(entry)) {
+            subjects[count++] = (struct rb_top_subject){
+                .subject = rb_slice_of(entry->subject, entry->subject_len),
+                .msgs = entry->msgs * RB_TOP_SAMPLE,
+                .bytes = entry->bytes * RB_TOP_SAMPLE,
+                .account = entry->account,
+            };
+        }
     }
-    qsort(subjects, top->count, sizeof(*subjects), by_messages);
+    qsort(subjects, count, sizeof(*subjects), by_messages);
     source->shards[index].top = subjects;
-    source->shards[index].top_count = top->count;
+    source->shards[index].top_count = count;
 }
 
 void rb_monitor_read_counters(const struct rb_core_stats *stats, struct rb_monitor_shard *out)
@@ -235,6 +239,16 @@ static int64_t not_after(const struct rb_tls_context *context)
     return context == NULL ? 0 : rb_tls_context_not_after(context);
 }
 
+static int64_t earliest_of_remotes(const struct rb_block_tls *tls)
+{
+    int64_t earliest_s = 0;
+    for (uint32_t i = 0; i < tls->remote_count; i++) {
+        const int64_t end_s = not_after(tls->remotes[i]);
+        earliest_s = end_s != 0 && (earliest_s == 0 || end_s < earliest_s) ? end_s : earliest_s;
+    }
+    return earliest_s;
+}
+
 static void fill_cluster(const struct source *source, struct rb_monitor_view *view)
 {
     struct rb_members *members = rb_node_shared(source->node)->members;
@@ -265,6 +279,7 @@ static enum rb_err fill_links(struct source *source, struct rb_monitor_view *vie
     view->gateway_port = (uint16_t)atomic_load(&shared->gateway_port);
     view->leaf_tls_not_after_s = not_after(source->settings->leaf_tls.accept);
     view->gateway_tls_not_after_s = not_after(source->settings->gateway_tls.accept);
+    view->remote_tls_not_after_s = earliest_of_remotes(&source->settings->leaf_tls);
     if (leaf == NULL || leaf->options.remote_count == 0) {
         return RB_OK;
     }

@@ -330,7 +330,9 @@ static enum rb_err start_monitor(struct rb_running *running, const struct rb_con
     struct rb_monitor_options options = { .log = running->log,
                                           .asked_host = config->http_host,
                                           .port = secure ? config->https_port : config->http_port,
-                                          .base_path = config->http_base_path };
+                                          .base_path = config->http_base_path,
+                                          .ask_peers = rb_ask_peers,
+                                          .peers_ctx = running->node };
     enum rb_err err = rb_node_source(running->node, &running->source);
     if (err == RB_OK) {
         err = rb_node_source(running->node, &running->health);

@@ -396,6 +396,7 @@ static enum rb_err create(struct rb_shard *shard, struct rb_node_shared *shared,
     events->core->on_timer[RB_TIMER_SYSTEM] = on_timer;
     events->statsz_interval_ns = STATSZ_FIRST_NS;
     rb_list_init(&events->tallies);
+    rb_list_init(&events->rounds);
     rb_timer_init(&events->statsz_timer, RB_TIMER_SYSTEM);
     rb_timer_init(&events->accounts_timer, RB_TIMER_SYSTEM);
     rb_chore_init(&events->accounts_chore, "publishing the connections of accounts",
@@ -439,6 +440,7 @@ static void destroy(struct rb_events *events)
     rb_far_conns_free(events->far);
     free(events->claims);
     rb_tallies_free(events);
+    rb_peer_rounds_forget(events, true);
     free(events);
 }
 

@@ -48,6 +48,9 @@ struct rb_events {
     struct rb_list tallies; /* subscribers.c */
     uint32_t tally_count;
     uint64_t tally_id;
+    struct rb_inbox rounds_inbox; /* ask_peers.c, like the next two */
+    struct rb_list rounds;
+    uint64_t round_id;
     struct rb_far_conns *far; /* far_conns.c; NULL: no other servers, or not shard 0 */
     struct rb_claims *claims; /* claims.c; NULL: no operator mode, or not shard 0 */
 };
@@ -78,6 +81,11 @@ bool rb_tally_begin(struct rb_events *events, struct rb_account *account, const 
                     struct rb_slice body);
 void rb_tally_timer(struct rb_events *events, struct rb_timer *timer);
 void rb_tallies_free(struct rb_events *events);
+
+/* ask_peers.c */
+
+/** Frees the rounds of requests that nobody waits for, or all. */
+void rb_peer_rounds_forget(struct rb_events *events, bool all);
 
 /* claims.c: the resolver's requests */
 

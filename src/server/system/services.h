@@ -80,6 +80,9 @@ void rb_services_stop(struct rb_services *services);
 /** Call after the shards have ended. NULL is allowed. */
 void rb_services_destroy(struct rb_services *services);
 
+/** For rb_monitor_options.ask_peers, with a struct rb_node. */
+struct rb_peer_pages *rb_ask_peers(void *node, struct rb_slice query);
+
 /** The data for answers (services_answer.c). */
 struct rb_answerer {
     struct rb_node *node;

@@ -1,4 +1,4 @@
-"""The Grafana boards of docs/deploy/grafana: do their queries name only metrics and labels that a cluster of three exposes?
+"""The Grafana boards and the alerts of docs/deploy: do their queries name only metrics and labels that a cluster of three exposes?
 
 observers.py evaluates the queries in a real Prometheus.
 """
@@ -8,7 +8,7 @@ import json
 import re
 
 from harness import prom
-from harness.boards import BOARDS, variables
+from harness.boards import BOARDS, DEPLOY, variables
 from harness.checks import expect
 from harness.marks import each
 from harness.watched import Watched
@@ -55,6 +55,17 @@ def test_board(path, binary):
     known = OF_GRAFANA | {one["name"] for one in board["templating"]["list"]}
     faults += ["no variable " + name for name in set(re.findall(r"\$\{?(\w+)", path.read_text())) - known]
     expect(not faults, "\n  ".join(faults))
+
+
+def test_rules(binary):
+    """Each kind of finding has one alert, whose summary names only labels that it keeps."""
+    text = (DEPLOY / "prometheus-rules.yml").read_text()
+    kinds = [labels["kind"] for labels, _ in exposed(binary)["ringbus_findings"]]
+    expect(re.findall(r'ringbus_finding\{kind="(\w+)"', text) == list(dict.fromkeys(kinds)), "the kinds are %s" % kinds)
+    for query, summary in re.findall(r"expr: (max .*)\n(?:.*for.*\n)?.*summary: (.*)", text):
+        samples = {"ringbus_finding": [(dict.fromkeys("severity account stream_name consumer_name about".split()) | {"kind": kind}, 1) for kind in kinds]}
+        faults = faults_of(query, set(re.findall(r"\$labels\.(\w+)", summary)), samples)
+        expect(not faults, "%s: %s" % (query, faults))
 
 
 def test_wrong_queries(binary):

@@ -4,10 +4,14 @@ With SCREENSHOTS=DIRECTORY in the environment it leaves pictures there. The chec
 Skipped visibly when Chromium is not installed.
 """
 
+import contextlib
 import json
 import os
 import re
+import resource
 import signal
+import socket
+import urllib.parse
 
 import pytest
 
@@ -21,9 +25,9 @@ DESKTOP, PHONE = 1400, 360
 MARKUP = Names(servers=("<u>one</u>", "<u>two</u>", "<u>three</u>"), account="<s>A</s>", user="<em>a</em>",
                client='<img src=x onerror="alert(1)">' + "-long" * 12, stream='<b&amp;"S"', consumer="<script&lt;C",
                subject="<marquee>" + "long" * 15 + "</marquee>.new", queue="<q>w</q>")
-INJECTED = "document.querySelectorAll('u, s, em, img, marquee, q, td b').length + document.scripts.length - 1"
+INJECTED = "document.querySelectorAll('u, s, em, img, marquee, q, td b, h2 b, a b').length + document.scripts.length - 1"
 # Whatever reaches beyond the screen, or has more text than it shows.
-CUT_OFF = """[...document.querySelectorAll('header *, main *, dialog[open] *')].filter(e => !e.closest('svg') &&
+CUT_OFF = """[...document.querySelectorAll('header *, main *')].filter(e => !e.closest('svg') &&
   (e.getBoundingClientRect().right > %d || e.clientWidth && e.scrollWidth > e.clientWidth + 1)).map(e => e.outerHTML.slice(0, 120))"""
 
 
@@ -40,23 +44,50 @@ def expect_row(tab, table, wanted):
     return found[0]
 
 
-def expect_tiles(tab, group, wanted):
-    tiles = tab.value("Object.fromEntries([...document.querySelectorAll('#%s .tile')].map(tile => "
-                      "[tile.lastChild.textContent, tile.firstChild.textContent]))" % group)
-    expect(wanted.items() <= tiles.items() and "–" not in tiles.values(), "tiles are %s, wanted %s" % (tiles, wanted))
+def expect_tiles(tab, wanted):
+    def tiles():
+        return tab.value("Object.fromEntries([...document.querySelectorAll('.tile')].map(tile => [tile.lastChild.textContent, tile.firstChild.textContent]))")
+    expect(timing.until(lambda: wanted.items() <= tiles().items() and "–" not in tiles().values()), "tiles are %s, wanted %s" % (tiles(), wanted))
 
 
-def show(tab, node, width):
-    tab.open(monitor_of(node) + "/dashboard", width, dark=width == PHONE)
-    tab.wait("document.getElementById('state').textContent.startsWith('running')")
+def expect_text(tab, selector, *parts):
+    for part in parts:
+        tab.wait("[...document.querySelectorAll(%s)].some(one => one.textContent.includes(%s))" % (json.dumps(selector), json.dumps(part)))
+
+
+def expect_fact(tab, section, name, value):
+    tab.wait("[...document.querySelectorAll('#%s dt')].some(one => one.textContent == %s && one.nextSibling.textContent == %s)"
+             % (section, json.dumps(name), json.dumps(value)))
+
+
+def click(tab, selector, text):
+    tab.wait("(one => one && !one.click())([...document.querySelectorAll('%s a')].find(one => one.textContent == %s))" % (selector, json.dumps(text)))
+
+
+def search(tab, text):
+    tab.value("(field => { field.focus(); field.select(); })(document.getElementById('search'))")
+    tab.call("Input.insertText", text=text)
+
+
+def expect_column(tab, column, wanted):
+    """The column begins with these cells."""
+    def cells():
+        return [row.get(column) for row in rows(tab, "rows")][:len(wanted)]
+    expect(timing.until(lambda: cells() == wanted), "%s begins with %s, wanted %s" % (column, cells(), wanted))
+
+
+def show(tab, node, width, address=""):
+    tab.open(monitor_of(node) + "/dashboard" + address, width, dark=width == PHONE)
+    expect_text(tab, "#state", "fault")
 
 
 def look(tab, name, width):
     """What must hold for every view of the page."""
     if os.environ.get("SCREENSHOTS"):
-        tab.screenshot(os.path.join(os.environ["SCREENSHOTS"], "%s-%d.png" % (name, width)), whole=name != "connection")
+        tab.screenshot(os.path.join(os.environ["SCREENSHOTS"], "%s-%d.png" % (name, width)))
     expect(tab.value(INJECTED) == 0, "a name became markup")
     expect(not tab.complaints, "the page complained: %s" % tab.complaints)
+    expect(not re.search(r"undefined|NaN|\[object", tab.value("document.body.innerText")), "a value is missing in the view " + name)
     expect(tab.value("document.documentElement.scrollWidth") <= width, "the page is wider than the screen")
     if width == PHONE:
         cut_off = tab.value(CUT_OFF % width)
@@ -70,23 +101,30 @@ def expect_past(tab):
         expect(len(points) >= 2 and min(points) < max(points), "graph %s begins with %s" % (graph, points))
 
 
-def expect_connection(tab, width):
-    expect_row(tab, "conns", {"Connection": MARKUP.client, "Account": MARKUP.account, "Client": "py 1", "Subs": "2"})
-    tab.value("[...document.querySelectorAll('#conns a')].find(a => a.textContent == %s).click()" % json.dumps(MARKUP.client))
-    tab.wait("document.getElementById('detail').open")
-    expect_row(tab, "subs", {"Subject": "seen." + MARKUP.subject, "Queue": MARKUP.queue})
-    expect(MARKUP.user in tab.value("document.getElementById('facts').innerText"), "the user is not shown")
-    look(tab, "connection", width)
-    tab.value("location.hash = 'cid=999999'")
-    tab.wait("document.getElementById('subs').innerText.includes('does not remember')")
-    tab.value("document.querySelector('#detail button').click()")
-    tab.wait("!document.getElementById('detail').open && location.hash == ''")
-
-
-def expect_consumer(tab):
-    expect_row(tab, "waiting", {"Consumer": MARKUP.consumer, "Stream": MARKUP.stream, "To deliver": "15", "To ack": "5",
-                                "Why it stands still": "max_ack_pending of 5 is reached"})
-    expect_tiles(tab, "totals", {"to deliver": "15", "to acknowledge": "5", "consumers stand still": "1"})
+def follow_the_fault(tab, name, width):
+    """From the first lines of the page to the consumer that stands still, its stream, and the lists."""
+    expect_text(tab, "#findings li", "Consumer %s of %s in account %s" % (MARKUP.consumer, MARKUP.stream, MARKUP.account),
+                "max_ack_pending of 5 is reached", "raise max_ack_pending")
+    expect(tab.value("document.querySelector('main > :first-child').id") == "findings", "the page begins with something else")
+    look(tab, name, width)
+    click(tab, "#findings", MARKUP.consumer)
+    expect_fact(tab, "config", "ack_wait", "1 h 0 min")
+    expect_tiles(tab, {"to deliver": "15", "to acknowledge": "5", "delivered / s": "0"})
+    look(tab, name + "-consumer", width)
+    click(tab, ".title", MARKUP.stream)
+    expect_fact(tab, "config", "subjects", MARKUP.subject)
+    expect_row(tab, "rows", {"Consumer": MARKUP.consumer, "To deliver": "15", "To ack": "5"})
+    look(tab, name + "-stream", width)
+    click(tab, "nav", "Streams")
+    expect_row(tab, "rows", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20", "What is wrong": ""})
+    look(tab, name + "-streams", width)
+    click(tab, "nav", "Connections")
+    expect_row(tab, "rows", {"Connection": MARKUP.client, "Account": MARKUP.account, "User": MARKUP.user, "Client": "py 1"})
+    look(tab, name + "-connections", width)
+    click(tab, "#rows", MARKUP.client)
+    expect_row(tab, "rows", {"Subject": "seen." + MARKUP.subject, "Queue": MARKUP.queue})
+    expect_fact(tab, "facts", "User", MARKUP.user)
+    look(tab, name + "-connection", width)
 
 
 @pytest.mark.timed
@@ -101,17 +139,21 @@ def test_one_server(binary):
         for width in (DESKTOP, PHONE):
             show(tab, node, width)
             expect_past(tab)
-            expect_tiles(tab, "tiles", {"connections": "1", "slow consumers": "0"})
-            expect_tiles(tab, "totals", {"streams": "3", "messages": "60"})
-            expect_row(tab, "subjects", {"Subject": "heard." + MARKUP.subject})
-            expect_row(tab, "streams", {"Stream": MARKUP.stream, "Account": MARKUP.account, "Messages": "20", "What is wrong": ""})
-            expect_consumer(tab)
-            expect(tab.value("['members', 'cluster', 'replication'].every(id => !document.getElementById(id).offsetHeight)"),
-                   "a single server shows a cluster")
-            look(tab, "one", width)
-            expect_connection(tab, width)
+            expect_tiles(tab, {"connections": "1", "slow consumers": "0", "streams served": "3", "messages stored": "60", "to deliver": "15"})
+            expect_row(tab, "subjects", {"Subject": "heard." + MARKUP.subject, "Account": MARKUP.account})
+            expect(tab.value("!document.querySelector('#routes, #lanes')"), "a single server shows a cluster")
+            follow_the_fault(tab, "one", width)
+        for address, text in (("cid=999999", "does not remember"), ("view=stream&acc=<u>&stream=<u>", "No server has a stream <u>"),
+                              ("view=constructor", "What is wrong")):
+            tab.value("location.hash = %s" % json.dumps(address))
+            expect_text(tab, "h2", text)
+            look(tab, "none", PHONE)
+        show(tab, node, DESKTOP, "#" + urllib.parse.urlencode({"view": "stream", "acc": MARKUP.account, "stream": "COPY"}))
+        expect_row(tab, "origins", {"Origin": MARKUP.stream, "Lag": "0"})
+        stored = "parseFloat(document.querySelector('.tile b').textContent) > 0"
+        expect(timing.until(lambda: watched.js.store(MARKUP.subject, "more") and tab.value(stored)), "the stream shows no rate")
         node.stop()
-        tab.wait("document.getElementById('state').textContent.startsWith('no answer')")
+        expect_text(tab, "#state.bad", "no answer")
 
 
 @pytest.mark.timed
@@ -119,26 +161,71 @@ def test_three_servers(binary):
     chromium = browser.find()
     with Watched([binary] * 3, MARKUP) as watched, browser.Browser(chromium) as tab:
         leader = watched.leader()
-        follower, lost = (node for node in watched.nodes if node is not leader)
-        names = sorted(MARKUP.servers)
-        for node in (follower, leader):
-            show(tab, node, DESKTOP)
-            expect_row(tab, "streams", {"Stream": MARKUP.stream, "Leader": leader.name, "Replicas": ", ".join(names)})
-            expect_row(tab, "servers", {"Server": lost.name, "State": "current", "Lacks": "0"})
-            expect_row(tab, "routes", {"Server": lost.name, "Account": "$SYS"})
-            expect_row(tab, "lanes", {"Server": lost.name, "Kind": "entries"})
-            expect(tab.value("document.getElementById('meta').textContent").startswith("led by <u>"), "no meta leader is shown")
-        expect_consumer(tab)
-        tab.wait("document.getElementById('state').textContent == 'running'")
-        lost.stop(signal.SIGKILL)
+        follower, lost = sorted((node for node in watched.nodes if node is not leader), key=lambda node: node is watched.nodes[0], reverse=True)
+        for node, width in ((lost, DESKTOP), (follower, PHONE)):
+            show(tab, node, width)
+            expect_tiles(tab, {"streams served": "3", "connections": "1", "to deliver": "15"})
+            expect_row(tab, "routes", {"Server": leader.name, "Account": "$SYS"})
+            click(tab, "#servers", leader.name)
+            expect_row(tab, "lanes", {"Server": node.name, "Kind": "entries"})
+            follow_the_fault(tab, "three", width)
         js = watched.connect(leader)
+        alone = next(name for name in ("<s%d" % number for number in range(30)) if js.stream(name)["cluster"]["leader"] == lost.name)
+        lost.stop(signal.SIGKILL)
         for _ in range(7):
             expect('"seq"' in js.store(MARKUP.subject, "more"), "two servers of three store nothing")
+        show(tab, follower, DESKTOP)
         expect_row(tab, "servers", {"Server": lost.name, "State": "offline"})
-        tab.wait("/ is away; [0-9] groups? lacks? a replica/.test(document.querySelector('#state.bad').textContent)")
-        replicas = expect_row(tab, "streams", {"Stream": MARKUP.stream, "Messages": "27", "What is wrong": lost.name + " is away"})["Replicas"]
-        lacks = re.search(re.escape(lost.name) + r" \(offline, lacks (\d+)\)", replicas)
-        expect(lacks and int(lacks.group(1)) >= 7, "the replicas are shown as " + replicas)  # commands of consumers count too
-        look(tab, "three", DESKTOP)
-        show(tab, leader, PHONE)
-        look(tab, "three", PHONE)
+        expect_text(tab, "#findings li.critical", lost.name + " is away, and", "Stream %s in account" % alone)
+        expect(tab.value("document.querySelectorAll('#findings [data-kind=server_offline]').length") == 1, "two servers' reports are two lines")
+        look(tab, "three-lost", DESKTOP)
+        click(tab, "#findings", MARKUP.stream)
+        expect_row(tab, "replicas", {"Server": follower.name, "State": "follower", "Messages": "27"})
+        lacks = expect_row(tab, "replicas", {"Server": lost.name, "State": "offline"})["Lacks"]
+        expect(int(lacks) >= 7, "the lost replica lacks " + lacks)  # commands of consumers count too
+        look(tab, "three-lost-stream", DESKTOP)
+
+
+@pytest.mark.timed
+def test_ten_thousand_of_each(binary):
+    chromium, many = browser.find(), 10000
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    if limit < 2 * many:
+        pytest.skip("needs %d open files" % (2 * many))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    with Watched([binary] * 3) as watched, browser.Browser(chromium) as tab, contextlib.ExitStack() as stack:
+        js = watched.js
+        for first in range(0, many, 100):
+            for subject, body in (("$JS.API.STREAM.CREATE.<b%05d", '{"name": "<b%05d", "storage": "memory", "max_msgs": 1, "discard": "new"}'),
+                                  ("$JS.API.CONSUMER.CREATE.<b%05d.<u", '{"stream_name": "<b%05d", "config": {"durable_name": "<u"}}')):
+                inbox = js.inbox()
+                for number in range(first, first + 100):
+                    js.publish(subject % number, body % number, reply=inbox)
+                expect(all(b'"error"' not in answer.body for answer in js.collect(inbox, 100)), "one is not made")
+        for number in range(many):
+            client = stack.enter_context(socket.create_connection(watched.nodes[number % 3].address))
+            client.sendall(b'CONNECT {"user":"a","pass":"a","verbose":false,"name":"<q>%05d"}\r\n' % number)
+        for number in range(5000, 5500):
+            js.store("<b%05d" % number, "x" * (number == 5432) * 5000)
+        show(tab, watched.nodes[1], DESKTOP)
+        expect_text(tab, "#findings li", '490 more of the kind "stream full"')
+        look(tab, "many", DESKTOP)
+        for view, column, prefix in (("Streams", "Stream", "<b"), ("Consumers", "Stream", "<b"), ("Connections", "Connection", "<q>")):
+            click(tab, "nav", view)
+            expect_text(tab, "#listed", view)
+            search(tab, prefix)
+            expect_text(tab, "#pages", "1 to 100 of 10,000 found among")
+            if view != "Streams":
+                click(tab, "th", column)
+            expect_column(tab, column, [prefix + "%05d" % number for number in range(100)])
+            click(tab, "#pages", "next page")
+            expect_column(tab, column, [prefix + "%05d" % number for number in range(100, 200)])
+            click(tab, "th", column)
+            expect_column(tab, column, [prefix + "09999", prefix + "09998"])
+            look(tab, "many-" + view, DESKTOP)
+            search(tab, prefix.upper() + "07777")
+            expect_column(tab, column, [prefix + "07777"])
+            expect_text(tab, "#pages", "1 found among 10,00")
+        click(tab, "nav", "Streams")
+        click(tab, "th", "Size")
+        expect_column(tab, "Stream", ["<b05432"])

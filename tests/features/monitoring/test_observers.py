@@ -120,7 +120,7 @@ def check_published(name, through, binary):
 
 def prometheus_config(watched):
     """docs/deploy/prometheus.yml with a target for each server, scraped each second."""
-    head, _, rest = (boards.DEPLOY / "prometheus.yml").read_text().replace("15s", "1s").partition("    static_configs:\n")
+    head, _, rest = (boards.DEPLOY / "prometheus.yml").read_text().replace("15s", "1s\n  evaluation_interval: 1s").partition("    static_configs:\n")
     target = rest.partition("\n\n")[0] + "\n"
     return head + "    static_configs:\n" + "".join(
         target.replace("127.0.0.1:8222", monitor_of(node).removeprefix("http://")).replace("instance: one", "instance: " + node.name)
@@ -129,7 +129,7 @@ def prometheus_config(watched):
 
 @pytest.mark.timed
 def test_prometheus(binary):
-    """Each query of our boards has a result; a lost server shows in the figures."""
+    """Each query of our boards has a result; a lost server shows in the figures and in the alerts."""
     prometheus, (port,) = program("prometheus"), free_ports(1)
     base = "http://127.0.0.1:%d" % port
     queries = [(title, target["expr"]) for path in boards.BOARDS for title, target in prom.targets(path)]
@@ -149,6 +149,7 @@ def test_prometheus(binary):
     with Watched([binary] * 3) as watched, tempfile.TemporaryDirectory() as directory:
         config = os.path.join(directory, "prometheus.yml")
         pathlib.Path(config).write_text(prometheus_config(watched))
+        shutil.copy(boards.DEPLOY / "prometheus-rules.yml", directory)
         with prom.serving([prometheus, "--config.file", config, "--storage.tsdb.path", directory + "/data",
                            "--web.listen-address", "127.0.0.1:%d" % port], base + "/-/ready"):
             expect_figures({"Servers": [3], "Streams": [3], "Messages": [60], "Messages to deliver": [15], "Consumers that stand still": [1],
@@ -161,6 +162,8 @@ def test_prometheus(binary):
             expect('"seq"' in watched.connect(leader).store(watched.names.subject), "two servers of three store nothing")
             expect_figures({"Servers": [2], "Replicas offline": [1], "Replicas that are offline": [0], "Members of the meta group": [3]})
             expect(eventually(lambda: values(dict(queries)["Largest lag of a replica"])[0] > 0), "no lag is shown")
+            for labels in ('alertname="RingbusServerOffline"', 'alertname="RingbusConsumerStuck",consumer_name="billing"', 'alertname="RingbusDown"'):
+                expect(eventually(lambda: values("ALERTS{%s}" % labels) == [1]), "not one with %s among %s" % (labels, prom.get(base + "/api/v1/alerts")))
 
 
 @pytest.mark.parametrize("count", [1, 3])

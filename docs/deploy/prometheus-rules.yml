@@ -1,0 +1,83 @@
+# Alerts for the findings of ringbus (docs/monitoring.md). Any server's dashboard has the cause, and says what to do.
+# The label severity comes from the metric. Servers that report the same fault make one alert.
+groups:
+  - name: ringbus
+    rules:
+      - alert: RingbusDown
+        expr: up{job=~"ringbus.*"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "the monitor of {{ $labels.instance }} does not answer"}
+      - alert: RingbusStorageFailed
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="storage_failed"})
+        annotations: {summary: "the store of {{ $labels.instance }} has failed, is full, or lacks a home"}
+      - alert: RingbusMetaLeaderless
+        expr: max by (job, severity, instance) (ringbus_finding{kind="meta_leaderless"})
+        for: 1m
+        annotations: {summary: "{{ $labels.instance }} has no meta leader"}
+      - alert: RingbusServerOffline
+        expr: max by (job, severity, about) (ringbus_finding{kind="server_offline"})
+        for: 2m
+        annotations: {summary: "server {{ $labels.about }} is away"}
+      - alert: RingbusStreamOffline
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_offline"})
+        for: 1m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} is offline"}
+      - alert: RingbusStreamLeaderless
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_leaderless"})
+        for: 1m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} has no leader"}
+      - alert: RingbusStreamDamaged
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_damaged"})
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} lacks files"}
+      - alert: RingbusStreamFull
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="stream_full"})
+        for: 2m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} is full, and refuses messages"}
+      - alert: RingbusOriginDead
+        expr: max by (job, severity, account, stream_name) (ringbus_finding{kind="origin_dead"})
+        for: 2m
+        annotations: {summary: "stream {{ $labels.stream_name }} of {{ $labels.account }} gets nothing from an origin"}
+      - alert: RingbusCertificateExpired
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="certificate_expired"})
+        annotations: {summary: "the certificate of {{ $labels.instance }} for {{ $labels.about }} has expired"}
+      - alert: RingbusRouteMissing
+        expr: max by (job, severity, instance) (ringbus_finding{kind="route_missing"})
+        for: 5m
+        annotations: {summary: "{{ $labels.instance }} lacks a route"}
+      - alert: RingbusGatewayMissing
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="gateway_missing"})
+        for: 2m
+        annotations: {summary: "{{ $labels.instance }} has no gateway to {{ $labels.about }}"}
+      - alert: RingbusRemoteMissing
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="remote_missing"})
+        for: 2m
+        annotations: {summary: "{{ $labels.about }} of {{ $labels.instance }} has no leaf node connection"}
+      - alert: RingbusNotAccepting
+        expr: max by (job, severity, instance) (ringbus_finding{kind="not_accepting"})
+        for: 15m
+        annotations: {summary: "{{ $labels.instance }} takes no new clients"}
+      - alert: RingbusDiskLow
+        expr: max by (job, severity, instance) (ringbus_finding{kind="disk_low"})
+        for: 5m
+        annotations: {summary: "less than a tenth of the disk of {{ $labels.instance }} is free"}
+      - alert: RingbusLimitNear
+        expr: max by (job, severity, instance, account, about) (ringbus_finding{kind="limit_near"})
+        for: 5m
+        annotations: {summary: "{{ $labels.instance }} has used nine tenths of {{ $labels.about }} {{ $labels.account }}"}
+      - alert: RingbusCertificateExpiring
+        expr: max by (job, severity, instance, about) (ringbus_finding{kind="certificate_expiring"})
+        for: 1h
+        annotations: {summary: "the certificate of {{ $labels.instance }} for {{ $labels.about }} expires within 21 days"}
+      - alert: RingbusReplicaLagging
+        expr: max by (job, severity, account, stream_name, about) (ringbus_finding{kind="replica_lagging"})
+        for: 5m
+        annotations: {summary: "the replica of stream {{ $labels.stream_name }} of {{ $labels.account }} on {{ $labels.about }} is behind"}
+      - alert: RingbusConsumerRedelivering
+        expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_redelivering"})
+        for: 10m
+        annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} delivers messages again and again"}
+      - alert: RingbusConsumerStuck
+        expr: max by (job, severity, account, stream_name, consumer_name) (ringbus_finding{kind="consumer_stuck"})
+        for: 5m
+        annotations: {summary: "consumer {{ $labels.consumer_name }} of stream {{ $labels.stream_name }} of {{ $labels.account }} stands still"}

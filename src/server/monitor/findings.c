@@ -1,0 +1,291 @@
+/* findings.c - the kinds of findings, and those about a server as a whole: its links, certificates, disk and limits. */
+#include "server/monitor/findings.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "server/text/text.h"
+
+/* Tools that renew certificates do so 30 days before their end. */
+#define CERTIFICATE_NEAR_S (21 * 86400)
+#define NEAR_TENTHS 9 /* of a disk or a limit */
+
+static const struct {
+    const char *name, *advice;
+} kinds[RB_FINDING_KINDS] = {
+    [RB_FINDING_STORAGE_FAILED] = { "storage_failed",
+                                    "Free space on the disk, or repair it and restart the server. "
+                                    "Its log has the details." },
+    [RB_FINDING_META_LEADERLESS] = { "meta_leaderless",
+                                     "Bring a majority of the servers back. If they are lost for "
+                                     "good, read operations.md and run: nats server cluster "
+                                     "rescue" },
+    [RB_FINDING_SERVER_OFFLINE] = { "server_offline",
+                                    "Start the server, or mend its network. If it is gone for "
+                                    "good, run: nats server cluster peer-remove" },
+    [RB_FINDING_STREAM_OFFLINE] = { "stream_offline", "Remove the cause and restart the server; "
+                                                      "operations.md says how for each cause." },
+    [RB_FINDING_STREAM_LEADERLESS] = { "stream_leaderless",
+                                       "Bring a majority of its servers back. If they are lost for "
+                                       "good, rescue the stream as operations.md says." },
+    [RB_FINDING_STREAM_DAMAGED] = { "stream_damaged",
+                                    "Put the files back while the server is stopped, purge those "
+                                    "messages, or restore the stream." },
+    [RB_FINDING_STREAM_FULL] = { "stream_full", "Raise the limit, let consumers or a purge remove "
+                                                "messages, or set discard to old." },
+    [RB_FINDING_ORIGIN_DEAD] = { "origin_dead",
+                                 "Check that the origin exists and has a leader, and the links, "
+                                 "imports and permissions on the way to it." },
+    [RB_FINDING_CERTIFICATE_EXPIRED] = { "certificate_expired",
+                                         "New connections fail: renew the certificate, and reload "
+                                         "the server." },
+    [RB_FINDING_ROUTE_MISSING] = { "route_missing",
+                                   "Start the other server; or check its address, the firewall, "
+                                   "and the cluster's login and certificates." },
+    [RB_FINDING_GATEWAY_MISSING] = { "gateway_missing",
+                                     "Check the other cluster, the gateway's URLs, and its login "
+                                     "and certificates. The log has the last error." },
+    [RB_FINDING_REMOTE_MISSING] = { "remote_missing", "Check the hub, the remote's URLs, and its "
+                                                      "login and certificates." },
+    [RB_FINDING_NOT_ACCEPTING] = { "not_accepting", "Wait until its start has ended; after the "
+                                                    "lame duck mode, start it again." },
+    [RB_FINDING_DISK_LOW] = { "disk_low", "Free space, enlarge the disk, or lower the limits of "
+                                          "streams. A full disk refuses publishes." },
+    [RB_FINDING_LIMIT_NEAR] = { "limit_near", "Raise the limit, or remove messages. At the limit, "
+                                              "publishes are refused." },
+    [RB_FINDING_CERTIFICATE_EXPIRING] = { "certificate_expiring",
+                                          "Renew the certificate, and reload the server." },
+    [RB_FINDING_REPLICA_LAGGING] = { "replica_lagging",
+                                     "If the lag does not shrink, check that server's disk and its "
+                                     "link to the leader." },
+    [RB_FINDING_CONSUMER_REDELIVERING] = { "consumer_redelivering",
+                                           "Look for the failure in the worker, or raise ack_wait. "
+                                           "max_deliver ends the deliveries of one message." },
+    [RB_FINDING_CONSUMER_STUCK] = { "consumer_stuck",
+                                    "Start its workers, or find out why they take no messages. "
+                                    "Delete it if nobody needs it." },
+};
+
+const char *rb_finding_name(enum rb_finding_kind kind)
+{
+    return kinds[kind].name;
+}
+
+void rb_finding_give(const struct rb_finding_sink *sink, struct rb_finding finding,
+                     const char *format, ...)
+{
+    char cause[RB_FINDING_CAUSE_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(cause, sizeof(cause), format, args);
+    va_end(args);
+    finding.cause = cause;
+    finding.advice = finding.advice != NULL ? finding.advice : kinds[finding.kind].advice;
+    sink->take(sink->ctx, &finding);
+}
+
+static struct rb_finding about(enum rb_finding_kind kind, const char *what)
+{
+    return (struct rb_finding){ .kind = kind, .about = rb_slice_text(what) };
+}
+
+/* Links */
+
+static bool has_outbound(const struct rb_report *report, const char *cluster)
+{
+    bool found = false;
+    for (uint32_t i = 0; report != NULL && i < report->gateway_count; i++) {
+        found |= report->gateways[i].outbound &&
+                 rb_slice_equal(report->gateways[i].name, rb_slice_text(cluster));
+    }
+    return found;
+}
+
+static void find_missing_links(const struct rb_monitor_view *view,
+                               const struct rb_finding_sink *sink)
+{
+    const struct rb_config_lists *lists = view->config->lists;
+    if (view->missing_routes[0] != '\0') {
+        rb_finding_give(sink, about(RB_FINDING_ROUTE_MISSING, ""), "no route to %s",
+                        view->missing_routes);
+    }
+    for (uint32_t i = 0; lists->gateway != NULL && i < lists->gateway->options.remote_count; i++) {
+        const char *name = lists->gateway->options.remotes[i].name;
+        if (!has_outbound(view->report, name)) {
+            rb_finding_give(sink, about(RB_FINDING_GATEWAY_MISSING, name),
+                            "no gateway to the cluster %s", name);
+        }
+    }
+    for (uint32_t i = 0; lists->leaf != NULL && i < lists->leaf->options.remote_count; i++) {
+        const struct rb_leaf_remote *remote = &lists->leaf->options.remotes[i];
+        const char *why = view->remotes[i].why;
+        char name[32];
+        /* As in ringbus_leaf_remote_up: two may have one URL. */
+        (void)snprintf(name, sizeof(name), "remote %u", i);
+        struct rb_finding finding = about(RB_FINDING_REMOTE_MISSING, name);
+        finding.account = finding.label =
+            rb_slice_text(remote->account != NULL ? remote->account : "");
+        if (!remote->disabled && !view->remotes[i].connected) {
+            rb_finding_give(sink, finding, "no leaf node connection to %s%s%s",
+                            remote->urls[0].shown, why[0] == '\0' ? "" : ": ", why);
+        }
+    }
+}
+
+static void find_ending_certificates(const struct rb_monitor_view *view,
+                                     const struct rb_finding_sink *sink)
+{
+    const struct {
+        const char *users;
+        int64_t end_s;
+    } certificates[] = {
+        { "clients", view->tls_not_after_s },
+        { "WebSocket clients", view->ws_tls_not_after_s },
+        { "MQTT clients", view->mqtt_tls_not_after_s },
+        { "routes", view->cluster_tls_not_after_s },
+        { "gateways", view->gateway_tls_not_after_s },
+        { "leaf nodes", view->leaf_tls_not_after_s },
+        { "a hub", view->remote_tls_not_after_s },
+    };
+    for (size_t i = 0; i < sizeof(certificates) / sizeof(certificates[0]); i++) {
+        const char *users = certificates[i].users;
+        const int64_t left_s = certificates[i].end_s - (int64_t)(view->now_wall_ns / RB_SECOND_NS);
+        char text[RB_UPTIME_TEXT_MAX];
+        if (certificates[i].end_s == 0 || left_s >= CERTIFICATE_NEAR_S) {
+            continue;
+        }
+        (void)rb_uptime_text((uint64_t)(left_s < 0 ? -left_s : left_s) * RB_SECOND_NS, text);
+        if (left_s < 0) {
+            rb_finding_give(sink, about(RB_FINDING_CERTIFICATE_EXPIRED, users),
+                            "the certificate for %s expired %s ago", users, text);
+        } else {
+            rb_finding_give(sink, about(RB_FINDING_CERTIFICATE_EXPIRING, users),
+                            "the certificate for %s expires in %s", users, text);
+        }
+    }
+}
+
+/* JetStream */
+
+/* `finding.about` names the limit; `max_bytes` below 1: there is none. */
+static void find_near_limit(const struct rb_finding_sink *sink, struct rb_finding finding,
+                            int64_t used_bytes, int64_t max_bytes)
+{
+    char used[RB_BYTES_TEXT_MAX], max[RB_BYTES_TEXT_MAX];
+    if (max_bytes > 0 && used_bytes >= max_bytes - max_bytes / 10 * (10 - NEAR_TENTHS)) {
+        rb_finding_give(sink, finding, "%s of %s are used (%.*s)", rb_text_bytes(used_bytes, used),
+                        rb_text_bytes(max_bytes, max), RB_S_ARG(finding.about));
+    }
+}
+
+static void find_near_limits(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    const struct rb_jetstream_totals *js = &view->jetstream;
+    uint64_t used_bytes = 0, budget_bytes = 0;
+    for (uint32_t i = 0; i < view->shard_count; i++) {
+        used_bytes += view->shards[i].memory_used_bytes;
+        budget_bytes += view->shards[i].memory_limit_bytes;
+    }
+    find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "memory_budget"), (int64_t)used_bytes,
+                    (int64_t)budget_bytes);
+    find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_file_store"), (int64_t)js->storage,
+                    js->max_storage);
+    find_near_limit(sink, about(RB_FINDING_LIMIT_NEAR, "max_memory_store"), (int64_t)js->memory,
+                    js->max_memory);
+    for (uint32_t i = 0; view->report != NULL && i < view->report->js_account_count; i++) {
+        const struct rb_report_js_account *account = &view->report->js_accounts[i];
+        struct rb_finding finding = { .kind = RB_FINDING_LIMIT_NEAR,
+                                      .account = account->name,
+                                      .label = account->label };
+        finding.about = RB_S("the account's max_file");
+        find_near_limit(sink, finding, account->storage, account->max_storage);
+        finding.about = RB_S("the account's max_mem");
+        find_near_limit(sink, finding, account->memory, account->max_memory);
+    }
+}
+
+static void find_bad_storage(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    const struct rb_jetstream_totals *js = &view->jetstream;
+    char left[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX];
+    if (view->report != NULL && view->report->js_failure.len > 0) {
+        rb_finding_give(sink, about(RB_FINDING_STORAGE_FAILED, "disk"), "%.*s",
+                        RB_S_ARG(view->report->js_failure));
+    }
+    if (js->missing_homes != 0) {
+        struct rb_finding finding = about(RB_FINDING_STORAGE_FAILED, "home");
+        finding.advice = "Put a copy in its place, restore its streams, or accept the loss; then "
+                         "remove the file " RB_JETSTREAM_MISSING_HOME "N (operations.md).";
+        rb_finding_give(sink, finding, "home %d of the store was missing, in whole or in part",
+                        __builtin_ctzll(js->missing_homes));
+    }
+    if (js->disk_free_bytes < js->disk_bytes / 10 * (10 - NEAR_TENTHS)) {
+        rb_finding_give(sink, about(RB_FINDING_DISK_LOW, ""), "the disk of %s has %s of %s left",
+                        js->directory, rb_text_bytes((int64_t)js->disk_free_bytes, left),
+                        rb_text_bytes((int64_t)js->disk_bytes, all));
+    }
+}
+
+static void find_lost_servers(const struct rb_jetstream_meta *meta,
+                              const struct rb_finding_sink *sink)
+{
+    const struct rb_finding leaderless = about(RB_FINDING_META_LEADERLESS, "");
+    if (meta->set_aside) {
+        struct rb_finding aside = about(RB_FINDING_META_LEADERLESS, "set aside");
+        aside.advice = "Copy its store if you need it, empty the store, and start the server again "
+                       "(operations.md).";
+        rb_finding_give(sink, aside, "the cluster went on without this server");
+    } else if (meta->cluster != NULL && meta->leader[0] == '\0') {
+        rb_finding_give(sink, leaderless,
+                        "the meta group has no leader, so streams cannot be made or changed%s%s",
+                        meta->lacking[0] == '\0' ? "" : ": ", meta->lacking);
+    }
+    for (uint32_t i = 0; i < meta->other_count; i++) {
+        if (!meta->others[i].online) {
+            rb_finding_give(sink, about(RB_FINDING_SERVER_OFFLINE, meta->others[i].name),
+                            "%s is away, and streams lack their replicas there",
+                            meta->others[i].name);
+        }
+    }
+}
+
+struct walk {
+    const struct rb_monitor_view *view;
+    const struct rb_finding_sink *sink;
+};
+
+static void visit_stream(void *ctx, const struct rb_js_place *of_stream)
+{
+    const struct walk *walk = ctx;
+    struct rb_js_place place = *of_stream;
+    rb_findings_of_stream(walk->view, &place, walk->sink);
+    for (uint32_t i = 0; i < place.stream->listed_count; i++) {
+        place.consumer = &place.stream->consumers[i];
+        rb_findings_of_consumer(&place, walk->sink);
+    }
+}
+
+void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
+                      struct rb_report_request *request)
+{
+    request->js = request->js_streams = request->js_consumers = request->js_replicas =
+        view->jetstream.enabled;
+    request->js_absent = absent;
+    request->gateways = view->config->lists->gateway != NULL;
+}
+
+void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sink *sink)
+{
+    const char *progress = view->jetstream.progress;
+    if (!view->accepting) {
+        rb_finding_give(sink, about(RB_FINDING_NOT_ACCEPTING, ""),
+                        "the server takes no new clients%s%s", progress[0] == '\0' ? "" : ": ",
+                        progress);
+    }
+    find_missing_links(view, sink);
+    find_ending_certificates(view, sink);
+    find_near_limits(view, sink);
+    find_bad_storage(view, sink);
+    find_lost_servers(&view->jetstream.meta, sink);
+    rb_report_each_stream(view->report, visit_stream, &(struct walk){ view, sink });
+}

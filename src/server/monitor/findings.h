@@ -1,0 +1,90 @@
+/* findings.h - what is wrong with a server, with the cause and what to do. The dashboard and /metrics show the same findings
+ * (docs/monitoring.md).
+ *
+ * 1. A finding needs only the view: no earlier view, and no other server's.
+ * 2. Kind, account, stream, consumer and `about` tell one finding of a server from the others.
+ * 3. A server that is away is one finding, and not one for each of its replicas.
+ */
+#pragma once
+
+#include "server/monitor/monitor.h"
+
+#define RB_FINDING_CAUSE_MAX 1024
+
+/** By urgency: the kinds before RB_FINDING_FIRST_WARNING are critical. */
+enum rb_finding_kind {
+    RB_FINDING_STORAGE_FAILED,
+    RB_FINDING_META_LEADERLESS,
+    RB_FINDING_SERVER_OFFLINE,
+    RB_FINDING_STREAM_OFFLINE,
+    RB_FINDING_STREAM_LEADERLESS,
+    RB_FINDING_STREAM_DAMAGED,
+    RB_FINDING_STREAM_FULL,
+    RB_FINDING_ORIGIN_DEAD,
+    RB_FINDING_CERTIFICATE_EXPIRED,
+    RB_FINDING_ROUTE_MISSING,
+    RB_FINDING_GATEWAY_MISSING,
+    RB_FINDING_REMOTE_MISSING,
+    RB_FINDING_NOT_ACCEPTING,
+    RB_FINDING_FIRST_WARNING = RB_FINDING_NOT_ACCEPTING,
+    RB_FINDING_DISK_LOW,
+    RB_FINDING_LIMIT_NEAR,
+    RB_FINDING_CERTIFICATE_EXPIRING,
+    RB_FINDING_REPLICA_LAGGING,
+    RB_FINDING_CONSUMER_REDELIVERING,
+    RB_FINDING_CONSUMER_STUCK,
+    RB_FINDING_KINDS
+};
+
+/** Texts are borrowed during `take`, and empty where they do not apply. */
+struct rb_finding {
+    enum rb_finding_kind kind;
+    struct rb_slice account, label; /* label: the account's name for people */
+    struct rb_slice stream, consumer;
+    struct rb_slice about; /* a server, link, listener or limit */
+    const char *cause;
+    const char *advice;
+};
+
+struct rb_finding_sink {
+    void (*take)(void *ctx, const struct rb_finding *finding);
+    void *ctx;
+};
+
+/** A stream of a report, and perhaps one of its consumers. */
+struct rb_js_place {
+    struct rb_slice account, label;
+    const struct rb_report_stream *stream;
+    const struct rb_report_consumer *consumer;
+};
+
+const char *rb_finding_name(enum rb_finding_kind kind);
+static inline const char *rb_finding_severity(enum rb_finding_kind kind)
+{
+    return kind < RB_FINDING_FIRST_WARNING ? "critical" : "warning";
+}
+
+/** Adds the parts of a report that findings need. `absent`: also the streams whose servers are all away. */
+void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
+                      struct rb_report_request *request);
+/** Gives all findings of the server. */
+void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sink *sink);
+/** Those of a stream without its consumers; those of place->consumer. */
+void rb_findings_of_stream(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                           const struct rb_finding_sink *sink);
+void rb_findings_of_consumer(const struct rb_js_place *place, const struct rb_finding_sink *sink);
+/** The most urgent of those. */
+struct rb_fault {
+    enum rb_finding_kind kind; /* RB_FINDING_KINDS: there is none */
+    char cause[RB_FINDING_CAUSE_MAX];
+};
+void rb_fault_of(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                 struct rb_fault *ret_fault);
+
+/** Calls `visit` for each stream of the report, the absent ones too. `report` may be NULL. */
+void rb_report_each_stream(const struct rb_report *report,
+                           void (*visit)(void *ctx, const struct rb_js_place *place), void *ctx);
+/** For the files of findings: sets the cause, and the kind's advice unless there is one, and gives the finding. */
+__attribute__((format(printf, 3, 4))) void rb_finding_give(const struct rb_finding_sink *sink,
+                                                           struct rb_finding finding,
+                                                           const char *format, ...);

@@ -1,0 +1,201 @@
+/* findings_js.c - the findings about single streams and consumers. */
+#include "server/monitor/findings.h"
+
+#include <stdio.h>
+
+#include "server/text/text.h"
+
+#define STUCK_NS (10 * RB_SECOND_NS)
+#define REPEATED_MANY 10 /* messages; fewer follow from one restart of a worker */
+
+void rb_report_each_stream(const struct rb_report *report,
+                           void (*visit)(void *ctx, const struct rb_js_place *place), void *ctx)
+{
+    for (uint32_t i = 0; report != NULL && i < report->js_account_count; i++) {
+        const struct rb_report_js_account *account = &report->js_accounts[i];
+        for (uint32_t k = 0; k < account->listed_count; k++) {
+            visit(ctx,
+                  &(struct rb_js_place){ account->name, account->label, &account->streams[k] });
+        }
+    }
+    for (uint32_t i = 0; report != NULL && i < report->absent_count; i++) {
+        const struct rb_report_absent *absent = &report->absents[i];
+        visit(ctx, &(struct rb_js_place){ absent->account, absent->label, &absent->stream });
+    }
+}
+
+static struct rb_finding at(enum rb_finding_kind kind, const struct rb_js_place *place)
+{
+    return (struct rb_finding){ .kind = kind,
+                                .account = place->account,
+                                .label = place->label,
+                                .stream = place->stream->name,
+                                .consumer =
+                                    place->consumer != NULL ? place->consumer->name : RB_S("") };
+}
+
+/* Streams */
+
+static void find_absent(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+{
+    const struct rb_report_stream *stream = place->stream;
+    struct rb_finding finding = at(RB_FINDING_STREAM_OFFLINE, place);
+    finding.advice = "Start a server with its store. If the stores are lost, delete the stream and "
+                     "restore its backup.";
+    if (stream->replica_count == 1) {
+        rb_finding_give(sink, finding, "it is offline: its only server, %.*s, is away",
+                        RB_S_ARG(stream->replicas[0].server));
+    } else {
+        rb_finding_give(sink, finding, "it is offline: all of its %u servers are away",
+                        stream->replica_count);
+    }
+}
+
+static void find_unserved(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                          const struct rb_finding_sink *sink)
+{
+    const struct rb_report_stream *stream = place->stream;
+    const bool in_cluster = view->cluster_name[0] != '\0';
+    const char *const on = in_cluster ? " on " : "";
+    const char *const server = in_cluster ? view->server_name : "";
+    if (stream->damaged) {
+        rb_finding_give(sink, at(RB_FINDING_STREAM_DAMAGED, place), "it is damaged%s%s: %.*s", on,
+                        server, RB_S_ARG(stream->why));
+    } else if (stream->why.len > 0 || (stream->behind.len > 0 && stream->replica_count == 1)) {
+        rb_finding_give(sink, at(RB_FINDING_STREAM_OFFLINE, place), "it is offline%s%s: %.*s", on,
+                        server, RB_S_ARG(stream->why.len > 0 ? stream->why : stream->behind));
+    } else if (stream->behind.len > 0 && stream->replica_count > 1 && stream->leader.len == 0) {
+        rb_finding_give(sink, at(RB_FINDING_STREAM_LEADERLESS, place), "it takes no messages: %.*s",
+                        RB_S_ARG(stream->behind));
+    } else if (stream->behind.len > 0) {
+        struct rb_finding finding = at(RB_FINDING_REPLICA_LAGGING, place);
+        finding.about = rb_slice_text(view->server_name);
+        rb_finding_give(sink, finding, "the replica on %s is not current: %.*s", view->server_name,
+                        RB_S_ARG(stream->behind));
+    }
+}
+
+static void find_full(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+{
+    const struct rb_report_stream *stream = place->stream;
+    const uint64_t average_bytes = stream->messages == 0 ? 0 : stream->bytes / stream->messages;
+    char text[RB_BYTES_TEXT_MAX];
+    if (stream->max_messages > 0 && stream->messages >= (uint64_t)stream->max_messages) {
+        rb_finding_give(sink, at(RB_FINDING_STREAM_FULL, place),
+                        "it is full and refuses new messages: max_msgs of %lld is reached",
+                        (long long)stream->max_messages);
+    } else if (stream->max_bytes > 0 &&
+               stream->bytes + average_bytes > (uint64_t)stream->max_bytes) {
+        rb_finding_give(sink, at(RB_FINDING_STREAM_FULL, place),
+                        "it is full and refuses new messages: max_bytes of %s has no room for one "
+                        "of average size",
+                        rb_text_bytes(stream->max_bytes, text));
+    }
+}
+
+static void find_dead_origins(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+{
+    const struct rb_report_stream *stream = place->stream;
+    const struct rb_report_origin *first = NULL;
+    uint32_t count = 0;
+    char others[48] = "";
+    for (uint32_t i = 0; i < stream->from_count; i++) {
+        if (stream->from[i].why.len > 0 && count++ == 0) {
+            first = &stream->from[i];
+        }
+    }
+    if (count > 1) {
+        (void)snprintf(others, sizeof(others), "; nor from %u more of its sources", count - 1);
+    }
+    if (first != NULL) {
+        rb_finding_give(sink, at(RB_FINDING_ORIGIN_DEAD, place), "it %s nothing from %.*s: %.*s%s",
+                        stream->mirrors ? "mirrors" : "sources", RB_S_ARG(first->name),
+                        RB_S_ARG(first->why), others);
+    }
+}
+
+static void find_late_followers(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+{
+    for (uint32_t i = 0; i < place->stream->replica_count; i++) {
+        const struct rb_report_replica *replica = &place->stream->replicas[i];
+        struct rb_finding finding = at(RB_FINDING_REPLICA_LAGGING, place);
+        finding.about = replica->server;
+        if (replica->late && !replica->offline) {
+            rb_finding_give(sink, finding,
+                            "the replica on %.*s is more than a second behind, by %llu entries",
+                            RB_S_ARG(replica->server), (unsigned long long)replica->lag);
+        }
+    }
+}
+
+void rb_findings_of_stream(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                           const struct rb_finding_sink *sink)
+{
+    if (place->stream->absent) {
+        find_absent(place, sink);
+        return;
+    }
+    find_unserved(view, place, sink);
+    if (place->stream->leads) {
+        if (place->stream->discards_new) {
+            find_full(place, sink);
+        }
+        find_dead_origins(place, sink);
+        find_late_followers(place, sink);
+    }
+}
+
+/* Consumers */
+
+void rb_findings_of_consumer(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+{
+    const struct rb_report_consumer *consumer = place->consumer;
+    const struct rb_js_consumer_health *health = &consumer->health;
+    if (!place->stream->leads || consumer->direct) {
+        return;
+    }
+    if (consumer->why.len > 0 && health->still_ns >= STUCK_NS) {
+        char text[RB_UPTIME_TEXT_MAX];
+        struct rb_finding finding = at(RB_FINDING_CONSUMER_STUCK, place);
+        if (rb_slice_starts(consumer->why, RB_S("max_ack_pending"))) {
+            finding.advice =
+                "Find out why its workers do not acknowledge, or raise max_ack_pending.";
+        }
+        rb_finding_give(
+            sink, finding, "it has stood still for %s with %llu messages to deliver: %.*s",
+            rb_uptime_text(health->still_ns, text),
+            (unsigned long long)(consumer->pending > 0 ? consumer->pending : consumer->ack_pending),
+            RB_S_ARG(consumer->why));
+    } else if (health->worst_seq != 0) {
+        rb_finding_give(sink, at(RB_FINDING_CONSUMER_REDELIVERING, place),
+                        "it has delivered message %llu %u times without an acknowledgement",
+                        (unsigned long long)health->worst_seq, health->worst_deliveries);
+    } else if (health->repeated_count >= REPEATED_MANY) {
+        rb_finding_give(sink, at(RB_FINDING_CONSUMER_REDELIVERING, place),
+                        "it has delivered %llu of its %llu unacknowledged messages more than once",
+                        (unsigned long long)health->repeated_count,
+                        (unsigned long long)consumer->ack_pending);
+    }
+}
+
+static void keep_most_urgent(void *ctx, const struct rb_finding *finding)
+{
+    struct rb_fault *fault = ctx;
+    if (finding->kind < fault->kind) {
+        fault->kind = finding->kind;
+        (void)snprintf(fault->cause, sizeof(fault->cause), "%s", finding->cause);
+    }
+}
+
+void rb_fault_of(const struct rb_monitor_view *view, const struct rb_js_place *place,
+                 struct rb_fault *ret_fault)
+{
+    const struct rb_finding_sink sink = { keep_most_urgent, ret_fault };
+    ret_fault->kind = RB_FINDING_KINDS;
+    ret_fault->cause[0] = '\0';
+    if (place->consumer != NULL) {
+        rb_findings_of_consumer(place, &sink);
+    } else {
+        rb_findings_of_stream(view, place, &sink);
+    }
+}

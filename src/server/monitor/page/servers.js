@@ -1,0 +1,136 @@
+// servers.js - the first view: sums of the cluster, its servers, and the traffic, links and shards of one of them.
+
+/** @type {(from: Data, key: "in_msgs" | "out_msgs" | "in_bytes" | "out_bytes") => number | undefined} */
+const traffic = (from, key) => rate(from, key, from[key]);
+
+/** @type {(servers: Data[]) => Element} */
+function clusterTiles(servers) {
+  /** @type {(key: Parameters<typeof traffic>[1], format: (value: number) => string) => string} */
+  const all = (key, format) => traffic(servers[0], key) === undefined ? "–" : format(sum(servers, from => traffic(from, key)));
+  const slow = sum(servers, from => from.slow_consumers), homes = servers.flatMap(from => from.jetstream || []);
+  /** @type {[string, string][]} */
+  const jetstream = [
+    [count(sum(homes, js => js.led_streams)), "streams served"], [count(sum(homes, js => js.led_consumers)), "consumers"],
+    [count(sum(homes, js => js.led_messages)), "messages stored"], [size(sum(homes, js => js.storage)), "on disk"],
+    [count(sum(homes, js => js.pending)), "to deliver"], [count(sum(homes, js => js.ack_pending)), "to acknowledge"],
+  ];
+  return tiles([
+    [all("in_msgs", count), "messages in / s"], [all("out_msgs", count), "messages out / s"], [all("in_bytes", size), "in / s"], [all("out_bytes", size), "out / s"],
+    [count(sum(servers, from => from.connections)), "connections"], [count(sum(servers, from => from.subscriptions)), "subscriptions"],
+    [count(slow), "slow consumers", slow > 0], ...homes.length ? jetstream : [],
+  ]);
+}
+
+/** @type {(cluster: Cluster) => Element} */
+function serversSection({ servers, silent }) {
+  const meta = servers.flatMap(from => from.jetstream?.meta || [])[0], members = meta?.replicas || [];
+  const names = [...new Set([...servers.map(from => from.server_name), ...silent.map(({ name }) => name), ...members.map(({ name }) => name)])];
+  const items = names.sort().map(name => ({ name, from: servers.find(from => from.server_name === name), member: members.find(one => one.name === name) }));
+  /** @type {(title: string, cell: (from: Data) => string) => Column<typeof items[0]>} */
+  const figure = (title, cell) => ({ title, kind: "n", cell: ({ from }) => from ? cell(from) : "" });
+  return section("servers", "Servers", table([
+    { title: "Server", cell: ({ name, from }) => from ? link(name, { view: "server", server: name }) : name },
+    { title: "State", cell: ({ name, from, member }) => !from ? (member?.offline ? wrong("offline") : silent.some(one => one.name === name) ? wrong("no answer") : "in another cluster")
+      : !from.accepting ? wrong("takes no clients") : name === meta?.leader ? "meta leader" : member && !member.current ? "behind" : "running" },
+    figure("Version", from => from.ringbus_version), figure("Up", from => age(Date.parse(from.now) - Date.parse(from.start))),
+    figure("CPU", from => Math.round(from.cpu) + " %"), figure("Memory", from => size(from.mem)), figure("Conns", from => count(from.connections)),
+    figure("In/s", from => perSecond(traffic(from, "in_msgs"))), figure("Out/s", from => perSecond(traffic(from, "out_msgs"))),
+    figure("Leads", from => from.jetstream ? count(from.jetstream.led_streams) : ""),
+    figure("On disk", from => from.jetstream ? size(from.jetstream.storage) + " of " + size(from.jetstream.max_storage) : ""),
+  ], items, ""));
+}
+
+/**
+ * Only the asked server sends its past. The curves of another begin when the page first shows it.
+ * @type {(from: Data) => Element[]}
+ */
+function serverCharts(from) {
+  const past = from.history;
+  /** @type {(key: string) => Point[]} */
+  const levels = key => /** @type {Point[]} */ ((past?.age_ms || []).map((ms, at) => [ms, past?.[key][at]])).filter(([ms]) => ms <= SPAN_MS);
+  /** @type {(key: string) => Point[]} */
+  const growth = key => levels(key).flatMap(([ms, value], at, all) => at ? [[ms, Math.max(0, value - all[at - 1][1]) * 1000 / Math.max(1, all[at - 1][0] - ms)]] : []);
+  /** @type {(key: Parameters<typeof traffic>[1]) => Point[]} */
+  const rates = key => past ? growth(key) : record(from.server_id + key, traffic(from, key));
+  return [
+    chart("msgs", "Messages per second", { in: rates("in_msgs"), out: rates("out_msgs") }, count),
+    chart("bytes", "Bytes per second", { in: rates("in_bytes"), out: rates("out_bytes") }, size),
+    ...past && from.jetstream ? [chart("stored", "JetStream messages per second", { published: growth("js_published"), delivered: growth("js_delivered") }, count)] : [],
+    chart("clients", "Connections", { open: past ? levels("connections") : record(from.server_id + "connections", from.connections) }, count),
+  ];
+}
+
+/** @type {(from: Data) => Element} */
+function subjectsSection(from) {
+  const items = (from.subjects || []).map(one => {
+    const key = JSON.stringify([one.account, one.subject]);
+    return { ...one, msgRate: rate(from, "msgs" + key, one.msgs), byteRate: rate(from, "bytes" + key, one.bytes) };
+  }).sort((a, b) => (b.msgRate || 0) - (a.msgRate || 0) || b.msgs - a.msgs).slice(0, 12);
+  const most = Math.max(1, ...items.map(({ msgs }) => msgs));
+  /** @type {(share: number) => string} */
+  const bar = share => `background:linear-gradient(90deg, var(--bar) ${share}%, transparent ${share}%)`;
+  return section("subjects", "Subjects with most traffic", table([
+    { title: "Subject", cell: one => element("span", { class: "bar", style: bar(100 * one.msgs / most) }, one.subject) },
+    { title: "Account", cell: one => one.account },
+    { title: "Msgs/s", kind: "n", cell: one => perSecond(one.msgRate) }, { title: "Bytes/s", kind: "n", cell: one => perSecond(one.byteRate, size) },
+    { title: "Messages", kind: "n", cell: one => count(one.msgs) }, { title: "Bytes", kind: "n", cell: one => size(one.bytes) },
+  ], items, "No subject has had many messages yet."), { half: true, legend: ["from clients and links; sampled"] });
+}
+
+/** @type {(row: Row) => Element} */
+const connectionLink = row => link(row.name, { view: "connection", server: row.server, cid: row.cid });
+
+/** @type {(from: Data) => Element[]} */
+function linkSections(from) {
+  /** @type {(title: string, cell: (one: Link) => string) => Column<Link>} */
+  const figure = (title, cell) => ({ title, kind: "n", cell });
+  /** @type {Column<Link>} */
+  const address = { title: "Address", cell: one => one.address || (one.ip.includes(":") ? `[${one.ip}]` : one.ip) + ":" + one.port };
+  const subs = figure("Subs", one => count(one.subscriptions)), uptime = figure("Uptime", one => one.uptime);
+  const flow = [figure("Pending", one => size(one.pending_size ?? one.pending_bytes ?? one.pending)), figure("In", one => size(one.in_bytes)),
+    figure("Out", one => size(one.out_bytes)), // "0s" says that no time was measured
+    figure("RTT", one => one.rtt_ns ? time(one.rtt_ns) : !one.rtt || one.rtt === "0s" ? "" : one.rtt.replace(/(\.\d)\d+/, "$1").replace(/([nµm]?s)$/, " $1"))];
+  const routes = (from.routez?.routes || []).sort((a, b) => a.remote_name.localeCompare(b.remote_name) || a.rid - b.rid);
+  const lanes = (from.routez?.lanes || []).sort((a, b) => a.remote_name.localeCompare(b.remote_name) || a.kind.localeCompare(b.kind));
+  const gateways = [...Object.entries(from.gatewayz?.outbound_gateways || {}).map(([name, { connection }]) => ({ ...connection, name, way: "outbound" })),
+    ...Object.entries(from.gatewayz?.inbound_gateways || {}).flatMap(([name, list]) => list.map(({ connection }) => ({ ...connection, name, way: "inbound" })))];
+  /** @type {Column<Link>} */
+  const server = { title: "Server", cell: one => one.remote_name };
+  const leafs = from.leafs;
+  return [
+    ...from.cluster ? [section("routes", "Routes", table([server, { title: "Account", cell: one => one.account || "" }, address, subs,
+      figure("In/s", one => perSecond(rate(from, "in" + one.rid, one.in_msgs))), figure("Out/s", one => perSecond(rate(from, "out" + one.rid, one.out_msgs))),
+      ...flow, uptime], routes, "No other server is there."))] : [],
+    ...lanes.length ? [section("lanes", "Replication links", table([server, { title: "Kind", cell: one => one.kind }, figure("Conns", one => count(one.connections)),
+      figure("Refused", one => count(one.refused)), ...flow], lanes, ""), { legend: ["frames of consensus, by kind"] })] : [],
+    ...from.gatewayz?.name ? [section("gateways", "Gateways", table([{ title: "Cluster", cell: one => one.name }, { title: "Direction", cell: one => one.way },
+      address, subs, ...flow, uptime], gateways, "No other cluster is connected."))] : [],
+    ...leafs?.total ? [section("leafs", "Leaf nodes", table([{ title: "Server", cell: one => connectionLink(/** @type {Row} */ (one)) },
+      { title: "Its role", cell: one => one.role }, { title: "Account", cell: one => one.label }, address, subs, ...flow], leafs.rows, ""),
+    { legend: [link(`the ${leafs.rows.length} busiest of ${exact(leafs.total)}`, { view: "connections", search: "leaf node" })] })] : [],
+  ];
+}
+
+/** @type {(from: Data) => Element} */
+function shardsSection(from) {
+  const items = (from.shards || []).map((shard, index) => ({ shard, index }));
+  /** @type {(title: string, key: string, format?: (value: number) => string) => Column<typeof items[0]>} */
+  const figure = (title, key, format = count) => ({ title, kind: "n", cell: ({ shard }) => format(shard[key]) });
+  /** @type {(title: string, key: "loop_ns" | "delivery_ns") => Column<typeof items[0]>[]} */
+  const quantiles = (title, key) => /** @type {const} */ (["p50", "p99"]).map(part => ({ title: `${title} ${part}`, kind: "n", cell: ({ shard }) => time(shard[key]?.[part] || 0) }));
+  return section("shards", "Shards", table([{ title: "Shard", cell: ({ index }) => String(index) }, figure("Conns", "connections"), figure("Subs", "subscriptions"),
+    figure("Msgs in", "in_msgs"), figure("Msgs out", "out_msgs"), ...quantiles("Loop", "loop_ns"), ...quantiles("Delivery", "delivery_ns"),
+    figure("Slow", "slow_consumers"), figure("Memory", "memory_used", size)], items, ""));
+}
+
+/** @type {(cluster: Cluster, asked: URLSearchParams) => Element[]} */
+function serverParts(cluster, asked) {
+  const from = cluster.servers.find(one => one.shards), whole = [clusterTiles(cluster.servers), serversSection(cluster)];
+  if (!from) return [...whole, title(`Server ${asked.get("server")} gives no answer`)];
+  const slow = section("slow", "Slow consumers", table([
+    { title: "Connection", cell: connectionLink },
+    { title: "State", kind: "w", cell: row => row.closed ? `closed ${age(Date.parse(from.now) - row.end_ms)} ago: ${row.closed}` : "behind" },
+    { title: "Address", cell: row => row.address }, { title: "Pending", kind: "n", cell: row => size(row.pending) },
+  ], from.slow?.rows || [], "None: every connection takes its messages."), { half: true });
+  return [...whole, ...from.cluster ? [title("Server " + from.server_name)] : [], ...serverCharts(from), subjectsSection(from), slow, ...linkSections(from), shardsSection(from)];
+}

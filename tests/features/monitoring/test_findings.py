@@ -1,0 +1,169 @@
+"""Real faults, and what /dashboardz and /metrics say of them: each must come with its fault, and go with it."""
+
+import contextlib
+import signal
+import subprocess
+
+import pytest
+
+from harness import prom, timing
+from harness.checks import expect
+from harness.clusters import Node
+from harness.dashboards import OF_THIS_MACHINE, expect_findings, findings, whole
+from harness.jetstream import Js
+from harness.ports import free_ports
+from harness.watched import Watched
+
+pytestmark = pytest.mark.waits
+
+STUCK = {("consumer_stuck", "ORDERS", "billing", ""): "15 messages to deliver: max_ack_pending of 5 is reached"}
+BESIDE = OF_THIS_MACHINE | {"consumer_stuck", "route_missing"}  # where the test is about others
+
+
+def unhealthy(node):
+    return {labels["stream_name"] for labels, value in prom.samples(node.page("/metrics"))["ringbus_stream_healthy"] if not value}
+
+
+def test_streams(binary):
+    with Watched([binary]) as watched:
+        js, node = watched.js, watched.nodes[0]
+        for name, limits in {"COUNT": {"max_msgs": 2}, "BYTES": {"max_bytes": 1000}, "ROOMY": {"max_msgs": 9}}.items():
+            js.stream(name, discard="new", **limits)
+        js.stream("OLD", max_msgs=1)
+        for name in ("count", "bytes", "roomy", "old"):
+            expect(all('"seq"' in js.store(name + ".a", "x" * 400) for _ in range(2)), "a message is refused")
+        expect(all("error" in js.store(name + ".a", "x" * 400) for name in ("count", "bytes")), "a stream is not full")
+        js.stream("LATE", subjects=None, mirror={"name": "NEXT"})
+        js.stream("FAR", subjects=None, sources=[{"name": "ORDERS"}, {"name": "THERE", "external": {"api": "$JS.nowhere.API"}}])
+        far = {("origin_dead", "FAR", "", ""): "it sources nothing from THERE"}
+        expect_findings(node, {("stream_full", "COUNT", "", ""): "max_msgs of 2", ("stream_full", "BYTES", "", ""): "max_bytes of 1000 B",
+                               ("origin_dead", "LATE", "", ""): "it mirrors nothing from NEXT: stream not found", **far}, BESIDE)
+        expect(unhealthy(node) == {"COUNT", "BYTES", "LATE", "FAR"}, unhealthy(node))
+        expect(node.page("/healthz") == {"status": "ok"}, "a restart would not mend these")
+        js.stream("NEXT")
+        for name in ("COUNT", "BYTES"):
+            js.raw("STREAM.PURGE." + name)
+        expect_findings(node, far, BESIDE)
+
+
+def test_consumers(binary):
+    with Watched([binary]) as watched:
+        js, node = watched.js, watched.nodes[0]
+        js.consumer("ORDERS", "paused", pause_until="2200-01-01T00:00:00Z")
+        js.consumer("ORDERS", "forgotten")
+        js.consumer("ORDERS", "poisoned", opt_start_seq=20, deliver_policy="by_start_sequence", deliver_subject="poison")
+        js.consumer("ORDERS", "hasty", deliver_subject="haste")
+        poison, haste = js.subscribe("poison"), js.subscribe("haste")
+        for _ in range(3):
+            js.publish(js.next(poison).reply, "-NAK")
+        last = js.next(poison)
+        for message in js.collect(haste, 20):
+            js.publish(message.reply, "-NAK")
+        again = js.collect(haste, 20)
+        expect_findings(node, {**STUCK, ("consumer_stuck", "ORDERS", "forgotten", ""): "20 messages to deliver: no pull request is waiting",
+                               ("consumer_redelivering", "ORDERS", "poisoned", ""): "message 20 4 times",
+                               ("consumer_redelivering", "ORDERS", "hasty", ""): "20 of its 20 unacknowledged"})
+        expect("raise max_ack_pending" in findings(node)[next(iter(STUCK))]["advice"], "no advice")
+        for message in (last, *again, *js.fetch("ORDERS", "forgotten", {"batch": 20}, until=20)):
+            js.request(message.reply, "+ACK")
+        expect_findings(node, STUCK)
+
+
+def test_limits(binary, folder):
+    config = 'jetstream { store_dir: "%s", max_file: 1M }\naccounts { A { jetstream { max_mem: 100K }, users: [{user: a, password: a}] } }' % folder
+    with Node(binary, "one", config, None, ()) as node, Js(node, user="a", **{"pass": "a"}) as js:
+        js.stream("DISK")
+        js.stream("MEMORY", storage="memory")
+        for count, wanted in ((85, {}), (10, {("limit_near", "", "", "max_file_store"): "of 976.56 KB are used",
+                                              ("limit_near", "", "", "the account's max_mem"): "of 97.66 KB are used"})):
+            for _ in range(count):
+                js.store("disk.a", "x" * 10000)
+                js.store("memory.a", "x" * 1000)
+            expect_findings(node, wanted)
+
+
+def test_certificates_and_links(binary, folder, certs):
+    subprocess.run("openssl req -x509 -newkey ed25519 -nodes -subj /CN=near -days 20 -keyout near-key.pem -out near.pem".split(), cwd=folder,
+                   capture_output=True, check=True)
+    route, gateway, hub = free_ports(3)
+
+    def config(clients, websocket, remote):
+        def tls(name):
+            return 'tls { cert_file: "%s.pem", key_file: "%s-key.pem" }' % (name, name)
+        return ('%s\nwebsocket { listen: "127.0.0.1:-1", %s }\naccounts { S {} }, system_account: S\n' % (tls(clients), tls(websocket)) +
+                'gateway { name: C, listen: "127.0.0.1:-1", gateways: [{ name: west, url: "nats://127.0.0.1:%d" }] }\n' % gateway +
+                'leafnodes { remotes: [{ url: "nats://edge:secret@127.0.0.1:%d", %s }] }' % (hub, tls(remote)))
+
+    links = {("route_missing", "", "", ""): "127.0.0.1:%d" % route, ("gateway_missing", "", "", "west"): "west",
+             ("remote_missing", "", "", "remote 0"): "127.0.0.1:%d" % hub}
+    with Node(binary, "one", config(folder / "near", certs + "/client-expired", folder / "near"), "", [route]) as node:
+        expect_findings(node, {**links, ("certificate_expiring", "", "", "clients"): "expires in 19d23h",
+                               ("certificate_expiring", "", "", "a hub"): "expires in 19d23h",
+                               ("certificate_expired", "", "", "WebSocket clients"): "expired"})
+        expect("secret" not in str(whole(node)), "a password is shown")
+    with Node(binary, "one", config(*[certs + "/peer"] * 3), "", [route]) as node:
+        expect_findings(node, links)
+
+
+def test_lost_servers(binary):
+    with Watched([binary] * 3) as watched:
+        leader = watched.leader()
+        follower = next(node for node in watched.nodes if node is not leader)
+        expect(timing.until(lambda: any(one["consumer"] == "billing" for one in whole(follower)[leader.name]["findings"])), "a follower does not show it")
+        for node in watched.nodes:
+            expect_findings(node, {}, BESIDE)
+        home = watched.js.stream("ALONE")["cluster"]["leader"]
+        for name in ("COPY", "ALL"):
+            watched.js.raw("STREAM.DELETE." + name)
+        lost, second, last = sorted(watched.nodes, key=lambda node: node.name != home)
+        lost.stop(signal.SIGKILL)
+        wanted = {("server_offline", "", "", home): "is away", ("stream_offline", "ALONE", "", ""): "its only server, %s, is away" % home}
+        for node in (second, last):
+            expect_findings(node, wanted, BESIDE)
+            expect(unhealthy(node) == {"ALONE"}, unhealthy(node))
+        rows = [row["name"] for data in whole(last, view="streams").values() for row in data["table"]["rows"]]
+        expect(sorted(rows) == ["ALONE", "ORDERS"], "the cluster lists %s" % rows)
+        expect(whole(last, view="stream", acc="A", stream="ALONE")[last.name]["detail"]["config"]["subjects"] == ["alone.>"], "no configuration")
+        second.stop(signal.SIGKILL)
+        expect_findings(last, {**wanted, ("server_offline", "", "", second.name): "is away", ("meta_leaderless", "", "", ""): "has no leader",
+                               ("stream_leaderless", "ORDERS", "", ""): "has no leader"}, BESIDE)
+        rows = [row["name"] for row in whole(last, view="streams")[last.name]["table"]["rows"]]
+        expect(rows == ["ALONE", "ORDERS"], "the last server lists %s" % rows)
+
+
+@contextlib.contextmanager
+def own_disk(folder):
+    image, disk = folder / "image", folder / "disk"
+    disk.mkdir()
+    with open(image, "wb") as file:
+        file.truncate(512 << 20)
+    if subprocess.run('mkfs.ext4 -q -m 0 "%s" && mount -o loop "%s" "%s"' % (image, image, disk), shell=True, check=False).returncode != 0:
+        pytest.skip("no right to mount")
+    try:
+        yield disk
+    finally:
+        expect(timing.until(lambda: subprocess.run(["umount", disk], check=False).returncode == 0), "the disk stays busy")
+
+
+@pytest.mark.timed
+def test_disk_that_fills_and_stands_still(binary, folder):
+    ports = free_ports(3)
+    with own_disk(folder) as disk, contextlib.ExitStack() as stack:
+        one, _, slow = (stack.enter_context(Node(binary, "n%d" % port, 'shards: 2, jetstream { store_dir: "%s" }' % store, "", ports, port))
+                        for port, store in zip(ports, (folder / "a", folder / "b", disk)))
+        js = stack.enter_context(Js(one))
+        expect(timing.until(lambda: "config" in js.raw("STREAM.CREATE.S", {"name": "S", "num_replicas": 3}, seconds=2)), "no stream")
+        expect(timing.until(lambda: js.raw("STREAM.INFO.S")["cluster"]["leader"] == one.name or
+                            not js.raw("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": one.name}})), "the lead does not move")
+        expect_findings(slow, {}, ())
+        subprocess.run("fallocate -l $(($(stat -f -c '%a * %S' .) - 40000000)) ballast", shell=True, cwd=disk, check=True)
+        expect_findings(slow, {("disk_low", "", "", ""): str(disk)}, ())
+        (disk / "ballast").unlink()
+        expect_findings(slow, {}, ())
+        subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+        try:
+            expect(timing.until(lambda: '"seq"' in js.store("S", "x")), "two servers of three store nothing")
+            expect_findings(one, {("replica_lagging", "S", "", slow.name): "more than a second behind"})
+        finally:
+            subprocess.run(["fsfreeze", "--unfreeze", disk], check=True)
+        expect_findings(one, {})
