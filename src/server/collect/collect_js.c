@@ -255,20 +255,24 @@ static void note_failure(struct rb_report *report, const struct rb_js *js)
 }
 
 /* Collects in slices. Accounts stay as long as the server. Streams and consumers may be deleted
- * meanwhile: their names are listed first, and each is looked up when its turn comes. */
+ * meanwhile: the walks over streams and assignments go on after a name, and the names of a stream's
+ * consumers are listed first. */
+
+enum walk { WALK_NONE, WALK_STREAMS, WALK_ASSIGNMENTS };
 
 struct rb_js_collect {
     uint32_t part_at;     /* the next home */
     struct rb_js *js;     /* NULL: begin with the next home */
     struct rb_list *next; /* of js->accounts */
     struct rb_js_account *account;
-    uint32_t account_at, stream_at, stream_end; /* in report->js_accounts, and its streams */
-    uint32_t consumer_at, consumer_end;         /* of the last copied stream */
-    bool seeks_absent; /* among the assignments of `account`, after this one: */
+    uint32_t account_at, stream_cap;    /* in report->js_accounts, and the room for its streams */
+    uint32_t consumer_at, consumer_end; /* of the last copied stream */
+    enum walk walk;                     /* over `account`, after this name: */
     size_t last_len;
     uint8_t last[RB_JS_NAME_MAX];
 };
 
+#define BATCH_STREAMS 256
 #define STREAM_STEPS 4
 #define DOCUMENT_STEPS 24 /* additional steps for an item with its configuration and state */
 
@@ -281,61 +285,37 @@ static bool is_missing(const struct rb_js *js, const struct rb_js_assignment *as
            rb_js_stream_any(assignment->account, assignment->doc->config.name) == NULL;
 }
 
-static const struct rb_js_assignment *next_missing(const struct rb_js_account *account,
-                                                   const struct rb_list *link)
+static void begin_batch(struct rb_report *report, struct rb_js_collect *collect)
 {
-    for (; link != NULL && link != &account->assignments; link = link->next) {
-        const struct rb_js_assignment *assignment =
-            RB_CONTAINER(link, const struct rb_js_assignment, link);
-        if (is_missing(account->js, assignment)) {
-            return assignment;
-        }
-    }
-    return NULL;
+    collect->account_at = report->js_account_count;
+    collect->stream_cap = 0;
+    copy_account(report, collect->account);
 }
 
-/* Returns the number of the account's streams, and counts those that this server leads. */
-static uint32_t count_streams(const struct rb_js_account *account, struct rb_report_js_account *to)
+/* When a batch is full the account gets a further entry, which the reader merges like those of other shards. NULL: no memory. */
+static struct rb_report_stream *add_stream(struct rb_report *report, struct rb_js_collect *collect)
 {
-    uint32_t count = 0;
-    for (const struct rb_list *link = account->streams.next; link != &account->streams;
-         link = link->next) {
-        const struct rb_js_stream *stream = RB_CONTAINER(link, const struct rb_js_stream, link);
-        count++;
-        if (rb_js_stream_leads(stream)) {
-            to->led_streams++;
-            to->led_consumers += stream->consumer_count;
-        }
+    const uint32_t listed = report->js_accounts[collect->account_at].listed_count;
+    if (listed > 0 && listed == collect->stream_cap) {
+        begin_batch(report, collect);
     }
-    for (const struct rb_js_assignment *assignment =
-             next_missing(account, account->assignments.next);
-         assignment != NULL; assignment = next_missing(account, assignment->link.next)) {
-        count++;
+    if (report->incomplete) {
+        return NULL;
     }
-    return count;
-}
-
-static void list_streams(struct rb_report *report, struct rb_js_collect *collect)
-{
-    struct rb_js_account *account = collect->account;
     struct rb_report_js_account *to = &report->js_accounts[collect->account_at];
-    uint32_t count = count_streams(account, to);
-    collect->stream_at = collect->stream_end = 0;
-    to->streams = !report->request.js_streams || count == 0
-                      ? NULL
-                      : rb_report_take(report, count * sizeof(*to->streams));
-    for (struct rb_list *link = account->streams.next;
-         to->streams != NULL && link != &account->streams; link = link->next) {
-        to->streams[collect->stream_end++].name =
-            rb_report_text(report, RB_CONTAINER(link, struct rb_js_stream, link)->name);
+    if (to->streams == NULL) {
+        const size_t count = (size_t)collect->account->stream_map.count + listed + 1;
+        collect->stream_cap = count < BATCH_STREAMS ? (uint32_t)count : BATCH_STREAMS;
+        to->streams = rb_report_take(report, collect->stream_cap * sizeof(*to->streams));
     }
-    for (const struct rb_js_assignment *assignment =
-             next_missing(account, account->assignments.next);
-         to->streams != NULL && assignment != NULL;
-         assignment = next_missing(account, assignment->link.next)) {
-        to->streams[collect->stream_end++].name =
-            rb_report_text(report, assignment->doc->config.name);
-    }
+    return to->streams == NULL ? NULL : &to->streams[to->listed_count++];
+}
+
+static void go_past(struct rb_js_collect *collect, struct rb_slice name)
+{
+    rb_assert(name.len <= sizeof(collect->last));
+    collect->last_len = name.len;
+    memcpy(collect->last, name.ptr, name.len);
 }
 
 static void list_consumers(struct rb_report *report, struct rb_js_collect *collect,
@@ -374,17 +354,26 @@ static void step_consumer(struct rb_report *report, struct rb_js_collect *collec
 
 static void step_stream(struct rb_report *report, struct rb_js_collect *collect)
 {
-    struct rb_report_js_account *to = &report->js_accounts[collect->account_at];
-    struct rb_slice name = to->streams[collect->stream_at++].name;
-    struct rb_js_stream *stream = rb_js_stream_find(collect->account, name);
-    const struct rb_js_assignment *assignment =
-        stream != NULL ? NULL : rb_js_assignment_find(collect->account, name);
-    if (stream != NULL) {
-        copy_stream(report, stream, &to->streams[to->listed_count]);
-        list_consumers(report, collect, stream, &to->streams[to->listed_count++]);
-    } else if (assignment != NULL && is_missing(collect->js, assignment)) {
-        to->streams[to->listed_count++] =
-            (struct rb_report_stream){ .name = name, .behind = RB_S("stream not found") };
+    const struct rb_report_request *request = &report->request;
+    struct rb_js_stream *stream =
+        rb_js_stream_after(collect->account, rb_slice_of(collect->last, collect->last_len));
+    if (stream == NULL) {
+        collect->walk = request->js_streams || request->js_absent ? WALK_ASSIGNMENTS : WALK_NONE;
+        collect->last_len = 0;
+        return;
+    }
+    go_past(collect, stream->name);
+    if (rb_js_stream_leads(stream)) {
+        report->js_accounts[collect->account_at].led_streams++;
+        report->js_accounts[collect->account_at].led_consumers += stream->consumer_count;
+    }
+    struct rb_report_stream *to =
+        request->js_streams && rb_js_stream_find(collect->account, stream->name) != NULL
+            ? add_stream(report, collect)
+            : NULL;
+    if (to != NULL) {
+        copy_stream(report, stream, to);
+        list_consumers(report, collect, stream, to);
     }
 }
 
@@ -432,17 +421,24 @@ static void copy_absent(struct rb_report *report, const struct rb_js_assignment 
 }
 
 /* Only the account's home knows streams without a replica here, so each is found once. */
-static void step_absent(struct rb_report *report, struct rb_js_collect *collect)
+static void step_assignment(struct rb_report *report, struct rb_js_collect *collect)
 {
     const struct rb_js_assignment *assignment =
         rb_js_assignment_after(collect->account, rb_slice_of(collect->last, collect->last_len));
-    collect->seeks_absent =
-        assignment != NULL && assignment->doc->config.name.len <= sizeof(collect->last);
-    if (collect->seeks_absent) {
-        collect->last_len = assignment->doc->config.name.len;
-        memcpy(collect->last, assignment->doc->config.name.ptr, collect->last_len);
-        if (is_absent(collect->js, assignment)) {
-            copy_absent(report, assignment);
+    if (assignment == NULL) {
+        collect->walk = WALK_NONE;
+        return;
+    }
+    const struct rb_slice name = assignment->doc->config.name;
+    go_past(collect, name);
+    if (report->request.js_absent && collect->js->meta != NULL &&
+        is_absent(collect->js, assignment)) {
+        copy_absent(report, assignment);
+    } else if (report->request.js_streams && is_missing(collect->js, assignment)) {
+        struct rb_report_stream *to = add_stream(report, collect);
+        if (to != NULL) {
+            *to = (struct rb_report_stream){ .name = rb_report_text(report, name),
+                                             .behind = RB_S("stream not found") };
         }
     }
 }
@@ -456,13 +452,9 @@ static void step_account(struct rb_report *report, struct rb_js_collect *collect
         return;
     }
     collect->account = account;
-    collect->account_at = report->js_account_count;
-    collect->seeks_absent = report->request.js_absent && collect->js->meta != NULL;
+    collect->walk = WALK_STREAMS;
     collect->last_len = 0;
-    copy_account(report, account);
-    if (!report->incomplete) {
-        list_streams(report, collect);
-    }
+    begin_batch(report, collect);
 }
 
 /* False: there is no further home. */
@@ -498,17 +490,16 @@ bool rb_shard_report_js(void *shard, struct rb_report *report, struct rb_js_coll
         uint32_t taken = 1;
         if (collect->js != NULL && collect->js->closing) {
             collect->js = NULL;
-            collect->stream_at = collect->stream_end = 0;
             collect->consumer_at = collect->consumer_end = 0;
-            collect->seeks_absent = false;
+            collect->walk = WALK_NONE;
         } else if (collect->consumer_at < collect->consumer_end) {
             step_consumer(report, collect);
             taken = STREAM_STEPS + documents;
-        } else if (collect->stream_at < collect->stream_end) {
+        } else if (collect->walk == WALK_STREAMS) {
             step_stream(report, collect);
             taken = STREAM_STEPS + documents;
-        } else if (collect->js != NULL && collect->seeks_absent) {
-            step_absent(report, collect);
+        } else if (collect->walk == WALK_ASSIGNMENTS) {
+            step_assignment(report, collect);
             taken = STREAM_STEPS;
         } else if (collect->js != NULL && collect->next != &collect->js->accounts) {
             step_account(report, collect);

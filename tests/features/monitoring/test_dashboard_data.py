@@ -48,6 +48,20 @@ def test_tables_of_a_cluster(binary):
         expect("order 1" not in json.dumps(views), "a message is shown")
 
 
+def test_more_streams_than_a_batch(binary):
+    """A shard copies its streams in batches of 256."""
+    with Watched([binary]) as watched:
+        names = ["s%03d" % number for number in range(600)]
+        for name in names:
+            watched.js.stream(name, storage="memory")
+        names = ["ALL", "COPY", "ORDERS", *names]
+        node = watched.nodes[0]
+        accounts = [one for one in node.page("/jsz?streams=1")["account_details"] if one["name"] == "A"]
+        expect([[stream["name"] for stream in one["stream_detail"]] for one in accounts] == [names], "/jsz does not list each stream once")
+        expect([row["name"] for row in all_rows(node, 250, view="streams")] == names, "the table does not list each stream once")
+        expect(node.page("/dashboardz")["jetstream"]["led_streams"] == len(names), "the sum is wrong")
+
+
 def test_bad_queries_and_other_sites(binary):
     with clusters.Cluster([binary] * 2) as cluster:
         node = cluster.nodes[0]
