@@ -8,6 +8,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "the monitor of {{ $labels.instance }} does not answer"}
+      - alert: RingbusMetricsOmitted
+        expr: ringbus_metrics_omitted == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} has too many {{ $labels.part }} to give the figures of each"}
       - alert: RingbusStorageFailed
         expr: max by (job, severity, instance, about) (ringbus_finding{kind="storage_failed"})
         annotations: {summary: "the store of {{ $labels.instance }} has failed, is full, or lacks a home"}

@@ -10,6 +10,8 @@
 
 #include "server/monitor/metrics_inside.h"
 
+#define OMITTED_BYTES 512 /* room for ringbus_metrics_omitted */
+
 struct item {
     const struct rb_report_js_account *account;
     const struct rb_report_stream *stream;     /* NULL: of an account */
@@ -268,6 +270,40 @@ static void add_server(const struct rb_monitor_view *view, struct rb_out *out)
     }
 }
 
+/* Takes back what was written after `len`, if the page had no room for it. True: it did. */
+static bool omit_overflow(struct rb_out *out, size_t len)
+{
+    const bool failed = out->failed;
+    out->len = failed ? len : out->len;
+    out->failed = false;
+    return failed;
+}
+
+/* These families take 6 kB for a stream with a consumer. Without them a scrape still has the findings and all else. */
+static void add_what_fits(const struct rb_monitor_view *view, struct rb_out *out)
+{
+    const size_t max = out->max, before_streams = out->len;
+    if (!rb_out_reserve(out, OMITTED_BYTES)) {
+        return;
+    }
+    out->max = max == 0 ? 0 : max - OMITTED_BYTES;
+    add_table(view, stream_families, COUNT(stream_families), out);
+    add_table(view, source_families, COUNT(source_families), out);
+    add_table(view, mirror_families, COUNT(mirror_families), out);
+    const bool no_streams = omit_overflow(out, before_streams);
+    const size_t before_consumers = out->len;
+    add_table(view, consumer_families, COUNT(consumer_families), out);
+    const bool no_consumers = omit_overflow(out, before_consumers);
+    out->max = max;
+    rb_metric_family(
+        out, "ringbus_metrics_omitted", "gauge", NULL,
+        "1: the page has no room for jetstream_stream_*, or for jetstream_consumer_*.");
+    rb_out_printf(out,
+                  "ringbus_metrics_omitted{part=\"streams\"} %d\n"
+                  "ringbus_metrics_omitted{part=\"consumers\"} %d\n",
+                  no_streams, no_consumers);
+}
+
 void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out)
 {
     add_server(view, out);
@@ -275,8 +311,5 @@ void rb_metrics_js(const struct rb_monitor_view *view, struct rb_out *out)
         return;
     }
     add_table(view, account_families, COUNT(account_families), out);
-    add_table(view, stream_families, COUNT(stream_families), out);
-    add_table(view, source_families, COUNT(source_families), out);
-    add_table(view, mirror_families, COUNT(mirror_families), out);
-    add_table(view, consumer_families, COUNT(consumer_families), out);
+    add_what_fits(view, out);
 }

@@ -569,7 +569,6 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out)
                       view->report == NULL ? 0 : view->report->leaf_count);
     rb_metrics_links(view, out);
     add_healthz(view, out);
-    rb_metrics_js(view, out);
     add_shard_families(view->shards, view->shard_count, shard_families, COUNT(shard_families), out);
     if (view->jetstream.enabled) {
         add_shard_families(view->shards, view->shard_count, jetstream_families,
@@ -584,4 +583,5 @@ void rb_page_metrics(const struct rb_monitor_view *view, struct rb_out *out)
     }
     add_histograms(view, out);
     add_process(view, out);
+    rb_metrics_js(view, out); /* last, because it takes the room that is left */
 }

@@ -189,7 +189,7 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct reader scrape(struct fixture *f)
+static struct reader scrape_within(struct fixture *f, size_t max_bytes)
 {
     struct rb_monitor_view view;
     struct rb_report_request request = { .conns = RB_CONNS_OPEN,
@@ -205,11 +205,16 @@ static struct reader scrape(struct fixture *f)
     f->requests[RB_PAGE_ROOT] = 3;
     assert_int_equal(f->source.collect(f->source.ctx, &request, &view.report), RB_OK);
     rb_out_deinit(&f->text);
-    f->text = (struct rb_out){ .max = 4 << 20 };
+    f->text = (struct rb_out){ .max = max_bytes };
     rb_page_metrics(&view, &f->text);
     f->source.close(f->source.ctx, &view);
     assert_false(f->text.failed);
     return read_all(rb_out_text(&f->text));
+}
+
+static struct reader scrape(struct fixture *f)
+{
+    return scrape_within(f, 4 << 20);
 }
 
 /* The names that prometheus-nats-exporter 0.18 gives for the same server. */
@@ -536,16 +541,38 @@ static void a_port_has_its_series(void **state)
     free(r.list);
 }
 
+/* A page without room loses the series of consumers, then those of streams, says so, and keeps the rest. */
+static void a_full_page_keeps_the_findings(void **state)
+{
+    struct fixture *f = *state;
+    f->fake.jetstream = f->fake.stream_broken = true;
+    size_t max_bytes = 4 << 20;
+    for (int lost = 0; lost < 3; lost++) {
+        const struct reader r = scrape_within(f, max_bytes);
+        const char *text = rb_out_text(&f->text);
+        assert_true(value_of(&r, "ringbus_finding", "stream_name=\"SPARE\"") == 1);
+        assert_true(value_of(&r, "ringbus_metrics_omitted", "consumers") == (lost > 0));
+        assert_true(value_of(&r, "ringbus_metrics_omitted", "streams") == (lost > 1));
+        assert_int_equal(strstr(text, "\njetstream_consumer_") == NULL, lost > 0);
+        assert_int_equal(strstr(text, "\njetstream_stream_") == NULL, lost > 1);
+        max_bytes = lost == 0
+                        ? f->text.len - 1
+                        : (size_t)(strstr(text, "\njetstream_account_storage_used") - text) + 2000;
+        free(r.list);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(exporters_names_are_there),     TEST(values_are_the_pages),
-        TEST(histograms_are_cumulative),     TEST(streams_have_their_series),
-        TEST(names_with_quotes_are_escaped), TEST(missing_histograms_are_left_out),
-        TEST(a_port_has_its_series),         TEST(routes_are_named),
-        TEST(leaders_tell_of_replicas),      TEST(the_log_has_its_histograms),
+        TEST(exporters_names_are_there),      TEST(values_are_the_pages),
+        TEST(histograms_are_cumulative),      TEST(streams_have_their_series),
+        TEST(names_with_quotes_are_escaped),  TEST(missing_histograms_are_left_out),
+        TEST(a_port_has_its_series),          TEST(routes_are_named),
+        TEST(leaders_tell_of_replicas),       TEST(the_log_has_its_histograms),
+        TEST(a_full_page_keeps_the_findings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
