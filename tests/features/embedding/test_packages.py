@@ -39,8 +39,9 @@ def with_go(build, tmp_path_factory):
     run("meson install -C . --no-rebuild", build, {"DESTDIR": str(root)})
     file, = root.glob("**/ringbus.pc")
     file.write_text(file.read_text().replace("prefix=/", "prefix=%s/" % root, 1))
-    return {"PKG_CONFIG_LIBDIR": str(file.parent), "LD_LIBRARY_PATH": str(file.parent.parent), "GIT_CONFIG_GLOBAL": str(root / "gitconfig"),
-            "GOFLAGS": "-buildvcs=false"}
+    # Go's cache keeps pkg-config's answer of an earlier run, whose folder is gone, unless a flag differs.
+    return {"CGO_CPPFLAGS": "-DINSTALLED_IN=%s" % root, "PKG_CONFIG_LIBDIR": str(file.parent), "LD_LIBRARY_PATH": str(file.parent.parent),
+            "GIT_CONFIG_GLOBAL": str(root / "gitconfig"), "GOFLAGS": "-buildvcs=false"}
 
 
 @pytest.fixture(scope="module")
