@@ -45,6 +45,12 @@ static inline bool rb_slice_starts(struct rb_slice s, struct rb_slice prefix)
     return s.len >= prefix.len && (prefix.len == 0 || memcmp(s.ptr, prefix.ptr, prefix.len) == 0);
 }
 
+/** Turns an ASCII capital into its small letter, in any locale. */
+static inline uint8_t rb_byte_fold(uint8_t byte)
+{
+    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + ('a' - 'A')) : byte;
+}
+
 /** ASCII case-insensitive equality. */
 bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b);
 

@@ -208,7 +208,7 @@ static uint64_t hash_attribute(const struct rb_dn_attribute *attribute)
     uint64_t hash = rb_slice_hash(attribute->value);
     for (size_t i = 0; i < attribute->type.len; i++) {
         uint8_t c = attribute->type.ptr[i];
-        hash = mix(hash + (c >= 'A' && c <= 'Z' ? c | 0x20 : c));
+        hash = mix(hash + rb_byte_fold(c));
     }
     return mix(hash + attribute->type.len);
 }

@@ -14,18 +14,13 @@
 
 #include "base/utf8.h"
 
-static uint8_t fold(uint8_t c)
-{
-    return c >= 'A' && c <= 'Z' ? (uint8_t)(c + ('a' - 'A')) : c;
-}
-
 bool rb_slice_equal_fold(struct rb_slice a, struct rb_slice b)
 {
     if (a.len != b.len) {
         return false;
     }
     for (size_t i = 0; i < a.len; i++) {
-        if (fold(a.ptr[i]) != fold(b.ptr[i])) {
+        if (rb_byte_fold(a.ptr[i]) != rb_byte_fold(b.ptr[i])) {
             return false;
         }
     }

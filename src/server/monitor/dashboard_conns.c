@@ -10,11 +10,6 @@
 
 /* Rows */
 
-static struct rb_slice text_or_none(const char *text)
-{
-    return rb_slice_text(text != NULL ? text : "");
-}
-
 static const char *protocol_of(uint32_t type)
 {
     return (type & RB_TYPE_LEAF) != 0 ? "leaf node" : rb_client_type_name(type);
@@ -51,17 +46,18 @@ static void fill_conn(const struct rb_monitor_view *view, const union rb_table_i
     rb_row_text(row, "account", conn->account_name);
     rb_row_text(row, "label", conn->name_tag.len > 0 ? conn->name_tag : conn->account_name);
     rb_row_text(row, "user", conn->user);
-    rb_row_text(row, "address",
-                text_or_none(conn->peer.family != 0 ? rb_addr_format(&conn->peer, address) : NULL));
+    rb_row_text(
+        row, "address",
+        rb_slice_text(conn->peer.family != 0 ? rb_addr_format(&conn->peer, address) : NULL));
     rb_row_text(row, "protocol", rb_slice_text(protocol_of(conn->type)));
     rb_row_text(row, "role",
-                text_or_none(item->leaf == NULL  ? NULL
-                             : item->leaf->spoke ? "hub"
-                                                 : "spoke"));
+                rb_slice_text(item->leaf == NULL  ? NULL
+                              : item->leaf->spoke ? "hub"
+                                                  : "spoke"));
     rb_row_text(row, "client", rb_slice_text(client));
-    rb_row_text(row, "tls", text_or_none(conn->tls_version));
-    rb_row_text(row, "cipher", text_or_none(conn->tls_cipher));
-    rb_row_text(row, "closed", text_or_none(conn->stop_wall_ns != 0 ? conn->reason : NULL));
+    rb_row_text(row, "tls", rb_slice_text(conn->tls_version));
+    rb_row_text(row, "cipher", rb_slice_text(conn->tls_cipher));
+    rb_row_text(row, "closed", rb_slice_text(conn->stop_wall_ns != 0 ? conn->reason : NULL));
     rb_row_number(row, "cid", conn->cid);
     rb_row_number(row, "subscriptions", conn->sub_count);
     rb_row_number(row, "pending", conn->pending_bytes);
@@ -123,7 +119,7 @@ static bool is_slow(const struct rb_report_conn *conn)
 {
     return conn->stop_wall_ns == 0
                ? conn->pending_bytes > BEHIND_BYTES
-               : rb_slice_starts(text_or_none(conn->reason), RB_S("Slow Consumer"));
+               : rb_slice_starts(rb_slice_text(conn->reason), RB_S("Slow Consumer"));
 }
 
 bool rb_dashboard_slow_and_leafs(const struct rb_dashboard *page)

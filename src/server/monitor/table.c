@@ -78,15 +78,10 @@ void rb_row_write(const struct rb_monitor_view *view, rb_row_fill *fill, union r
 
 /* The search */
 
-static uint8_t fold(uint8_t byte)
-{
-    return byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte - 'A' + 'a') : byte;
-}
-
 static bool contains(struct rb_slice text, struct rb_slice word)
 {
     for (size_t at = 0; at + word.len <= text.len; at++) {
-        if (fold(text.ptr[at]) == fold(word.ptr[0]) &&
+        if (rb_byte_fold(text.ptr[at]) == rb_byte_fold(word.ptr[0]) &&
             rb_slice_equal_fold(rb_slice_of(text.ptr + at, word.len), word)) {
             return true;
         }
@@ -116,7 +111,7 @@ static char *put_text(char *at, struct rb_slice text, size_t chars_max)
 {
     const char *const end = at + chars_max;
     for (size_t i = 0; i < text.len && at + 3 <= end; i++) {
-        const uint8_t byte = fold(text.ptr[i]);
+        const uint8_t byte = rb_byte_fold(text.ptr[i]);
         if (byte >= '~') {
             at += snprintf(at, 4, "~%02x", byte);
         } else {
