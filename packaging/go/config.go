@@ -56,7 +56,7 @@ type Cluster struct {
 	Port int
 	// Routes are the URLs of members, like "nats://host:6222". The server's own may be among them.
 	Routes []string
-	// User and Password are asked of other members, and said to those whose URL has none.
+	// The server requires User and Password of other members, and sends them on routes whose URL has no login.
 	User, Password string
 	// TLS is mutual: both sides show a certificate, and verify the other's by RootCAs or ClientCAs.
 	TLS *tls.Config

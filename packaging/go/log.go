@@ -29,7 +29,7 @@ func debugSwitch() bool {
 func ringbusLog(handle C.uintptr_t, level C.int, line *C.char) {
 	s := cgo.Handle(handle).Value().(*Server)
 	handler, ctx := s.config.Load().Logger.Handler(), context.Background()
-	// Whoever sets the switch cannot change the program's level, and wants the lines all the same.
+	// The debug switch bypasses the handler's level, which an operator cannot change from outside.
 	if s.debug || handler.Enabled(ctx, levels[level]) {
 		_ = handler.Handle(ctx, slog.NewRecord(time.Now(), levels[level], C.GoString(line), 0))
 	}

@@ -10,7 +10,7 @@
 
 #include "ringbus/slice.h"
 
-#define RB_TOP_SAMPLE 64 /* a power of two */
+#define RB_TOP_SAMPLE 64 /* messages for each sample, on average */
 #define RB_TOP_ENTRIES 64
 #define RB_TOP_SUBJECT_MAX 100 /* longer ones are cut */
 

@@ -49,7 +49,7 @@ class Cluster:
     routes: Sequence[str] = dataclasses.field(default=(), repr=False)
     """URLs of members, like "nats://host:6222". The server's own may be among them."""
     user: str | None = None
-    """With `password`, it is asked of other members, and said to those whose URL has none."""
+    """The server requires `user` and `password` of other members, and sends them on routes whose URL has no login."""
     password: str | None = dataclasses.field(default=None, repr=False)
     tls: TLS | None = None
     pool_size: int = 0
@@ -135,7 +135,7 @@ def _set_cluster(native: ServerOptions, cluster: Cluster) -> None:
     native.cluster_port = in_range("cluster.port", cluster.port, ANY_PORT, _PORT_MAX)
     native.cluster_pool_size = in_range("cluster.pool_size", cluster.pool_size, -1, _COUNT_MAX)
     native.cluster_no_advertise = cluster.no_advertise
-    _listed("cluster.routes", cluster.routes)
+    _listed("cluster.routes", cluster.routes)  # refuses a single text, which the next line would split into letters
     native.cluster_routes = _listed("cluster.routes", [_route(cluster, route) for route in cluster.routes])
     if cluster.tls is not None:
         _set_tls(native, "cluster.tls", cluster.tls, "cluster", "cluster_tls")

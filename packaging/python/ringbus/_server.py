@@ -135,6 +135,6 @@ class Server:
                 self._changed.notify_all()
 
     def _log(self, _context: int, level: int, line: bytes) -> None:
-        # Whoever sets the debug switch cannot change the program's level, and wants the lines all the same.
+        # The debug switch bypasses the logger's level, which an operator cannot change from outside.
         if (logger := self._logger) is not None and (self._debug or logger.isEnabledFor(_LEVELS[level])):
             logger.handle(logger.makeRecord(logger.name, _LEVELS[level], "", 0, line.decode(errors="replace"), (), None))

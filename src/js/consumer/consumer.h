@@ -211,7 +211,7 @@ void rb_js_consumer_info(struct rb_js_consumer *consumer, struct rb_js_consumer_
 struct rb_slice rb_js_consumer_why(struct rb_js_consumer *consumer, char *out, size_t cap);
 /** What the leader of a consumer can tell of its workers. */
 struct rb_js_consumer_health {
-    /** For so long it has neither delivered nor got an ack, unless its configuration asks for that. */
+    /** The time since its last delivery or ack; 0 while it is paused or delays deliveries on purpose. */
     uint64_t still_ns;
     uint64_t redelivery_count; /* by this server */
     uint64_t repeated_count;   /* unacked messages that were delivered more than once */

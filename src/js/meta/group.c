@@ -318,7 +318,7 @@ static void tell_lead(struct rb_js_meta *meta, const struct rb_js_stream *stream
     if (group->told_term == 0 && term != 0 && all_posted && group->current &&
         rb_js_feed_post(meta->feed, &posted)) {
         group->told_term = term;
-        meta->members.move_ns = 0; /* a step-down that was asked of an earlier lead */
+        meta->members.move_ns = 0; /* drops a step-down request of an earlier term */
         meta->form->due_ns = 0;
     }
 }

@@ -292,7 +292,7 @@ static void begin_batch(struct rb_report *report, struct rb_js_collect *collect)
     copy_account(report, collect->account);
 }
 
-/* When a batch is full the account gets a further entry, which the reader merges like those of other shards. NULL: no memory. */
+/* When a batch is full, this adds another entry for the account; rb_report_finish() merges the entries. NULL: no memory. */
 static struct rb_report_stream *add_stream(struct rb_report *report, struct rb_js_collect *collect)
 {
     const uint32_t listed = report->js_accounts[collect->account_at].listed_count;

@@ -332,7 +332,7 @@ static void count_step(const struct rb_jetstream_part *part)
     }
 }
 
-/* A home asks for the free space, and repeats what has failed, also while its start stands still. */
+/* Queries of the free space and retries of failed operations are no progress: a home makes them also while its start is stuck. */
 static bool has_done_work(struct rb_disk_op *const *ops, uint32_t count)
 {
     bool done = false;

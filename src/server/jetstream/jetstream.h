@@ -65,7 +65,7 @@ RB_MUST_CHECK enum rb_err rb_jetstream_create(const struct rb_jetstream_options 
 void rb_jetstream_stop(struct rb_jetstream *jetstream);
 /** Call after every part was destroyed. NULL is allowed. */
 void rb_jetstream_destroy(struct rb_jetstream *jetstream);
-/** Removes a shard's closed home if the store is temporary, so that the shards wait for the disk side by side. NULL is allowed. */
+/** Removes a shard's closed home if the store is temporary. Each shard calls it, so the removals run in parallel. NULL is allowed. */
 void rb_jetstream_remove_temporary(const struct rb_jetstream *jetstream, uint32_t shard);
 /** "<store_dir>/jetstream". */
 const char *rb_jetstream_directory(const struct rb_jetstream *jetstream);
@@ -116,7 +116,7 @@ void rb_jetstream_view(const struct rb_jetstream *jetstream, const struct rb_pol
 void rb_jetstream_reload(struct rb_jetstream *jetstream, const struct rb_config *config);
 /** True if every shard has recovered and told its homes of the accounts. */
 bool rb_jetstream_ready(const struct rb_jetstream *jetstream);
-/** True outside a cluster, and if the server has what a meta leader has decided. Any thread. */
+/** True if the server is in no cluster, or knows a meta leader and is current with it. Any thread. */
 bool rb_jetstream_is_current(const struct rb_jetstream *jetstream);
 /** True if a home cannot be used; `error` has the reason. Any thread. */
 bool rb_jetstream_failed(struct rb_jetstream *jetstream, char error[RB_JETSTREAM_ERROR_MAX]);

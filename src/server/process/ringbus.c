@@ -588,7 +588,7 @@ bool rb_server_reload(struct rb_server *server, const char *config_text, char *e
     return err == RB_OK;
 }
 
-/* On success *options is what they have replaced. */
+/* On success the server keeps *options, and gives the caller its earlier ones (or NULL) to free. */
 static enum rb_err reload_with(struct rb_server *server, struct rb_server_options **options,
                                char error[RB_CONFIG_ERROR_MAX])
 {
