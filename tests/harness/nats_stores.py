@@ -69,8 +69,12 @@ def ack(js, messages, word="+ACK"):
         expect(js.request(one.reply, word) is not None, "an ack is not confirmed")
 
 
-def pull(js, stream, consumer, count):
-    found = js.fetch(stream, consumer, {"batch": count}, count)
+def pull(js, stream, consumer, count, first=False):
+    """`first`: in a cluster of nats-servers, a new consumer has no responders for a moment."""
+    def attempt():
+        found = js.fetch(stream, consumer, {"batch": count}, count)
+        return None if first and [one.status for one in found] == ["503"] else [found]
+    found, = until("a consumer " + consumer, attempt)
     expect(len(found) == count and not found[-1].status, "%s of %s gives %s" % (consumer, stream, jetstream.records(found)))
     return found
 
@@ -95,14 +99,14 @@ def fill_orders(js, **common):
     done(js, "STREAM.PURGE.ORDERS", {"filter": "orders.2", "keep": 5})
     done(js, "STREAM.MSG.DELETE.ORDERS", {"seq": 40, "no_erase": True})
     js.consumer("ORDERS", "work", ack_wait=FOREVER)
-    got = pull(js, "ORDERS", "work", 8)
+    got = pull(js, "ORDERS", "work", 8, first=True)
     ack(js, got[:2] + got[4:6])
     ack(js, got[2:3], "-NAK")
     pull(js, "ORDERS", "work", 1)
     js.consumer("ORDERS", "all", ack_policy="all", filter_subjects=["orders.0", "orders.1"], ack_wait=FOREVER)
-    ack(js, pull(js, "ORDERS", "all", 5)[2:3])
+    ack(js, pull(js, "ORDERS", "all", 5, first=True)[2:3])
     js.consumer("ORDERS", "none", ack_policy="none")
-    pull(js, "ORDERS", "none", 4)
+    pull(js, "ORDERS", "none", 4, first=True)
     js.consumer("ORDERS", "from", deliver_policy="by_start_sequence", opt_start_seq=30, backoff=[FOREVER], max_deliver=5)
     js.consumer("ORDERS", "push", deliver_subject="pushed", deliver_group="g", headers_only=True)
 
@@ -115,8 +119,8 @@ def fill_queues(js, **common):
     for number in range(1, 11):
         publish(js, "jobs.new", "job %d" % number)
         publish(js, "news.a" if number % 3 else "news.nobody", "news %d" % number)
-    ack(js, pull(js, "JOBS", "worker", 4)[1:3])
-    ack(js, pull(js, "NEWS", "a", 3)[1:])
+    ack(js, pull(js, "JOBS", "worker", 4, first=True)[1:3])
+    ack(js, pull(js, "NEWS", "a", 3, first=True)[1:])
     until("removals", lambda: (js.state("JOBS")["messages"], js.state("NEWS")["messages"]) == (8, 5))
 
 
@@ -276,7 +280,7 @@ def make_cluster(cluster):
             js.stream("ONLY_" + name, placement={"tags": [name]})
             publish(js, "only_%s.a" % name, name)
         js.consumer("ONLY_n3", "alone")
-        pull(js, "ONLY_n3", "alone", 1)
+        pull(js, "ONLY_n3", "alone", 1, first=True)
     looks = []
     until("a quiet store", lambda: states_written(cluster.store("n3"), looks))
     away = {"app ONLY_n3": shown(cluster.nodes["n1"])["app ONLY_n3"]}
