@@ -316,12 +316,12 @@ static void parse_args(struct rb_load *load, int argc, char **argv)
 
 int main(int argc, char **argv)
 {
-    struct rb_load load = { .host = "127.0.0.1",
-                            .label = "server",
-                            .measure_ns = 1000000000,
-                            .warmup_ns = 300000000,
-                            .receive_threads = 1,
-                            .node_count = 1 };
+    static struct rb_load load = { .host = "127.0.0.1",
+                                   .label = "server",
+                                   .measure_ns = 1000000000,
+                                   .warmup_ns = 300000000,
+                                   .receive_threads = 1,
+                                   .node_count = 1 };
     parse_args(&load, argc, argv);
     load.nodes[0] = (struct rb_load_node){ .port = load.port, .pid = load.server_pid };
     (void)signal(SIGPIPE, SIG_IGN);

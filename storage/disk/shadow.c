@@ -283,7 +283,7 @@ static enum rb_err run_open(struct shadow *d, struct rb_disk_op *op)
 /* `to` NULL: the file is removed. */
 static enum rb_err run_rename(struct shadow *d, const char *from, const char *to)
 {
-    struct node *node, *gone;
+    struct node *node = NULL, *gone;
     enum rb_err err = take(d, from, &node);
     if (err != RB_OK) {
         return err;
