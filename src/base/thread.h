@@ -2,6 +2,7 @@
 #pragma once
 
 #include <pthread.h>
+#include <signal.h>
 #include <stdbool.h>
 
 /* glibc's usual size. musl gives a thread 128 KiB, and a low "ulimit -s" lowers glibc's. */
@@ -22,4 +23,16 @@ static inline bool rb_thread_start_sized(pthread_t *ret_thread, void *(*run)(voi
 static inline bool rb_thread_start(pthread_t *ret_thread, void *(*run)(void *), void *ctx)
 {
     return rb_thread_start_sized(ret_thread, run, ctx, RB_THREAD_STACK_BYTES);
+}
+
+/** The thread blocks all signals, which belong to the program. */
+static inline bool rb_thread_start_unsignalled(pthread_t *ret_thread, void *(*run)(void *),
+                                               void *ctx)
+{
+    sigset_t all, before;
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    const bool started = rb_thread_start(ret_thread, run, ctx);
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    return started;
 }

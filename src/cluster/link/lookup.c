@@ -68,12 +68,7 @@ struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_en
     lookup->work = core->work;
     lookup->endpoint = *endpoint;
     pthread_t thread;
-    sigset_t all, before; /* the program's own threads take the signals */
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool runs = rb_thread_start(&thread, run, lookup);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (!runs) {
+    if (!rb_thread_start_unsignalled(&thread, run, lookup)) {
         free(lookup);
         return NULL;
     }

@@ -366,12 +366,7 @@ static struct rb_server *make_server(const struct rb_server_options *options)
 /* Invariant 2 */
 static bool run_starter(struct rb_server *server, pthread_t *ret_thread)
 {
-    sigset_t all, before;
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    bool runs = rb_thread_start(ret_thread, starter, server);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return runs;
+    return rb_thread_start_unsignalled(ret_thread, starter, server);
 }
 
 /* The caller holds `lock`. False: the time is over; -1: there is no limit. */
