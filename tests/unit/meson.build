@@ -317,6 +317,9 @@ foreach folder, tests : unit_tests
   endforeach
 endforeach
 
+test('dpdk_sender', executable('test_dpdk_sender', 'transport/test_dpdk_sender.c', '../support/tcp_path.c', dpdk_sender_sources,
+  include_directories: [inc_public, inc_support, inc_transport], dependencies: [lib_base, dep_cmocka]), suite: 'unit', timeout: 0)
+
 # Needs root: a network of its own, with the kernel's TCP at the other end.
 if dep_dpdk.found()
   test_transport_dpdk = executable('test_transport_dpdk', 'transport/test_transport_dpdk.c', '../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/socket_suite.c', '../support/socket_threads.c', '../support/socket_unix.c', '../support/veth.c',

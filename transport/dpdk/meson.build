@@ -1,6 +1,8 @@
 # The driver over DPDK: DPDK from its package, lwIP from its source with our options (lwipopts.h).
 dep_dpdk = dependency('libdpdk', version: '>=22.11', include_type: 'system', required: get_option('dpdk'))
 dpdk_objects = []
+# The sender needs neither, so the tests of every build simulate it.
+dpdk_sender_sources = files('tcp/buffer.c', 'tcp/congestion.c', 'tcp/flights.c', 'tcp/path.c', 'tcp/sender.c')
 if not dep_dpdk.found()
   dpdk_sources = files('absent.c')
   subdir_done()
