@@ -207,12 +207,13 @@ static void open_port(struct rb_budget *budget, const char *address, const char 
 {
     struct rb_dpdk_options options = { .eal = (const char *const *)eal,
                                        .eal_count = (uint32_t)eal_count,
-                                       .prefix = 24,
+                                       .networks.ipv4.prefix = 24,
                                        .mtu = (uint32_t)strtoul(mtu, NULL, 10),
                                        .idle = RB_DPDK_IDLE_BUSY };
     struct rb_dpdk_port *port;
     char why[RB_DPDK_WHY_MAX];
-    need(rb_addr_parse(address, 0, &options.address) == RB_OK, "OWN-ADDRESS is no address");
+    need(rb_addr_parse(address, 0, &options.networks.ipv4.address) == RB_OK,
+         "OWN-ADDRESS is no address");
     need(rb_dpdk_open(&options, &port, why) == RB_OK, why);
     need(rb_dpdk_transport_create(port, 0, budget, &transport) == RB_OK, "no memory");
 }

@@ -45,6 +45,16 @@ struct rb_addr {
     uint32_t scope; /* IPv6 zone index */
 };
 
+/** Reads an address of IPv4 or IPv6, without brackets, zone or port, and never a name. */
+bool rb_addr_parse_ip(const char *text, struct rb_addr *ret_addr);
+
+/** 0.0.0.0 or ::. */
+static inline bool rb_addr_is_any(const struct rb_addr *addr)
+{
+    static const uint8_t any[16];
+    return addr->family != 0 && memcmp(addr->ip, any, addr->family == 4 ? 4 : 16) == 0;
+}
+
 /** Of this machine alone: 127.0.0.0/8 or ::1. */
 static inline bool rb_addr_is_loopback(const struct rb_addr *addr)
 {

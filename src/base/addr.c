@@ -27,6 +27,16 @@ static bool is_mapped(const struct rb_addr *addr)
     return addr->family == 6 && memcmp(addr->ip, prefix, sizeof(prefix)) == 0;
 }
 
+bool rb_addr_parse_ip(const char *text, struct rb_addr *ret_addr)
+{
+    struct rb_addr addr = { .family = strchr(text, ':') == NULL ? 4 : 6 };
+    if (inet_pton(addr.family == 4 ? AF_INET : AF_INET6, text, addr.ip) != 1) {
+        return false;
+    }
+    *ret_addr = addr;
+    return true;
+}
+
 const char *rb_addr_format_ip(const struct rb_addr *addr, char out[RB_ADDR_TEXT_MAX])
 {
     if (addr->family == 4 || is_mapped(addr)) {

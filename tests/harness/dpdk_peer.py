@@ -2,11 +2,13 @@
 
 import json
 import os
+import random
 import socket
 import threading
 
 from harness import server as servers
-from harness import wsclient
+from harness import timing, wsclient
+from harness.checks import expect
 
 
 class Peer:
@@ -142,6 +144,67 @@ def flow(sender, receiver, subject, count, problems, subscribe=True):
     except OSError as error:
         problems.append("%s: %s" % (subject, error))
     thread.join()
+
+
+def carry(sender, receiver, sizes, subject="carried", wait=lambda: True):
+    """A message of each size, unchanged and in order. `wait` says whether the sender's server knows of the subscription."""
+    bodies = [random.Random(size).randbytes(size) for size in sizes]
+    receiver.subscribe(subject)
+    receiver.send(b"UNSUB 1 %d\r\n" % len(bodies))
+    expect(timing.until(wait), "the subscription does not get known")
+    thread = threading.Thread(target=lambda: [sender.publish(subject, body) for body in bodies])
+    thread.start()
+    for body in bodies:
+        expect(receiver.receive()[2] == body, "another payload of %d bytes" % len(body))
+    thread.join()
+
+
+class Load:
+    """A connection to each address, which sends itself numbered messages without a pause. None may end or get another."""
+
+    def __init__(self, addresses):
+        self.peers = [timing.until(lambda address=address: try_peer(address)) for address in addresses]
+        expect(all(self.peers), "a client cannot connect")
+        self.counts, self.problems, self.done = [0] * len(addresses), [], False
+        self.threads = [threading.Thread(target=self.work, args=(index,)) for index in range(len(addresses))]
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *unused):
+        self.done = True
+        for thread, peer in zip(self.threads, self.peers, strict=True):
+            thread.join()
+            peer.close()
+        expect(not self.problems, "; ".join(self.problems))
+
+    def work(self, index):
+        peer, subject = self.peers[index], "load.%d" % index
+        try:
+            peer.subscribe(subject)
+            while not self.done:
+                body = b"%10d" % self.counts[index] * 3000
+                peer.publish(subject, body)
+                if peer.receive()[2] != body:
+                    raise ConnectionError("another message")
+                self.counts[index] += 1
+        except OSError as error:
+            self.problems.append("connection %d: %r" % (index, error))
+
+    def goes_on(self):
+        before = list(self.counts)
+        moved = timing.until(lambda: self.problems or all(now > then + 10 for now, then in zip(self.counts, before, strict=True)))
+        expect(moved and not self.problems, "; ".join(self.problems) or "a connection stands still")
+
+
+def try_peer(address):
+    """None while the server cannot be reached."""
+    try:
+        return Peer((address, 4222), seconds=60)
+    except OSError:
+        return None
 
 
 def ping(host, seconds=3.0):

@@ -4,19 +4,24 @@ Both ends are network namespaces without a name: they, the cable and all it carr
 a test is killed. Needs root and iproute2.
 """
 
+import contextlib
 import ctypes
 import fcntl
 import http.client
+import json
 import os
 import re
 import socket
 import struct
 import subprocess
+import sys
 import threading
 
+from harness import TESTS
 from harness import server as servers
 
 CLIENT, SERVER, BITS = "10.99.0.1", "10.99.0.2", 24
+CLIENT6, SERVER6, ROUTER6 = "fd99::1", "fd99::2", "fe80::1"  # the last is also this end's
 OTHER = "10.98.0.1"  # an interface of the server's kernel that the port is not
 KINDS = ("af_packet", "tap", "af_xdp")  # virtual ports of DPDK
 EAL = ["--no-huge", "-m", "512", "--no-pci", "--no-telemetry", "-l", "0"]
@@ -86,6 +91,49 @@ def cable(one, other, queues=1):
     drop_offloads(other)
 
 
+@contextlib.contextmanager
+def switch(names, *options):
+    """Joins this process to these interfaces by switch.py, which takes `options`."""
+    cable("jack", "client")
+    try:
+        for name in ("jack", *names):  # else this kernel answers there, past the switch
+            ip("link", "set", name, "arp", "off", "addrgenmode", "none")
+            ip("link", "set", name, "up")
+            ip("address", "flush", "dev", name)
+        plug("client")
+        with subprocess.Popen([sys.executable, TESTS / "harness/switch.py", *map(str, options), "jack", *names],
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+            process.stdout.readline()
+            yield
+    finally:
+        ip("link", "delete", "jack")
+
+
+def plug(name):
+    """Gives this process its addresses."""
+    ip("address", "add", "%s/%d" % (CLIENT, BITS), "dev", name)
+    for address in (CLIENT6, ROUTER6):
+        ip("address", "add", address + "/64", "dev", name, "nodad")
+    ip("link", "set", name, "up")
+
+
+@contextlib.contextmanager
+def namespace():
+    """The id of a process in an empty network."""
+    with subprocess.Popen(["unshare", "--net", "sh", "-c", "ip link set lo up && echo && exec cat"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        yield holder.pid
+
+
+def port_metrics(page, shard=r"\d+"):
+    """name -> value of the port's series: of one shard, or the sum of all."""
+    found: dict[str, int] = {}
+    for name, value in re.findall(r'^ringbus_port_(\w+)\{shard="%s"\} (\d+)' % shard, page, re.M):
+        found[name] = found.get(name, 0) + int(value)
+    return found
+
+
 class Monitored(servers.Server):
     """A server in another network."""
 
@@ -100,24 +148,23 @@ class Monitored(servers.Server):
         return inside(self.pid, get)
 
     def metrics(self, shard=r"\d+"):
-        """name -> value of the port's series: of one shard, or the sum of all."""
-        found: dict[str, int] = {}
-        for name, value in re.findall(r'^ringbus_port_(\w+)\{shard="%s"\} (\d+)' % shard, self.page("/metrics"), re.M):
-            found[name] = found.get(name, 0) + int(value)
-        return found
+        return port_metrics(self.page("/metrics"), shard)
 
 
 class Server(Monitored):
-    """A server at the other end. kind: "uring", "epoll", "nats" (kernel's TCP), or a port of DPDK, see KINDS."""
+    """A server at the other end. kind: "uring", "epoll", "nats" (kernel's TCP), or a port of DPDK, see KINDS.
 
-    def __init__(self, binary, kind, config="", dpdk="", port=4222, args=(), queues=1):
-        self.kind, self.queues = kind, queues
+    With `switched`, a switch with these options lies between.
+    """
+
+    def __init__(self, binary, kind, config="", dpdk="", port=4222, args=(), queues=1, switched=None):
+        self.kind, self.queues, self.switched, self.wiring = kind, queues, switched, contextlib.ExitStack()
         if kind == "tap":
             dpdk += "\nqueues: %d" % queues
         text = 'port: %d\nhttp_port: 8222\n%s\n' % (port, config)
         if kind in KINDS:
-            text += "transport { dpdk {\n address: \"%s/%d\"\n eal: [%s]\n %s\n} }\n" % (
-                SERVER, BITS, ", ".join('"%s"' % word for word in EAL + [self.device()]), dpdk)
+            text += 'transport { dpdk {\n address: ["%s/%d", "%s/64"]\n eal: %s\n %s\n} }\n' % (
+                SERVER, BITS, SERVER6, json.dumps([*EAL, self.device()]), dpdk)
         elif kind != "nats":
             text += "transport: %s\n" % kind
         super().__init__(binary, args=args, config=text, base_args=())
@@ -160,10 +207,11 @@ class Server(Monitored):
         ip("link", "set", "port", "up", of=process.pid)
         self.plug("net0")
 
-    @staticmethod
-    def plug(name):
-        ip("address", "add", "%s/%d" % (CLIENT, BITS), "dev", name)
-        ip("link", "set", name, "up")
+    def plug(self, name):
+        if self.switched is None:
+            plug(name)
+        else:
+            self.wiring.enter_context(switch([name], *self.switched))
 
     def start(self):
         super().start()
@@ -175,7 +223,8 @@ class Server(Monitored):
         return self
 
     def stop(self, *args):
-        code = super().stop(*args)
+        with self.wiring:
+            code = super().stop(*args)
         # The namespace goes a little later than its last process; the next server has the same names.
         subprocess.run(["ip", "link", "delete", "port" if self.kind == "tap" else "net0"], capture_output=True, check=False)
         return code

@@ -334,8 +334,15 @@ if dep_dpdk.found()
   test_dpdk_headers = executable('test_dpdk_headers', 'transport/test_dpdk_headers.c',
     include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
   test('dpdk_headers', test_dpdk_headers, suite: 'dpdk')
+  test_dpdk_fit = executable('test_dpdk_fit', 'transport/test_dpdk_fit.c',
+    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+  test('dpdk_fit', test_dpdk_fit, suite: 'dpdk')
+  test_dpdk_resets = executable('test_dpdk_resets', 'transport/test_dpdk_resets.c', '../support/veth.c',
+    link_args: '-Wl,--wrap=rte_eth_dev_start,--wrap=rte_eth_dev_reset,--wrap=rte_eth_dev_callback_register',
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+  test('dpdk_resets', test_dpdk_resets, suite: 'dpdk', timeout: 120)
   test('thread_local', find_program('thread_local.py'), args: lib_lwip_static, suite: 'dpdk')
-  alias_target('dpdk_tests', test_dpdk_headers, test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours)
+  alias_target('dpdk_tests', test_dpdk_headers, test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours, test_dpdk_fit, test_dpdk_resets)
 endif
 
 # The streams' tests once more, over the real message store.

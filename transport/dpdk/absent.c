@@ -22,6 +22,13 @@ const char *rb_dpdk_describe(const struct rb_dpdk_port *port)
     rb_unreachable("there is no such port");
 }
 
+enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
+                            const struct rb_dpdk_capture_options *options,
+                            char why[RB_DPDK_WHY_MAX])
+{
+    rb_unreachable("there is no such port");
+}
+
 enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, uint32_t shard,
                                      struct rb_budget *budget, struct rb_transport **ret_transport)
 {

@@ -11,25 +11,18 @@
  *    owner has to call set_user() first.
  * 2. Received bytes are shown where the port put them. The window opens when they are shown, so
  *    without credit the peer comes to a halt after one window.
- * 3. A long send is read in place, but for its end, which is copied: a peer delays its last
- *    acknowledgement, and the owner could not send on meanwhile. SENT comes when all bytes are
- *    lwIP's own or acknowledged; a segment leaves its queues as a whole, so the first segment of
- *    each queue tells.
+ * 3. A send is copied to the stream piece by piece, whenever that has room. SENT comes with the last
+ *    piece.
  * 4. An orderly end shuts our direction down and discards input until the peer ends too, as long as
- *    drain.h says. lwIP still delivers copied bytes after CLOSED. A cut send resets the connection:
- *    its bytes are no longer ours to read.
+ *    drain.h says. The stream still delivers its bytes after CLOSED. A cut send resets the
+ *    connection: its bytes are no longer ours to read.
  * 5. When lwIP's error callback runs, its side is freed: `pcb` is NULL from then on.
  */
 #include "transport/dpdk/conn.h"
 
-#include "base/number.h"
 #include "lwip/priv/tcp_priv.h"
 #include "ringbus/check.h"
-
-#define COPIED_TAIL_BYTES ((size_t)32 << 10)        /* invariant 3 */
-#define LENT_BYTES_MIN ((size_t)1 << 10)            /* shorter pieces cost less as a copy */
-#define WRITE_BYTES_MAX 0xF000                      /* of one tcp_write() */
-#define FIRST_WAIT_TICKS (1000 / TCP_SLOW_INTERVAL) /* for the answer to a SYN: RFC 6298 */
+#include "transport/dpdk/stream.h"
 
 static struct dpdk_conn *find(struct rb_transport *base, struct rb_conn_id id)
 {
@@ -42,7 +35,7 @@ static void check_conn(const struct dpdk_conn *conn)
     rb_assert_slow((conn->state == DPDK_CONN_LINGERING) == !rb_list_empty(&conn->drain.link));
     rb_assert_slow(conn->state != DPDK_CONN_ENDED || (conn->pcb == NULL && conn->first == NULL));
     rb_assert_slow(conn->sending || !conn->left);
-    rb_assert_slow(conn->left || (conn->out.gather == NULL && conn->out_bytes == 0));
+    rb_assert_slow(conn->left || conn->out.gather == NULL);
 }
 
 void rb_dpdk_conn_touch(struct dpdk_transport *t, struct dpdk_conn *conn)
@@ -57,9 +50,7 @@ void rb_dpdk_conn_touch(struct dpdk_transport *t, struct dpdk_conn *conn)
 static void finish_send(struct dpdk_transport *t, struct dpdk_conn *conn, enum rb_err err)
 {
     rb_outgoing_clear(&conn->out, &t->gathers);
-    conn->out_bytes = 0;
     conn->left = false;
-    conn->lends = false;
     conn->sent = true;
     conn->sent_err = (uint8_t)err;
     rb_dpdk_conn_touch(t, conn);
@@ -75,15 +66,6 @@ static void let_go(struct dpdk_conn *conn)
     tcp_sent(pcb, NULL);
     tcp_err(pcb, NULL);
     tcp_poll(pcb, NULL, 0);
-}
-
-static void open_window(struct tcp_pcb *pcb, size_t bytes)
-{
-    while (bytes > 0) {
-        uint16_t part = bytes < UINT16_MAX ? (uint16_t)bytes : UINT16_MAX;
-        tcp_recved(pcb, part);
-        bytes -= part;
-    }
 }
 
 static struct pbuf *take_first(struct dpdk_conn *conn)
@@ -104,7 +86,7 @@ static void drop_received(struct dpdk_conn *conn)
         pbuf_free(pbuf);
     }
     if (conn->pcb != NULL) {
-        open_window(conn->pcb, bytes);
+        rb_dpdk_stream_read(conn->pcb, bytes);
     }
 }
 
@@ -125,7 +107,7 @@ static void fail(struct dpdk_transport *t, struct dpdk_conn *conn, enum rb_err e
     rb_dpdk_conn_touch(t, conn);
 }
 
-/* `reset`: tell the peer at once; else what lwIP has copied still arrives. */
+/* `reset`: tell the peer at once; else what the stream has copied still arrives. */
 static void end_now(struct dpdk_transport *t, struct dpdk_conn *conn, bool reset)
 {
     drop_received(conn);
@@ -135,7 +117,7 @@ static void end_now(struct dpdk_transport *t, struct dpdk_conn *conn, bool reset
         if (reset) {
             tcp_abort(pcb);
         } else {
-            (void)tcp_close(pcb); /* without memory for it now, lwIP's timer does it */
+            rb_dpdk_stream_shut(pcb, true);
         }
     }
     if (conn->left) {
@@ -157,50 +139,19 @@ static struct rb_slice next_piece(const struct rb_outgoing *out)
     return rb_slice_of(iov->iov_base, iov->iov_len);
 }
 
-/* Gives lwIP one piece of the send; false when it takes nothing more now. */
-static bool write_piece(struct dpdk_conn *conn)
+/* Invariant 3. */
+static err_t on_room(void *arg, struct tcp_pcb *pcb, u16_t len)
 {
-    struct rb_slice piece = next_piece(&conn->out);
-    size_t len = rb_min(rb_min(piece.len, WRITE_BYTES_MAX), tcp_sndbuf(conn->pcb));
-    size_t body = conn->out_bytes > COPIED_TAIL_BYTES ? conn->out_bytes - COPIED_TAIL_BYTES : 0;
-    bool lend = rb_min(len, body) >= LENT_BYTES_MIN; /* invariant 3 */
-    len = lend ? rb_min(len, body) : len;
-    if (len == 0) {
-        return false;
-    }
-    uint8_t flags = lend ? 0 : TCP_WRITE_FLAG_COPY;
-    flags |= len < conn->out_bytes ? TCP_WRITE_FLAG_MORE : 0;
-    if (tcp_write(conn->pcb, piece.ptr, (uint16_t)len, flags) != ERR_OK) {
-        return false; /* no memory: on_poll() tries again */
-    }
-    if (lend) {
-        conn->lends = true;
-        conn->lent_end = conn->pcb->snd_lbb;
-    }
-    conn->out_bytes -= len;
-    (void)rb_outgoing_advance(&conn->out, len);
-    return conn->out_bytes > 0;
-}
-
-static bool is_behind(const struct tcp_seg *first, uint32_t end)
-{
-    return first == NULL || TCP_SEQ_GEQ(lwip_ntohl(first->tcphdr->seqno), end);
-}
-
-static void write_some(struct dpdk_transport *t, struct dpdk_conn *conn)
-{
-    /* lwIP walks its queue for each write: few large ones, then. */
-    size_t worth = rb_min(conn->out_bytes, t->view->window_bytes / 8);
-    if (conn->out_bytes > 0 && tcp_sndbuf(conn->pcb) >= worth) {
-        while (write_piece(conn)) {
+    struct dpdk_conn *conn = arg;
+    for (bool takes = true; takes && conn->left;) {
+        const struct rb_slice piece = next_piece(&conn->out);
+        const size_t taken = rb_dpdk_stream_append(pcb, piece);
+        takes = taken == piece.len;
+        if (!rb_outgoing_advance(&conn->out, taken)) {
+            finish_send(rb_dpdk_transport, conn, RB_OK);
         }
-        (void)tcp_output(conn->pcb); /* what does not leave now leaves later */
     }
-    bool lent = conn->lends && !(is_behind(conn->pcb->unacked, conn->lent_end) &&
-                                 is_behind(conn->pcb->unsent, conn->lent_end));
-    if (conn->out_bytes == 0 && !lent) {
-        finish_send(t, conn, RB_OK);
-    }
+    return ERR_OK;
 }
 
 enum rb_err rb_dpdk_send(struct rb_transport *base, struct rb_conn_id id,
@@ -221,16 +172,12 @@ enum rb_err rb_dpdk_send(struct rb_transport *base, struct rb_conn_id id,
     if (err != RB_OK) {
         return err;
     }
-    for (uint32_t i = 0; i < slice_count; i++) {
-        conn->out_bytes += slices[i].len;
-    }
     conn->sending = true;
     conn->left = true;
     if (conn->pcb == NULL) {
         finish_send(t, conn, RB_ERR_RESET); /* after its orderly end, which is all that was told */
     } else {
-        rb_dpdk_enter(conn->bucket);
-        write_some(t, conn);
+        rb_dpdk_stream_push(conn->pcb);
     }
     check_conn(conn);
     return RB_OK;
@@ -254,7 +201,7 @@ static err_t on_peer_done(struct dpdk_transport *t, struct dpdk_conn *conn)
 static err_t discard(struct dpdk_transport *t, struct dpdk_conn *conn, struct pbuf *chain)
 {
     uint16_t len = chain->tot_len;
-    tcp_recved(conn->pcb, len);
+    rb_dpdk_stream_read(conn->pcb, len);
     pbuf_free(chain);
     if (!rb_drain_take(&conn->drain, len)) {
         end_now(t, conn, true);
@@ -276,7 +223,7 @@ static err_t on_received(void *arg, struct tcp_pcb *pcb, struct pbuf *chain, err
     if (conn->state == DPDK_CONN_LINGERING) {
         return discard(t, conn, chain);
     }
-    if (!rb_dpdk_make_room(&chain)) { /* its bytes can be kept nowhere */
+    if (rb_dpdk_stack_is_short()) { /* its bytes can be kept nowhere */
         pbuf_free(chain);
         let_go(conn);
         tcp_abort(pcb);
@@ -296,24 +243,14 @@ static err_t on_received(void *arg, struct tcp_pcb *pcb, struct pbuf *chain, err
     return ERR_OK;
 }
 
-static err_t on_acknowledged(void *arg, struct tcp_pcb *pcb, u16_t len)
-{
-    struct dpdk_conn *conn = arg;
-    /* In slow start lwIP counts two segments at most, but a peer that joins them acknowledges many
-     * at once. */
-    if (len > 2 * pcb->mss && pcb->cwnd < pcb->ssthresh && (pcb->flags & TF_RTO) == 0) {
-        pcb->cwnd = LWIP_MIN(pcb->cwnd + len - 2 * pcb->mss, pcb->ssthresh);
-    }
-    if (conn->left) {
-        write_some(rb_dpdk_transport, conn);
-    }
-    return ERR_OK;
-}
-
 /* Each slow tick: for a send that found no memory. */
 static err_t on_poll(void *arg, struct tcp_pcb *pcb)
 {
-    return on_acknowledged(arg, pcb, 0);
+    const struct dpdk_conn *conn = arg;
+    if (conn->left) {
+        rb_dpdk_stream_push(pcb);
+    }
+    return ERR_OK;
 }
 
 static void on_error(void *arg, err_t err)
@@ -333,12 +270,10 @@ void rb_dpdk_conn_bind(struct dpdk_conn *conn, struct tcp_pcb *pcb)
     conn->pcb = pcb;
     tcp_arg(pcb, conn);
     tcp_recv(pcb, on_received);
-    tcp_sent(pcb, on_acknowledged);
+    tcp_sent(pcb, on_room);
     tcp_err(pcb, on_error);
     tcp_poll(pcb, on_poll, 1);
     tcp_nagle_disable(pcb);
-    pcb->sv = DPDK_FIRST_DEVIATION_TICKS;
-    pcb->rto = pcb->state == SYN_SENT ? FIRST_WAIT_TICKS : DPDK_FIRST_DEVIATION_TICKS;
 }
 
 /* ---- events ---- */
@@ -354,8 +289,8 @@ static struct rb_event *tell(struct dpdk_transport *t, struct dpdk_conn *conn,
 
 static struct rb_addr to_addr(ip_addr_t ip, uint16_t port)
 {
-    struct rb_addr addr = { .family = 4, .port = port };
-    memcpy(addr.ip, &ip.addr, sizeof(ip.addr));
+    struct rb_addr addr = { .family = IP_IS_V6_VAL(ip) ? 6 : 4, .port = port };
+    memcpy(addr.ip, &ip.u_addr, dpdk_ip_bytes(addr.family));
     return addr;
 }
 
@@ -408,7 +343,7 @@ static void tell_bytes(struct dpdk_transport *t, struct dpdk_conn *conn)
     }
     if (bytes > 0 && conn->pcb != NULL) {
         rb_dpdk_enter(conn->bucket);
-        open_window(conn->pcb, bytes);
+        rb_dpdk_stream_read(conn->pcb, bytes);
     }
 }
 
@@ -494,7 +429,7 @@ static void linger(struct dpdk_transport *t, struct dpdk_conn *conn)
     conn->state = DPDK_CONN_LINGERING;
     rb_drains_add(&t->drains, &conn->drain);
     if (t->linger_ns == 0) {
-        t->linger_ns = rb_env_now(rb_dpdk_stack_env()) + RB_DRAIN_TICK_NS;
+        t->linger_ns = rb_dpdk_stack_clock() + RB_DRAIN_TICK_NS;
     }
 }
 
@@ -530,9 +465,10 @@ enum rb_err rb_dpdk_shut(struct rb_transport *base, struct rb_conn_id id)
     drop_received(conn);
     if (connecting || conn->left || conn->pcb == NULL) {
         end_now(t, conn, true);
-    } else if (conn->peer_done || tcp_shutdown(conn->pcb, 0, 1) != ERR_OK) {
+    } else if (conn->peer_done) {
         end_now(t, conn, false);
     } else {
+        rb_dpdk_stream_shut(conn->pcb, false);
         linger(t, conn); /* invariant 4 */
     }
     check_conn(conn);

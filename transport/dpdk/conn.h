@@ -20,9 +20,7 @@ struct dpdk_conn {
     struct rb_list due_link;   /* in transport.due while there may be something to tell */
     struct tcp_pcb *pcb;       /* NULL: lwIP has let go of it */
     struct pbuf *first, *last; /* received, not delivered; linked by `next` alone */
-    struct rb_outgoing out;    /* not given to lwIP yet */
-    size_t out_bytes;
-    uint32_t lent_end; /* the sequence number behind the last byte that lwIP reads in place */
+    struct rb_outgoing out;    /* not given to the stream yet */
     struct rb_drain drain;
     uint16_t bucket;
     uint8_t state, listener;
@@ -30,8 +28,7 @@ struct dpdk_conn {
     bool accepted, connected, refused; /* owed: ACCEPTED, CONNECTED, FAILED as connect()'s end */
     bool receive;                      /* the owner gives credit */
     bool sending;                      /* SENT was not delivered yet */
-    bool left;                         /* part of the send is not lwIP's yet, or read in place */
-    bool lends;                        /* lent_end counts */
+    bool left;                         /* part of the send is not the stream's yet */
     bool sent, ended;                  /* owed: SENT, FAILED */
     bool peer_done;                    /* the peer ended its side in order: sends still work */
     bool failed;                       /* FAILED was delivered, or will not be */

@@ -1,23 +1,28 @@
 /* dpdk.h - transport driver over a DPDK port, with TCP in user space (docs/internals/transport.md).
  *
  *   shard's turn: poll -> frames from the port -> lwIP (raw API, no threads) -> events
- *                 send -> lwIP -> frames to the port
+ *                 send -> the sender (tcp/) -> frames to the port
  *
  * Each shard has a transport over the port, with a TCP stack of its own on its thread. A hash of a
- * connection's ends says which shard owns it (rss.h). The port has one IPv4 address, given by the
- * configuration, and answers ARP and ICMP echo. A process has one port at a time.
+ * connection's ends says which shard owns it (port/rss.h). The port is a card or a bond of
+ * cards, and has an address of IPv4, of IPv6 or of both. A process has one port at a time.
  */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ringbus/log.h"
 #include "ringbus/mem.h"
-#include "ringbus/transport.h"
+#include "ringbus/network.h"
 #include "transport/mux/mux.h"
 
 #define RB_DPDK_WHY_MAX 512
-#define RB_DPDK_EAL_MAX 64 /* arguments */
+#define RB_DPDK_EAL_MAX 64  /* arguments */
+#define RB_DPDK_CARDS_MAX 8 /* of a bond */
+#define RB_DPDK_MTU_MAX 9000
+
+enum rb_dpdk_bond { RB_DPDK_BOND_NONE, RB_DPDK_BOND_ACTIVE_BACKUP, RB_DPDK_BOND_LACP };
 
 enum rb_dpdk_idle {
     RB_DPDK_IDLE_ADAPTIVE, /* sleeps for longer and longer, up to idle_ns, while nothing arrives */
@@ -28,16 +33,19 @@ struct rb_dpdk_options {
     const char *const *eal; /* EAL arguments without the program's name; borrowed during the call */
     uint32_t eal_count;
     const char *port; /* its name ("0000:01:00.0", "net_af_packet0"); NULL: the only one there is */
-    struct rb_addr address; /* IPv4; the port number is not looked at */
-    uint8_t prefix;         /* bits of the network, 1 .. 32 */
-    struct rb_addr gateway; /* family 0: none */
-    uint32_t shard_count;   /* 0: 1 */
-    uint32_t queue_count;   /* pairs, at most shard_count; 0: one per shard, or what the port has */
-    bool no_offloads;       /* checksums and segments are made here, whatever the port can do */
-    uint32_t mtu;           /* 0: the port's */
+    enum rb_dpdk_bond bond;
+    const char *const *bond_ports; /* with a bond: instead of `port` */
+    uint32_t bond_port_count;
+    struct rb_networks networks; /* a prefix of IPv6 has 64 bits or more */
+    uint16_t vlan;               /* 0: frames have no tag */
+    struct rb_log *log;          /* lent while the port is open; NULL: none */
+    uint32_t shard_count;        /* 0: 1 */
+    uint32_t queue_count; /* pairs, at most shard_count; 0: one per shard, or what the port has */
+    bool no_offloads;     /* checksums and segments are made here, whatever the port can do */
+    uint32_t mtu;         /* 0: the port's */
     uint32_t rx_descriptors, tx_descriptors; /* 0: 1024 each, or what the port can do */
-    uint32_t mbufs;                          /* frames in memory; 0: by descriptors and window */
-    uint32_t window_bytes; /* receive window and send buffer of a connection; 0: 256 KiB */
+    uint32_t mbufs;                          /* frames in memory; 0: by descriptors and shards */
+    uint32_t window_bytes; /* to which receive window and send buffer may grow; 0: 8 MiB */
     uint32_t conns_max;    /* of all shards; 0: 65,536 */
     enum rb_dpdk_idle idle;
     uint64_t idle_ns; /* longest sleep of the adaptive kind; 0: 100 us */
@@ -61,6 +69,19 @@ void rb_dpdk_close(struct rb_dpdk_port *port);
 /** Its name, queues and offloads, for the log. */
 const char *rb_dpdk_describe(const struct rb_dpdk_port *port);
 
+struct rb_dpdk_capture_options {
+    const char *path;         /* NULL: no capture */
+    uint64_t file_bytes_max;  /* 0: 1 GiB */
+    uint32_t frame_bytes_max; /* 0: whole frames */
+};
+/**
+ * Ends the capture that runs, and begins one to a pcap file, which it overwrites. One thread at a
+ * time, and no shard's: it waits for the disk. Errors: RB_ERR_IO, RB_ERR_MEMORY.
+ */
+RB_MUST_CHECK enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
+                                          const struct rb_dpdk_capture_options *options,
+                                          char why[RB_DPDK_WHY_MAX]);
+
 /**
  * A shard's transport, on its thread, as every later call; a thread has one at a time. All that lwIP
  * allocates counts against `budget`. A listener of one shard accepts on all, under the same number;
@@ -73,7 +94,8 @@ RB_MUST_CHECK enum rb_err rb_dpdk_transport_create(struct rb_dpdk_port *port, ui
 /** The member for a mux, beside the kernel's transport, which serves disks and loopback. */
 struct rb_mux_member rb_dpdk_member(struct rb_transport *t);
 
-/** Of one shard. Shard 0 also counts what the port dropped, and has `mbufs_used`. */
+/** Of one shard. Shard 0 also counts what the port dropped, and has `mbufs_used`, the links and
+ * the resets. */
 struct rb_dpdk_stats {
     uint64_t frames_in, frames_out;
     uint64_t frames_handed;  /* of frames_in: to the shard that owns their connection */
@@ -81,9 +103,11 @@ struct rb_dpdk_stats {
     uint64_t bytes_in, bytes_out;
     uint64_t polls, polls_empty; /* empty: without an event */
     uint32_t conns;
-    /** In use now: frames (also those in the port's rings), lwIP's packets, and segments that are
-     *  not acknowledged. Without connections the last two are 0. */
+    /** In use now: frames (also those in the port's rings), lwIP's packets, and pieces of send
+     *  buffers. Without connections the last two are 0. */
     uint32_t mbufs_used, pbufs_used, segments_used;
-    uint64_t retransmits;
+    uint64_t retransmits, syn_cookies;
+    uint32_t links_up;
+    uint64_t link_losses, resets;
 };
 void rb_dpdk_stats(const struct rb_transport *t, struct rb_dpdk_stats *ret_stats);

@@ -1,19 +1,18 @@
 /* inside.h - shared by the files of the DPDK driver only.
  *
- *   transport.c  the turn          conn.c   connections -> events     listen.c  listeners, connect
- *   stack.c      lwIP's world: time, lists of connections             sack.c    lost segments
- *   memory.c     lwIP's memory     queue.c  a shard's frames          rss.c     a frame's owner
- *   frame.c      checksums, joined segments                           port.c    the port's set-up
- *   eal.c        DPDK's environment                 absent.c  instead of all that, without DPDK
+ *   transport.c  the turn         conn.c       connections -> events    listen.c   listeners, connect
+ *   stack.c      lwIP's world     handshake.c  SYN cookies              stream.c   lwIP and the sender
+ *   interface.c  neighbours       memory.c     lwIP's memory            packet.c   reads headers
+ *   tcp/         the sender       port/        all that calls DPDK      absent.c   without DPDK
  *
- * Only queue.c, frame.c, port.c and eal.c see DPDK's headers, only the others see lwIP's. */
+ * Only port/ sees DPDK's headers, and only the files beside this one see lwIP's. */
 #pragma once
 
 #include <stdatomic.h>
 
 #include "ringbus/env.h"
 #include "transport/dpdk/dpdk.h"
-#include "transport/dpdk/rss.h"
+#include "transport/dpdk/port/rss.h"
 
 #define DPDK_LISTENERS_MAX 8
 #define DPDK_BURST 32       /* frames taken from or given to the port at once */
@@ -21,21 +20,12 @@
 #define DPDK_WRAP_BYTES 64  /* room beside each buffer for lwIP's description of it */
 #define DPDK_ETHER_BYTES 14 /* header of a frame */
 
-/* ---- eal.c ---- */
-
-/* Once per process; later calls ask for the same arguments. See rb_dpdk_open for errors and
- * `why`. */
-enum rb_err rb_dpdk_eal_start(const struct rb_dpdk_options *options, char why[RB_DPDK_WHY_MAX]);
-/* Appends what DPDK has written since rb_dpdk_eal_listen, on one line. */
-void rb_dpdk_eal_listen(void);
-void rb_dpdk_eal_quote(char why[RB_DPDK_WHY_MAX]);
-
-/* ---- port.c ---- */
+/* ---- port/open.c ---- */
 
 /* Properties of the port that the stacks need. */
 struct dpdk_port_view {
-    struct rb_addr address, gateway;
-    uint8_t prefix, mac[6];
+    struct rb_networks networks;
+    uint8_t mac[6];
     uint16_t mtu;
     uint32_t window_bytes, conns_max;
     uint32_t kept_max; /* buffers that may wait for their readers, on each shard */
@@ -48,14 +38,13 @@ struct dpdk_port_view {
 struct dpdk_shared {
     _Atomic uint32_t listeners[DPDK_LISTENERS_MAX]; /* listen.c */
     _Atomic uint32_t conn_count;
+    _Atomic uint32_t link_epoch; /* grows when a link or a card has come or gone */
 };
 
 const struct dpdk_port_view *rb_dpdk_port_view(const struct rb_dpdk_port *port);
 struct dpdk_shared *rb_dpdk_port_shared(struct rb_dpdk_port *port);
-/* Whether the cable is in. Ports that cannot tell say yes. On the thread of shard 0. */
-bool rb_dpdk_port_has_link(const struct rb_dpdk_port *port);
 
-/* ---- queue.c: on the shard's thread ---- */
+/* ---- port/receive.c and port/transmit.c: on the shard's thread ---- */
 
 struct dpdk_queue;
 struct rte_mbuf;
@@ -77,11 +66,15 @@ uint32_t rb_dpdk_queue_receive(struct dpdk_queue *queue, struct rte_mbuf *mbufs[
                                uint32_t *ret_seen_count);
 struct dpdk_buffer rb_dpdk_buffer(struct rte_mbuf *mbuf);
 void rb_dpdk_buffer_release(struct rte_mbuf *mbuf);
+/* For a segment with data. Some room is kept for all other frames. */
+bool rb_dpdk_queue_has_room(struct dpdk_queue *queue);
 /* Room for a frame of `len` bytes; NULL when the port is behind or memory is short. */
 uint8_t *rb_dpdk_queue_begin(struct dpdk_queue *queue, uint32_t len);
-/* Queues the frame that was begun, with its checksum of TCP. */
+/* Queues the frame that was begun, with its checksums. */
 void rb_dpdk_queue_commit(struct dpdk_queue *queue);
 /* Gives the port what it takes; true when nothing is left. */
 bool rb_dpdk_queue_flush(struct dpdk_queue *queue);
+/* Several times in 100 ms. */
+void rb_dpdk_queue_tick(struct dpdk_queue *queue, uint64_t now_ns);
 /* Sets the counters of frames, and the others to 0. */
 void rb_dpdk_queue_count(const struct dpdk_queue *queue, struct rb_dpdk_stats *ret_stats);

@@ -1,7 +1,7 @@
 /* listen.c - where connections come from: listeners, and connect().
  *
- * 1. The port has one address, so a port number has one listener, whether that names the address or
- *    any. lwIP would allow both.
+ * 1. A port number has one listener, whether that names an address or any. An unspecified address
+ *    of either family means all of the port's.
  * 2. We choose the numbers of ports ourselves: lwIP would look for a free one in the lists of one
  *    bucket only (stack.c). A connection that we open gets one whose hash leads to this shard.
  * 3. Any shard may own the next SYN, so each shard has a copy of each listener. One shared atomic
@@ -12,14 +12,15 @@
  */
 #include "ringbus/check.h"
 #include "transport/dpdk/conn.h"
+#include "transport/dpdk/handshake.h"
+#include "transport/dpdk/stream.h"
 
 #define PORT_FIRST 32768 /* what we choose from, as Linux does */
 #define PORT_COUNT 28232
-#define PORT_TRIES 100  /* of those that lead to this shard */
-#define BACKLOG_MAX 255 /* lwIP counts in one byte: handshakes under way */
+#define PORT_TRIES 100 /* of those that lead to this shard */
 
-/* A listener's word: its port, backlog and HELD; 0: free. */
-#define BACKLOG_SHIFT 16
+/* A listener's word: its port, its family (0: any) and HELD; 0: free. */
+#define FAMILY_SHIFT 16
 #define HELD (1U << 24)
 
 static uint16_t draw_port(void)
@@ -49,11 +50,11 @@ static err_t on_accept(void *arg, struct tcp_pcb *pcb, err_t err)
 {
     struct dpdk_transport *t = rb_dpdk_transport;
     uint32_t index = (uint32_t)(uintptr_t)arg;
-    if (pcb == NULL || err != ERR_OK) {
+    if (pcb == NULL || err != ERR_OK || !rb_dpdk_stream_open(pcb)) {
         note_shortage(t, index, RB_ERR_MEMORY);
         return ERR_MEM;
     }
-    uint32_t bucket = rb_dpdk_bucket(pcb->remote_ip, pcb->remote_port, pcb->local_port);
+    uint32_t bucket = rb_dpdk_bucket(dpdk_ends_of(pcb));
     struct dpdk_conn *conn;
     enum rb_err refusal = rb_dpdk_conn_open(t, DPDK_CONN_OPEN, bucket, &conn);
     if (refusal != RB_OK) {
@@ -78,6 +79,11 @@ static bool is_taken(const struct dpdk_transport *t, uint16_t port)
     return false;
 }
 
+static ip_addr_t own_ip(const struct dpdk_transport *t, uint8_t family)
+{
+    return dpdk_ip(family, rb_networks_of(&t->view->networks, family)->address.ip);
+}
+
 static enum rb_err open_copy(struct dpdk_transport *t, uint32_t index, uint32_t word)
 {
     struct tcp_pcb *pcb = tcp_new();
@@ -85,18 +91,20 @@ static enum rb_err open_copy(struct dpdk_transport *t, uint32_t index, uint32_t 
         return RB_ERR_MEMORY;
     }
     ip_set_option(pcb, SOF_REUSEADDR); /* connections of an earlier listener may be left */
-    ip4_addr_t ip = dpdk_ip4(&t->view->address);
+    const uint8_t family = (uint8_t)(word >> FAMILY_SHIFT);
+    const ip_addr_t ip = family == 0 ? *IP_ANY_TYPE : own_ip(t, family);
     if (tcp_bind(pcb, &ip, (uint16_t)word) != ERR_OK) {
         tcp_abort(pcb);
         return RB_ERR_IN_USE;
     }
-    struct tcp_pcb *listener = tcp_listen_with_backlog(pcb, (uint8_t)(word >> BACKLOG_SHIFT));
+    struct tcp_pcb *listener = tcp_listen(pcb);
     if (listener == NULL) {
         tcp_abort(pcb);
         return RB_ERR_MEMORY;
     }
     tcp_arg(listener, (void *)(uintptr_t)index);
     tcp_accept(listener, on_accept);
+    rb_dpdk_handshake_listen(listener);
     t->listeners[index] = (struct dpdk_listener){ .pcb = listener, .word = word };
     return RB_OK;
 }
@@ -142,12 +150,11 @@ enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_opt
                            uint32_t *ret_listener, struct rb_addr *ret_bound)
 {
     struct dpdk_transport *t = (struct dpdk_transport *)base;
-    static const uint8_t any[4] = { 0 };
+    const bool any = rb_addr_is_any(&options->addr);
     if (options->unix_path != NULL || (!options->spread && t->view->rss.shard_count > 1)) {
         return RB_ERR_UNSUPPORTED;
     }
-    if (options->addr.family != 4 || (memcmp(options->addr.ip, any, 4) != 0 &&
-                                      memcmp(options->addr.ip, t->view->address.ip, 4) != 0)) {
+    if (!any && !rb_networks_own(&t->view->networks, &options->addr)) {
         return RB_ERR_ADDRESS;
     }
     uint32_t index = 0;
@@ -167,7 +174,7 @@ enum rb_err rb_dpdk_listen(struct rb_transport *base, const struct rb_listen_opt
     if (is_taken(t, port)) {
         return RB_ERR_IN_USE;
     }
-    uint32_t word = LWIP_MIN(options->backlog, BACKLOG_MAX) << BACKLOG_SHIFT | port;
+    uint32_t word = (any ? 0U : options->addr.family) << FAMILY_SHIFT | port;
     enum rb_err err = open_copy(t, index, word);
     if (err == RB_OK) {
         t->listeners[index].opened_here = t->opened_listener = true;
@@ -194,48 +201,46 @@ void rb_dpdk_unlisten(struct rb_transport *base, uint32_t index)
 static err_t on_connected(void *arg, struct tcp_pcb *pcb, err_t err)
 {
     struct dpdk_conn *conn = arg;
+    if (!rb_dpdk_stream_open(pcb)) {
+        tcp_abort(pcb);
+        conn->failed_err = RB_ERR_MEMORY;
+        return ERR_ABRT;
+    }
     conn->connected = true;
     rb_dpdk_conn_touch(rb_dpdk_transport, conn);
     return ERR_OK;
 }
 
-static bool is_reachable(const struct dpdk_port_view *view, ip4_addr_t ip)
-{
-    ip4_addr_t own = dpdk_ip4(&view->address);
-    uint32_t mask = lwip_htonl(UINT32_MAX << (32 - view->prefix));
-    return view->gateway.family == 4 || ((ip.addr ^ own.addr) & mask) == 0;
-}
-
 /* Invariant 2. The loop ends: each shard has an entry in the RSS table, and some ports hash to it. */
-static uint16_t draw_own_port(const struct dpdk_transport *t, ip4_addr_t ip, uint16_t port)
+static struct dpdk_ends draw_own_ends(const struct dpdk_transport *t, const struct rb_addr *addr)
 {
     for (;;) {
-        uint16_t from = draw_port();
-        struct rb_rss_ends ends = { ip.addr, lwip_htons(port), lwip_htons(from) };
+        const struct dpdk_ends ends = { addr->ip, addr->family, addr->port, draw_port() };
         if (rb_rss_owner(&t->view->rss, ends) == t->shard) {
-            return from;
+            return ends;
         }
     }
 }
 
 /* A connection under way, in the bucket that is entered then. */
-static enum rb_err begin_connect(struct dpdk_transport *t, ip4_addr_t ip, uint16_t port,
+static enum rb_err begin_connect(struct dpdk_transport *t, const struct rb_addr *addr,
                                  struct tcp_pcb **ret_pcb, uint32_t *ret_bucket)
 {
-    ip4_addr_t own = dpdk_ip4(&t->view->address);
+    const ip_addr_t own = own_ip(t, addr->family), ip = dpdk_ip(addr->family, addr->ip);
     struct tcp_pcb *pcb = tcp_new();
     if (pcb == NULL) {
         return RB_ERR_MEMORY;
     }
     for (uint32_t i = 0; i < PORT_TRIES; i++) {
-        uint16_t from = draw_own_port(t, ip, port);
-        *ret_bucket = rb_dpdk_bucket(ip, port, from);
+        const struct dpdk_ends ends = draw_own_ends(t, addr);
+        *ret_bucket = rb_dpdk_bucket(ends);
         rb_dpdk_enter(*ret_bucket); /* where a connection with the same ends would be */
-        if (tcp_bind(pcb, &own, from) == ERR_OK) {
-            if (tcp_connect(pcb, &ip, port, on_connected) != ERR_OK) {
+        if (tcp_bind(pcb, &own, ends.local_port) == ERR_OK) {
+            if (tcp_connect(pcb, &ip, addr->port, on_connected) != ERR_OK) {
                 break;
             }
             ip_set_option(pcb, SOF_REUSEADDR); /* to others and to listeners it is no hindrance */
+            rb_dpdk_handshake_begin(pcb);
             *ret_pcb = pcb;
             return RB_OK;
         }
@@ -248,7 +253,8 @@ enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *add
                             struct rb_conn_id *ret_conn)
 {
     struct dpdk_transport *t = (struct dpdk_transport *)base;
-    if (addr->family != 4) {
+    const struct rb_network *network = rb_networks_of(&t->view->networks, addr->family);
+    if (addr->family == 0 || network->address.family == 0) {
         return RB_ERR_ADDRESS;
     }
     struct dpdk_conn *conn;
@@ -256,15 +262,14 @@ enum rb_err rb_dpdk_connect(struct rb_transport *base, const struct rb_addr *add
     if (err != RB_OK) {
         return err;
     }
-    ip4_addr_t ip = dpdk_ip4(addr);
-    if (!is_reachable(t->view, ip)) {
+    if (!rb_network_reaches(network, addr->ip)) {
         conn->refused = true;
         conn->failed_err = RB_ERR_ADDRESS;
         rb_dpdk_conn_touch(t, conn);
     } else {
         struct tcp_pcb *pcb;
         uint32_t bucket;
-        err = begin_connect(t, ip, addr->port, &pcb, &bucket);
+        err = begin_connect(t, addr, &pcb, &bucket);
         if (err != RB_OK) {
             rb_dpdk_conn_free(t, conn);
             return err;

@@ -1,5 +1,5 @@
-/* lwipopts.h - how lwIP is built for the DPDK driver: TCP over IPv4 by its raw API, and nothing
- * else. Its source comes from Debian's package (./dev), its defaults are in its lwip/opt.h. */
+/* lwipopts.h - how lwIP is built for the DPDK driver: TCP over IPv4 and IPv6 by its raw API, and
+ * nothing else. Its source comes from Debian's package (./dev), its defaults are in its lwip/opt.h. */
 #pragma once
 
 /* A stack for each thread (thread_local.sh), no operating system under it, time by stack.c. */
@@ -37,36 +37,44 @@
 #define IP_REASSEMBLY 0 /* TCP fits its segments to the MTU; fragments are dropped */
 #define IP_FRAG 0
 
+/* Two fixed addresses: the link-local one, and the configured one. */
+#define LWIP_IPV6 1
+#define LWIP_IPV6_NUM_ADDRESSES 2
+#define LWIP_IPV6_AUTOCONFIG 0
+#define LWIP_IPV6_DUP_DETECT_ATTEMPTS 0
+#define LWIP_IPV6_SEND_ROUTER_SOLICIT 0
+#define LWIP_ND6_ALLOW_RA_UPDATES 0
+#define LWIP_IPV6_FRAG 0
+#define LWIP_IPV6_REASS 0
+#define LWIP_ND6_NUM_NEIGHBORS 127    /* lwIP counts both in a signed byte */
+#define LWIP_ND6_NUM_DESTINATIONS 127 /* it sees only next hops (interface.c) */
+#define MEMP_NUM_ND6_QUEUE 250        /* packets that wait for neighbours */
+#define LWIP_ND6_TCP_REACHABILITY_HINTS 0
+
 #define LWIP_TCP 1
 #define LWIP_WND_SCALE 1
-#define TCP_RCV_SCALE 8 /* windows of up to 16 MiB, told in steps of 256 bytes */
-#define TCP_WND rb_lwip_window
-#define TCP_SND_BUF rb_lwip_window
-#define TCP_SND_QUEUELEN 65000 /* the bytes are the limit, not their pieces */
+#define TCP_RCV_SCALE 8        /* windows of up to 16 MiB, told in steps of 256 bytes */
+#define TCP_WND rb_lwip_window /* at most; stream.c begins with less */
 #define TCP_MSS 8960           /* at most; what is used fits the MTU */
 #define TCP_QUEUE_OOSEQ 1
 #define PBUF_POOL_FREE_OOSEQ 0 /* stack.c drops them when frames are short */
 #define LWIP_TCP_SACK_OUT 1
-#define LWIP_TCP_PCB_NUM_EXT_ARGS 1 /* sack.c */
-#define TCP_LISTEN_BACKLOG 1
+#define LWIP_TCP_TIMESTAMPS 1
+#define LWIP_TCP_PCB_NUM_EXT_ARGS 1 /* handshake.c, then stream.c */
 #define SO_REUSE 1
-#define TCP_TMR_INTERVAL 30 /* ms; lwIP waits for an answer 6 of them at least: 180 ms, not 1.5 s */
+#define TCP_TMR_INTERVAL 30 /* ms; an acknowledgement is delayed no longer */
 #define TCP_MSL 15000UL     /* ms */
-#define TCP_SYNMAXRTX 10    /* one each second */
+#define TCP_SYNMAXRTX 5     /* half a minute */
 
 /* The port or frame.c does these. */
+#define CHECKSUM_GEN_IP 0
 #define CHECKSUM_GEN_TCP 0
 #define CHECKSUM_CHECK_TCP 0
 #define CHECKSUM_CHECK_IP 0
 
 #define LWIP_STATS 0
 
-/* Unpredictable first sequence numbers; a look at each segment that comes (sack.c) or leaves
- * (stack.c). */
 #define LWIP_HOOK_FILENAME "arch/hooks.h"
 #define LWIP_HOOK_TCP_ISN rb_lwip_first_sequence
 #define LWIP_HOOK_TCP_INPACKET_PCB(pcb, header, len, first_len, second, p)                         \
-    rb_lwip_on_arrival(pcb, header, first_len)
-#define LWIP_HOOK_TCP_OUT_TCPOPT_LENGTH(pcb, len) (len)
-#define LWIP_HOOK_TCP_OUT_ADD_TCPOPTS(p, header, pcb, options)                                     \
-    rb_lwip_on_segment(p, header, pcb, options)
+    rb_lwip_on_arrival(pcb, header, p)

@@ -6,6 +6,8 @@
  */
 #include "lwip/etharp.h"
 #include "lwip/memp.h"
+#include "lwip/mld6.h"
+#include "lwip/priv/nd6_priv.h"
 #include "lwip/priv/tcp_priv.h"
 #include "ringbus/check.h"
 #include "transport/dpdk/stack.h"
@@ -24,7 +26,9 @@ static _Thread_local struct rb_pool types[MEMP_MAX], classes[CLASS_COUNT];
 
 void *memp_malloc(memp_t type)
 {
-    return rb_pool_acquire(&types[type]);
+    /* lwIP 2.1 leaves this limit to its own pools. */
+    const bool full = type == MEMP_ND6_QUEUE && types[type].used_count >= MEMP_NUM_ND6_QUEUE;
+    return full ? NULL : rb_pool_acquire(&types[type]);
 }
 
 void memp_free(memp_t type, void *mem)

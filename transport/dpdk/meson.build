@@ -16,14 +16,18 @@ lwip_copy = meson.current_build_dir() / 'lwip'
 run_command(files('thread_local.sh'), lwip / 'src', lwip_copy, check: true)
 lwip_sources = []
 foreach name : ['core/def', 'core/inet_chksum', 'core/ip', 'core/mem', 'core/netif', 'core/pbuf', 'core/tcp', 'core/tcp_in',
-                'core/tcp_out', 'core/ipv4/etharp', 'core/ipv4/icmp', 'core/ipv4/ip4', 'core/ipv4/ip4_addr', 'netif/ethernet']
+                'core/tcp_out', 'core/ipv4/etharp', 'core/ipv4/icmp', 'core/ipv4/ip4', 'core/ipv4/ip4_addr', 'netif/ethernet',
+                'core/ipv6/ethip6', 'core/ipv6/icmp6', 'core/ipv6/ip6', 'core/ipv6/ip6_addr', 'core/ipv6/mld6', 'core/ipv6/nd6']
   lwip_sources += files(lwip_copy / name + '.c')
 endforeach
 # With TLS descriptors (gnu2), the compiler need not save registers to reach a thread-local variable.
 lwip_args = ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir()] + cc.get_supported_arguments('-mtls-dialect=gnu2')
-lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w'], include_directories: inc_public)
-lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'memory.c', 'sack.c', 'queue.c', 'frame.c',
-  'rss.c', 'port.c', 'eal.c',
+# lwIP shifts bytes into the sign of an int when it reads timestamps.
+lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w', '-fwrapv'], include_directories: inc_public)
+dep_dpdk = declare_dependency(dependencies: [dep_dpdk, cc.find_library('rte_net_bond')])
+lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'interface.c', 'handshake.c', 'stream.c',
+  'memory.c', 'packet.c', dpdk_sender_sources, 'port/capture.c', 'port/cards.c', 'port/eal.c', 'port/fit.c', 'port/frame.c', 'port/open.c',
+  'port/pci.c', 'port/receive.c', 'port/rss.c', 'port/start.c', 'port/transmit.c', 'port/watch.c',
   c_args: lwip_args, include_directories: [inc_public, inc_base, inc_transport],
   dependencies: [lib_base, dep_dpdk, dep_threads], link_with: lib_lwip_static)
 dpdk_objects = [lib_dpdk_static, lib_lwip_static]

@@ -26,11 +26,13 @@ edit core/tcp.c \
     -e '/^struct tcp_pcb \*\*const tcp_pcb_lists/,/\};/d' \
     -e 's/\btcp_pcb_lists\b/RB_LWIP_PCB_LISTS/g'
 
-type='(struct|union) \w+|[us][0-9]+_t|tcpwnd_size_t|netif_addr_idx_t'
-for file in core/ip.c core/netif.c core/tcp.c core/tcp_in.c core/ipv4/etharp.c core/ipv4/ip4.c; do
-    edit "$file" -e "s/^(static )?(($type) \*?\w+(, \w+| = \w+)?;)/\1_Thread_local \2/"
+type='(struct|union) \w+|[us][0-9]+_t|tcpwnd_size_t|netif_addr_idx_t|ip6_addr_t'
+for file in core/ip.c core/netif.c core/tcp.c core/tcp_in.c core/ipv4/etharp.c core/ipv4/ip4.c core/ipv6/nd6.c; do
+    edit "$file" -e "s/^(static )?(($type) \*?\w+(, \w+| = \w+|\[\w+\])?;)/\1_Thread_local \2/"
 done
-edit core/ipv4/ip4_addr.c -e 's/^( +static) (char str)/\1 _Thread_local \2/'
-for file in include/lwip/ip.h include/lwip/netif.h include/lwip/priv/tcp_priv.h; do
-    edit "$file" -e "s/^extern (($type) \*?\w+;)/extern _Thread_local \1/"
+for file in core/ipv4/ip4_addr.c core/ipv6/ip6_addr.c core/ipv6/nd6.c; do
+    edit "$file" -e 's/^( +static) (char str|s8_t last_router)/\1 _Thread_local \2/'
+done
+for file in include/lwip/ip.h include/lwip/netif.h include/lwip/priv/tcp_priv.h include/lwip/priv/nd6_priv.h; do
+    edit "$file" -e "s/^extern (($type) \*?\w+(\[\])?;)/extern _Thread_local \1/"
 done

@@ -1,7 +1,7 @@
 /* transport.c - the shard's turn over a DPDK port.
  *
- *   poll: give back what was lent -> frames out -> frames in, to lwIP -> its timers -> events
- *         `--------------------------- again, after a pause ------------------------------'
+ *   poll: give back what was lent -> frames out -> frames in, to lwIP -> timers, streams -> events
+ *         `-------------------------------- again, after a pause ------------------------------'
  *
  * 1. Nothing here waits for the port: it is looked at again and again until there is an event, the
  *    time is over or the shard woke itself. RB_DPDK_IDLE_ADAPTIVE sleeps in between, twice as long
@@ -18,6 +18,7 @@
 #include "base/duration.h"
 #include "ringbus/check.h"
 #include "transport/dpdk/conn.h"
+#include "transport/dpdk/stream.h"
 
 #define BURSTS_MAX 8
 #define IDLE_FIRST_NS 1000
@@ -47,7 +48,7 @@ static void begin_batch(struct dpdk_transport *t, uint32_t event_max)
 
 static void flush(struct dpdk_transport *t)
 {
-    if (rb_dpdk_stack_flush()) {
+    if (rb_dpdk_interface_flush()) {
         t->idle_ns = 0;
     }
 }
@@ -75,10 +76,12 @@ static uint64_t turn(struct dpdk_transport *t)
     flush(t);
     for (uint32_t i = 0; i < BURSTS_MAX && receive_burst(t); i++) {
     }
-    uint64_t now_ns = rb_env_now(rb_dpdk_stack_env());
+    uint64_t now_ns = rb_dpdk_stack_clock();
     if (now_ns >= t->stack_ns) {
         t->stack_ns = rb_dpdk_stack_tick(now_ns);
+        rb_dpdk_queue_tick(t->queue, now_ns);
     }
+    rb_dpdk_streams_run(rb_dpdk_stack_now());
     rb_dpdk_linger_tick(t, now_ns);
     rb_dpdk_tell_shortages(t);
     rb_dpdk_deliver_due(t);

@@ -10,6 +10,7 @@
 #include "cluster/leaf/options.h"
 #include "mqtt/options.h"
 #include "ringbus/errors.h"
+#include "ringbus/network.h"
 #include "ringbus/slice.h"
 #include "ringbus/transport.h"
 
@@ -82,9 +83,14 @@ struct rb_text_pair {
 struct rb_config_dpdk {
     const char **eal; /* arguments of DPDK's environment */
     uint32_t eal_count;
-    const char *port;                /* NULL: the only one there is */
-    struct rb_addr address, gateway; /* IPv4 without a port; gateway of family 0: none */
-    uint8_t prefix;                  /* bits of the network */
+    const char *port; /* NULL: the only one there is, or a bond */
+    enum { RB_CONFIG_BOND_NONE, RB_CONFIG_BOND_ACTIVE_BACKUP, RB_CONFIG_BOND_LACP } bond;
+    const char **bond_ports;
+    uint32_t bond_port_count;
+    struct rb_networks networks;
+    const char *capture_file; /* NULL: no capture */
+    uint64_t capture_bytes_max;
+    uint32_t capture_snaplen, vlan;
     uint32_t queues, mtu, rx_descriptors, tx_descriptors, mbufs, window_bytes, conns_max;
     bool offloads;
     bool busy; /* idle: busy; else adaptive */

@@ -96,19 +96,19 @@ static bool check_limits(const struct rb_config *config, char *error)
 static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *option, const char *host,
                             char *error)
 {
-    static const uint8_t any[4];
     char address[RB_ADDR_TEXT_MAX];
-    uint8_t ip[16];
-    bool is_v4 = inet_pton(AF_INET, host, ip) == 1, is_v6 = inet_pton(AF_INET6, host, ip) == 1;
-    if ((is_v4 && (ip[0] == 127 || memcmp(ip, any, sizeof(any)) == 0 ||
-                   memcmp(ip, dpdk->address.ip, sizeof(any)) == 0)) ||
-        (is_v6 && strcmp(host, "::1") == 0) || (!is_v4 && !is_v6)) {
+    struct rb_addr addr;
+    if (!rb_addr_parse_ip(host, &addr) || rb_addr_is_loopback(&addr) || rb_addr_is_any(&addr) ||
+        rb_networks_own(&dpdk->networks, &addr)) {
         return true; /* a name is checked after it was resolved */
     }
-    return refuse(error,
-                  "%s %s is neither the address of the dpdk port, %s, nor on the loopback; 0.0.0.0 "
-                  "is both",
-                  option, host, rb_addr_format_ip(&dpdk->address, address));
+    const struct rb_addr *own = &rb_networks_of(&dpdk->networks, addr.family)->address;
+    return refuse(
+        error,
+        "%s %s is neither the address of the dpdk port, %s, nor on the loopback; 0.0.0.0 "
+        "is both",
+        option, host,
+        rb_addr_format_ip(own->family != 0 ? own : rb_networks_first(&dpdk->networks), address));
 }
 
 /** Links leave by the port, except to the loopback. This check cannot judge a host name. */
@@ -116,19 +116,19 @@ static bool check_port_dial(const struct rb_config_dpdk *dpdk, const char *what,
                             const char *shown, char *error)
 {
     char address[RB_ADDR_TEXT_MAX];
-    uint32_t ip, own;
-    if (strchr(host, ':') != NULL && strcmp(host, "::1") != 0) {
-        return refuse(error, "%s %s has an IPv6 address, and the dpdk port has IPv4 only", what,
-                      shown);
-    }
-    memcpy(&own, dpdk->address.ip, sizeof(own));
-    if (dpdk->gateway.family != 0 || inet_pton(AF_INET, host, &ip) != 1 || ntohl(ip) >> 24 == 127 ||
-        ntohl(ip ^ own) >> (32 - dpdk->prefix) == 0) {
+    struct rb_addr addr;
+    if (!rb_addr_parse_ip(host, &addr) || rb_addr_is_loopback(&addr)) {
         return true;
     }
-    return refuse(error,
+    const struct rb_network *network = rb_networks_of(&dpdk->networks, addr.family);
+    if (network->address.family == 0) {
+        return refuse(error, "%s %s has an IPv%u address, and the dpdk port has IPv%u only", what,
+                      shown, addr.family, rb_networks_first(&dpdk->networks)->family);
+    }
+    return rb_network_reaches(network, addr.ip) ||
+           refuse(error,
                   "%s %s is outside of the network of the dpdk port, %s/%u, which has no gateway",
-                  what, shown, rb_addr_format_ip(&dpdk->address, address), dpdk->prefix);
+                  what, shown, rb_addr_format_ip(&network->address, address), network->prefix);
 }
 
 static bool check_port_urls(const struct rb_config_dpdk *dpdk, const char *what,

@@ -14,6 +14,7 @@ enum {
     RB_CHANGE_LOG = 1 << 0,         /* switch the log's levels, form or target */
     RB_CHANGE_CONNECTIONS = 1 << 1, /* close the connections beyond max_connections */
     RB_CHANGE_INFO = 1 << 2,        /* send clients a new INFO */
+    RB_CHANGE_CAPTURE = 1 << 3,     /* begin or end the capture of the DPDK port */
 };
 
 #define RB_CONFIG_CHANGES_MAX 64

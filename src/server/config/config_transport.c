@@ -6,14 +6,20 @@
  * The block is checked in any build, so that a file can be written and tried anywhere;
  * config_check.c checks whether this build has the driver.
  */
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "ringbus/bounds.h"
+#include "server/config/config_diff.h"
 #include "server/config/config_load.h"
 
 #define EAL_ARGUMENTS_MAX 64
+#define BOND_PORTS_MAX 8
+#define VLAN_MAX 4094
+#define IPV6_PREFIX_MIN 64 /* lwIP finds neighbours only within 64 bits of its address */
+#define CAPTURE_BYTES_MIN 1024
+#define SNAPLEN_MIN 64
+#define SNAPLEN_MAX 262144
 #define DESCRIPTORS_MIN 64
 #define DESCRIPTORS_MAX 32768
 #define MBUFS_MIN 512
@@ -44,53 +50,116 @@ static bool is_host(uint32_t ip, uint8_t prefix)
     return mask == 0 || ((ip & mask) != 0 && (ip & mask) != mask);
 }
 
-static bool is_unicast(uint32_t ip)
+static bool is_link_local(const struct rb_addr *addr)
 {
-    uint32_t first = ip >> 24;
-    return first != 0 && first != 127 && first < 224;
+    return addr->family == 6 && addr->ip[0] == 0xFE && (addr->ip[1] & 0xC0) == 0x80;
+}
+
+static bool may_be_own(const struct rb_addr *addr, uint8_t prefix)
+{
+    const uint8_t first = addr->ip[0];
+    return addr->family == 4
+               ? first != 0 && first != 127 && first < 224 && is_host(host_order(addr), prefix)
+               : first != 0 && first != 0xFF && !is_link_local(addr);
+}
+
+static struct rb_network *network_of(struct rb_config_dpdk *dpdk, uint8_t family)
+{
+    return family == 4 ? &dpdk->networks.ipv4 : &dpdk->networks.ipv6;
+}
+
+static void add_address(struct rb_load *load, const struct rb_conf_entry *entry, const char *text,
+                        struct rb_config_dpdk *dpdk)
+{
+    char ip[RB_CONFIG_TEXT_MAX];
+    struct rb_addr addr;
+    int64_t prefix = 0;
+    const size_t len = strcspn(text, "/");
+    snprintf(ip, sizeof(ip), "%.*s", (int)len, text);
+    if (text[len] == 0 || !rb_addr_parse_ip(ip, &addr) ||
+        !rb_config_parse_port(text + len + 1, &prefix) || prefix < 1 ||
+        prefix > (addr.family == 4 ? 32 : 128)) {
+        rb_load_error(load, entry,
+                      "%.*s \"%s\" is not an IP address with its network's bits, as in "
+                      "\"10.0.0.2/24\" or \"fd00::2/64\"",
+                      RB_KEY(entry), text);
+    } else if (!may_be_own(&addr, (uint8_t)prefix)) {
+        rb_load_error(load, entry, "%.*s \"%s\" can not be that of a port", RB_KEY(entry), text);
+    } else if (addr.family == 6 && prefix < IPV6_PREFIX_MIN) {
+        rb_load_error(load, entry, "%.*s \"%s\": a port's IPv6 network has %d to 128 bits",
+                      RB_KEY(entry), text, IPV6_PREFIX_MIN);
+    } else if (network_of(dpdk, addr.family)->address.family != 0) {
+        rb_load_error(load, entry, "%.*s \"%s\": a port has one address of IPv%u", RB_KEY(entry),
+                      text, addr.family);
+    } else {
+        network_of(dpdk, addr.family)->address = addr;
+        network_of(dpdk, addr.family)->prefix = (uint8_t)prefix;
+    }
+}
+
+static void add_gateway(struct rb_load *load, const struct rb_conf_entry *entry, const char *text,
+                        struct rb_config_dpdk *dpdk)
+{
+    struct rb_addr addr;
+    if (!rb_addr_parse_ip(text, &addr)) {
+        rb_load_error(load, entry, "%.*s \"%s\" is not an IP address", RB_KEY(entry), text);
+    } else if (network_of(dpdk, addr.family)->gateway.family != 0) {
+        rb_load_error(load, entry, "%.*s \"%s\": a port has one gateway of IPv%u", RB_KEY(entry),
+                      text, addr.family);
+    } else {
+        network_of(dpdk, addr.family)->gateway = addr;
+    }
 }
 
 static void set_address(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_dpdk *dpdk = base;
-    char text[RB_CONFIG_TEXT_MAX], ip[RB_CONFIG_TEXT_MAX];
-    int64_t prefix = 0;
-    if (!rb_load_text(load, entry, text, sizeof(text))) {
-        return;
+    const char **texts;
+    uint32_t count = 0;
+    (void)rb_load_strings(load, entry, &texts, &count);
+    dpdk->networks.ipv4.address = dpdk->networks.ipv6.address = (struct rb_addr){ 0 };
+    for (uint32_t i = 0; i < count; i++) {
+        add_address(load, entry, texts[i], dpdk);
     }
-    size_t len = strcspn(text, "/");
-    memcpy(ip, text, len);
-    ip[len] = 0;
-    struct rb_addr addr = { .family = 4 };
-    if (text[len] == 0 || inet_pton(AF_INET, ip, addr.ip) != 1 ||
-        !rb_config_parse_port(text + len + 1, &prefix) || prefix < 1 || prefix > 32) {
-        rb_load_error(load, entry,
-                      "%.*s \"%s\" is not an IPv4 address with its network's bits, as "
-                      "in \"10.0.0.2/24\"",
-                      RB_KEY(entry), text);
-        return;
-    }
-    if (!is_unicast(host_order(&addr)) || !is_host(host_order(&addr), (uint8_t)prefix)) {
-        rb_load_error(load, entry, "%.*s \"%s\" can not be that of a port", RB_KEY(entry), text);
-        return;
-    }
-    dpdk->address = addr;
-    dpdk->prefix = (uint8_t)prefix;
 }
 
 static void set_gateway(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_dpdk *dpdk = base;
-    char text[RB_CONFIG_TEXT_MAX];
-    struct rb_addr addr = { .family = 4 };
-    if (!rb_load_text(load, entry, text, sizeof(text))) {
+    const char **texts;
+    uint32_t count = 0;
+    (void)rb_load_strings(load, entry, &texts, &count);
+    dpdk->networks.ipv4.gateway = dpdk->networks.ipv6.gateway = (struct rb_addr){ 0 };
+    for (uint32_t i = 0; i < count; i++) {
+        add_gateway(load, entry, texts[i], dpdk);
+    }
+}
+
+static bool same_prefixes(const struct rb_diff *diff)
+{
+    const struct rb_config_dpdk *a = diff->before, *b = diff->after;
+    return a->networks.ipv4.prefix == b->networks.ipv4.prefix &&
+           a->networks.ipv6.prefix == b->networks.ipv6.prefix;
+}
+
+/** Errors name the block. */
+static void check_gateway(struct rb_load *load, const struct rb_conf_entry *entry,
+                          const struct rb_network *network)
+{
+    char address[RB_ADDR_TEXT_MAX], shown[RB_ADDR_TEXT_MAX];
+    const struct rb_addr *gateway = &network->gateway;
+    if (gateway->family == 0) {
         return;
     }
-    if (inet_pton(AF_INET, text, addr.ip) != 1) {
-        rb_load_error(load, entry, "%.*s \"%s\" is not an IPv4 address", RB_KEY(entry), text);
-        return;
+    rb_addr_format_ip(gateway, shown);
+    if (network->address.family == 0) {
+        rb_load_error(load, entry, "gateway %s needs an address of IPv%u", shown, gateway->family);
+    } else if (!is_link_local(gateway) &&
+               (!rb_network_has(network, gateway->ip) || !may_be_own(gateway, network->prefix) ||
+                memcmp(gateway->ip, network->address.ip, sizeof(gateway->ip)) == 0)) {
+        rb_load_error(load, entry, "gateway %s is not a neighbour of %s/%u", shown,
+                      rb_addr_format_ip(&network->address, address), network->prefix);
     }
-    dpdk->gateway = addr;
 }
 
 /* ------------------------------------------------------------------ the rest */
@@ -146,13 +215,105 @@ static void set_idle_max(struct rb_load *load, const struct rb_conf_entry *entry
     ((struct rb_config_dpdk *)base)->idle_max_ns = ns;
 }
 
+static void set_bond_mode(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_dpdk *dpdk = base;
+    char text[RB_CONFIG_TEXT_MAX];
+    if (!rb_load_text(load, entry, text, sizeof(text))) {
+        return;
+    }
+    dpdk->bond = strcmp(text, "active-backup") == 0 ? RB_CONFIG_BOND_ACTIVE_BACKUP
+                 : strcmp(text, "lacp") == 0 || strcmp(text, "802.3ad") == 0 ? RB_CONFIG_BOND_LACP
+                                                                             : RB_CONFIG_BOND_NONE;
+    if (dpdk->bond == RB_CONFIG_BOND_NONE) {
+        rb_load_error(load, entry, "%.*s \"%s\" is neither active-backup nor lacp", RB_KEY(entry),
+                      text);
+    }
+}
+
+static void set_bond_ports(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    struct rb_config_dpdk *dpdk = base;
+    if (!rb_load_strings(load, entry, &dpdk->bond_ports, &dpdk->bond_port_count)) {
+        return;
+    }
+    if (dpdk->bond_port_count > BOND_PORTS_MAX) {
+        rb_load_error(load, entry, "%.*s has %u names, %d are the most", RB_KEY(entry),
+                      dpdk->bond_port_count, BOND_PORTS_MAX);
+        return;
+    }
+    for (uint32_t i = 0; i < dpdk->bond_port_count; i++) {
+        for (uint32_t k = 0; k < i; k++) {
+            if (strcmp(dpdk->bond_ports[i], dpdk->bond_ports[k]) == 0) {
+                rb_load_error(load, entry, "%.*s names \"%s\" twice", RB_KEY(entry),
+                              dpdk->bond_ports[i]);
+                return;
+            }
+        }
+    }
+}
+
 #define BLOCK struct rb_config_dpdk
+
+static const struct rb_option dpdk_bond_options[] = {
+    { "mode", ELSEWHERE, CALL(set_bond_mode) },
+    { "ports", ELSEWHERE, CALL(set_bond_ports) },
+    { NULL },
+};
+
+static const struct rb_option dpdk_capture_options[] = {
+    { "file", ELSEWHERE, FIELD(STRING, capture_file) },
+    { "max_size", ELSEWHERE, FIELD(RANGE, capture_bytes_max), .min = CAPTURE_BYTES_MIN,
+      .max = INT64_MAX },
+    { "snaplen", ELSEWHERE, FIELD(RANGE, capture_snaplen), .min = SNAPLEN_MIN, .max = SNAPLEN_MAX },
+    { NULL },
+};
+
+/** False after an error. */
+static bool load_block(struct rb_load *load, const struct rb_conf_entry *entry,
+                       const struct rb_option *options, void *base)
+{
+    const uint32_t errors = load->errors.count;
+    if (rb_load_kind(load, entry, RB_CONF_MAP)) {
+        rb_load_options(load, entry->value, options, base);
+    }
+    return load->errors.count == errors;
+}
+
+static void set_bond(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    const struct rb_config_dpdk *dpdk = base;
+    if (load_block(load, entry, dpdk_bond_options, base) &&
+        (dpdk->bond == RB_CONFIG_BOND_NONE || dpdk->bond_port_count == 0)) {
+        rb_load_error(load, entry,
+                      "%.*s needs a mode and ports, as in bond { mode: lacp, ports: "
+                      "[\"0000:01:00.0\", \"0000:01:00.1\"] }",
+                      RB_KEY(entry));
+    }
+}
+
+static void set_capture(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    const struct rb_config_dpdk *dpdk = base;
+    if (load_block(load, entry, dpdk_capture_options, base) &&
+        (dpdk->capture_file == NULL || dpdk->capture_file[0] == 0)) {
+        rb_load_error(load, entry, "%.*s needs a file, as in capture { file: \"port.pcap\" }",
+                      RB_KEY(entry));
+    }
+}
 
 static const struct rb_option dpdk_options[] = {
     { "eal", RESTART, CALL(set_eal), OF(eal), AND(eal_count) },
     { "port", RESTART, FIELD(STRING, port) },
-    { "address", RESTART, CALL(set_address), OF(address.ip), AND(prefix), .unshown = true },
-    { "gateway", RESTART, CALL(set_gateway), OF(gateway.ip) },
+    { "bond", RESTART, CALL(set_bond), OF(bond_ports), AND(bond_port_count), AND_ALSO(bond),
+      .unshown = true },
+    { "vlan", RESTART, FIELD(RANGE, vlan), .min = 1, .max = VLAN_MAX },
+    { "address", RESTART, CALL(set_address), OF(networks.ipv4.address.ip),
+      AND(networks.ipv6.address.ip), .same = same_prefixes, .unshown = true },
+    { "gateway", RESTART, CALL(set_gateway), OF(networks.ipv4.gateway.ip),
+      AND(networks.ipv6.gateway.ip) },
+    { "capture", LIVE, CALL(set_capture), OF(capture_file), AND(capture_bytes_max),
+      AND_ALSO(capture_snaplen), .unshown = true, .action = RB_CHANGE_CAPTURE },
     { "queues", RESTART, FIELD(RANGE, queues), .min = 1, .max = RB_SHARDS_MAX },
     { "offloads", RESTART, FIELD(BOOL, offloads), .preset = true },
     { "mtu", RESTART, FIELD(RANGE, mtu), .min = MTU_MIN, .max = MTU_MAX },
@@ -173,8 +334,7 @@ static const struct rb_option dpdk_options[] = {
 static void check_dpdk(struct rb_load *load, const struct rb_conf_entry *entry,
                        const struct rb_config_dpdk *dpdk)
 {
-    char address[RB_ADDR_TEXT_MAX], gateway[RB_ADDR_TEXT_MAX];
-    if (dpdk->address.family == 0) {
+    if (rb_networks_first(&dpdk->networks)->family == 0) {
         rb_load_error(load, entry, "%.*s needs an address, as in address: \"10.0.0.2/24\"",
                       RB_KEY(entry));
         return;
@@ -183,30 +343,22 @@ static void check_dpdk(struct rb_load *load, const struct rb_conf_entry *entry,
         rb_load_error(load, entry, "idle_max is of idle: adaptive, a busy port never sleeps");
         return;
     }
-    uint32_t own = host_order(&dpdk->address), next = host_order(&dpdk->gateway);
-    uint32_t network = UINT32_MAX << (32 - dpdk->prefix);
-    if (dpdk->gateway.family != 0 &&
-        (next == own || (next & network) != (own & network) || !is_host(next, dpdk->prefix))) {
-        rb_load_error(load, entry, "gateway %s is not a neighbour of %s/%u",
-                      rb_addr_format_ip(&dpdk->gateway, gateway),
-                      rb_addr_format_ip(&dpdk->address, address), dpdk->prefix);
+    if (dpdk->port != NULL && dpdk->bond != RB_CONFIG_BOND_NONE) {
+        rb_load_error(load, entry, "%.*s has either a port or a bond", RB_KEY(entry));
     }
+    check_gateway(load, entry, &dpdk->networks.ipv4);
+    check_gateway(load, entry, &dpdk->networks.ipv6);
 }
 
 static void set_dpdk(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config *config = base;
-    if (!rb_load_kind(load, entry, RB_CONF_MAP)) {
-        return;
-    }
     struct rb_config_dpdk *dpdk = rb_load_take(load, sizeof(*dpdk));
     if (dpdk == NULL) {
         return;
     }
-    uint32_t errors = load->errors.count;
     rb_load_presets(dpdk_options, dpdk);
-    rb_load_options(load, entry->value, dpdk_options, dpdk);
-    if (load->errors.count == errors) {
+    if (load_block(load, entry, dpdk_options, dpdk)) {
         check_dpdk(load, entry, dpdk);
     }
     load->lists->dpdk = dpdk;

@@ -80,8 +80,22 @@ static uint32_t list_machine(struct rb_arena *arena, struct rb_log *log, struct 
     return count;
 }
 
+static uint32_t list_networks(struct rb_arena *arena, const struct rb_networks *networks,
+                              struct rb_slice *hosts)
+{
+    const struct rb_addr *const addresses[] = { &networks->ipv4.address, &networks->ipv6.address };
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < 2; i++) {
+        char text[RB_ADDR_TEXT_MAX];
+        if (addresses[i]->family != 0) {
+            hosts[count++] = keep_text(arena, rb_addr_format_ip(addresses[i], text));
+        }
+    }
+    return count;
+}
+
 void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *advertise,
-                        const char *host, const struct rb_addr *only,
+                        const char *host, const struct rb_networks *only,
                         struct rb_advertised *ret_advertised)
 {
     uint32_t port = 0, count = 1;
@@ -94,8 +108,7 @@ void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *
     if (advertise[0] != '\0') {
         hosts[0] = rb_advertise_split(arena, advertise, &port);
     } else if (any && only != NULL) {
-        char text[RB_ADDR_TEXT_MAX];
-        hosts[0] = keep_text(arena, rb_addr_format_ip(only, text));
+        count = list_networks(arena, only, hosts);
     } else if (any) {
         count = list_machine(arena, log, hosts);
     } else {

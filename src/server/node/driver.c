@@ -54,7 +54,7 @@ struct rb_driver {
     struct rb_epoll_group *epoll;
     int linger_fd_limit;
     struct rb_dpdk_port *port; /* NULL: none */
-    struct rb_addr port_address;
+    struct rb_networks port_networks;
     bool with_pipes;
     uint32_t count;
     _Atomic uint32_t next_home;
@@ -91,6 +91,25 @@ static enum rb_err probe_uring(char why[RB_DRIVER_WHY_MAX])
 
 /* ---- the DPDK port ---- */
 
+static enum rb_err tell_port_fault(enum rb_err err, const char *text, char why[RB_DRIVER_WHY_MAX])
+{
+    if (err != RB_OK) {
+        (void)snprintf(why, RB_DRIVER_WHY_MAX, "transport dpdk: %.480s",
+                       text[0] != '\0' ? text : rb_err_text(err));
+    }
+    return err;
+}
+
+enum rb_err rb_driver_capture(struct rb_driver *driver, const struct rb_config_dpdk *config,
+                              char why[RB_DRIVER_WHY_MAX])
+{
+    const struct rb_dpdk_capture_options options = { .path = config->capture_file,
+                                                     .file_bytes_max = config->capture_bytes_max,
+                                                     .frame_bytes_max = config->capture_snaplen };
+    char text[RB_DPDK_WHY_MAX] = "";
+    return tell_port_fault(rb_dpdk_capture(driver->port, &options, text), text, why);
+}
+
 static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dpdk *config,
                              struct rb_log *log, char why[RB_DRIVER_WHY_MAX])
 {
@@ -98,9 +117,14 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
         .eal = config->eal,
         .eal_count = config->eal_count,
         .port = config->port,
-        .address = config->address,
-        .prefix = config->prefix,
-        .gateway = config->gateway,
+        .bond = config->bond == RB_CONFIG_BOND_LACP            ? RB_DPDK_BOND_LACP
+                : config->bond == RB_CONFIG_BOND_ACTIVE_BACKUP ? RB_DPDK_BOND_ACTIVE_BACKUP
+                                                               : RB_DPDK_BOND_NONE,
+        .bond_ports = config->bond_ports,
+        .bond_port_count = config->bond_port_count,
+        .networks = config->networks,
+        .vlan = (uint16_t)config->vlan,
+        .log = log,
         .shard_count = driver->count,
         .queue_count = config->queues,
         .no_offloads = !config->offloads,
@@ -117,14 +141,11 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
     char text[RB_DPDK_WHY_MAX] = "";
     enum rb_err err = rb_dpdk_open(&options, &driver->port, text);
     if (err != RB_OK) {
-        driver->port = NULL;
-        (void)snprintf(why, RB_DRIVER_WHY_MAX, "transport dpdk: %.480s",
-                       text[0] != '\0' ? text : rb_err_text(err));
-        return err;
+        return tell_port_fault(err, text, why);
     }
     rb_log_inf(log, "Using DPDK: %s", rb_dpdk_describe(driver->port));
-    driver->port_address = config->address;
-    return RB_OK;
+    driver->port_networks = config->networks;
+    return rb_driver_capture(driver, config, why);
 }
 
 static enum rb_err open_port_side(struct home *home, struct rb_budget *budget,
@@ -161,6 +182,10 @@ bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
         .pbufs_used = stats.pbufs_used,
         .segments_used = stats.segments_used,
         .retransmits = stats.retransmits,
+        .syn_cookies = stats.syn_cookies,
+        .links_up = stats.links_up,
+        .link_losses = stats.link_losses,
+        .resets = stats.resets,
     };
     return true;
 }
@@ -208,9 +233,7 @@ enum rb_err rb_driver_create(const struct rb_driver_options *options, struct rb_
         err = open_port(driver, options->dpdk, options->log, why);
     }
     if (err != RB_OK) {
-        rb_uring_group_destroy(driver->uring);
-        rb_epoll_group_destroy(driver->epoll);
-        free(driver);
+        rb_driver_destroy(driver);
         return err;
     }
     *ret_driver = driver;
@@ -243,9 +266,9 @@ const char *rb_driver_name(const struct rb_driver *driver)
     return driver->port != NULL ? "dpdk" : driver->uring != NULL ? "uring" : "epoll";
 }
 
-const struct rb_addr *rb_driver_port_address(const struct rb_driver *driver)
+const struct rb_networks *rb_driver_port_networks(const struct rb_driver *driver)
 {
-    return driver->port == NULL ? NULL : &driver->port_address;
+    return driver->port == NULL ? NULL : &driver->port_networks;
 }
 
 void rb_driver_wake(struct rb_driver *driver, uint32_t shard)

@@ -11,7 +11,7 @@
 #include "ringbus/errors.h"
 #include "ringbus/log.h"
 #include "ringbus/mem.h"
-#include "ringbus/transport.h"
+#include "ringbus/network.h"
 
 struct rb_driver; /* of one node */
 struct rb_disk;
@@ -52,14 +52,19 @@ void rb_driver_limit_lingering(struct rb_driver *driver, int fd_limit);
 /** "uring", "epoll" or "dpdk". */
 const char *rb_driver_name(const struct rb_driver *driver);
 /**
- * Returns the address of the DPDK port, without a port number; NULL: there is no DPDK port, and the
+ * Returns the addresses of the DPDK port; NULL: there is no DPDK port, and the
  * kernel has all addresses.
  */
-const struct rb_addr *rb_driver_port_address(const struct rb_driver *driver);
+const struct rb_networks *rb_driver_port_networks(const struct rb_driver *driver);
+/** Makes the DPDK port capture its frames as `config` says; see rb_dpdk_capture. */
+RB_MUST_CHECK enum rb_err rb_driver_capture(struct rb_driver *driver,
+                                            const struct rb_config_dpdk *config,
+                                            char why[RB_DRIVER_WHY_MAX]);
 /** A shard's counters of the DPDK port, on its thread. False: there is none. */
 struct rb_port_stats {
     uint64_t frames_in, frames_out, frames_handed, frames_dropped, bytes_in, bytes_out;
     uint64_t polls, polls_empty, conns, mbufs_used, pbufs_used, segments_used, retransmits;
+    uint64_t syn_cookies, links_up, link_losses, resets;
 };
 bool rb_driver_port_stats(const struct rb_driver *driver, uint32_t shard,
                           struct rb_port_stats *ret_stats);

@@ -82,6 +82,7 @@ struct rb_node {
     _Atomic uint32_t stopped_count;
     pthread_mutex_t reload_lock; /* one reload at a time; also guards `settled` */
     bool settled;                /* no further reload: the host begins to stop */
+    bool capture_failed;         /* at the last reload; under reload_lock */
     pthread_mutex_t apply_lock;  /* shards take one reload or update of accounts at a time */
     /* Accounts with a JWT (accounts.c) */
     pthread_mutex_t resolved_lock;

@@ -102,12 +102,6 @@ static bool wait_for_go(struct node_shard *s)
     return run;
 }
 
-static bool is_any_ipv4(const struct rb_addr *addr)
-{
-    static const uint8_t any[4];
-    return addr->family == 4 && memcmp(addr->ip, any, sizeof(any)) == 0;
-}
-
 /* Listens on "0.0.0.0" for IPv6 too, as nats-server does. False where the machine has none; then
  * nothing is bound. */
 static bool listen_both(struct node_shard *s, struct rb_addr addr, uint32_t type,
@@ -122,27 +116,27 @@ static bool listen_both(struct node_shard *s, struct rb_addr addr, uint32_t type
     return *ret_err == RB_OK || *ret_err == RB_ERR_IN_USE || *ret_err == RB_ERR_LIMIT;
 }
 
-/* Listens where a DPDK port exists: there "0.0.0.0" is the port's address and the kernel's
+/* Listens where a DPDK port exists: there "0.0.0.0" and "::" are the port's addresses and the kernel's
  * loopback, and none of the kernel's other interfaces. */
 static enum rb_err listen_port(struct node_shard *s, struct rb_addr addr, uint32_t type,
                                struct rb_addr *ret_bound)
 {
-    const struct rb_addr *own = rb_driver_port_address(s->node->driver);
+    const struct rb_networks *own = rb_driver_port_networks(s->node->driver);
     struct rb_addr loopback = { .family = 4, .ip = { 127, 0, 0, 1 } }, bound;
-    if (!is_any_ipv4(&addr)) {
-        bool ours = addr.family == 4 && memcmp(addr.ip, own->ip, 4) == 0;
-        return ours || rb_addr_is_loopback(&addr)
+    if (!rb_addr_is_any(&addr)) {
+        return rb_networks_own(own, &addr) || rb_addr_is_loopback(&addr)
                    ? rb_shard_listen(s->shard, &addr, NULL, type, ret_bound)
                    : RB_ERR_ADDRESS;
     }
     loopback.port = addr.port;
     enum rb_err err = rb_shard_listen(s->shard, &loopback, NULL, type, &bound);
     if (err == RB_OK) {
-        memcpy(addr.ip, own->ip, sizeof(addr.ip));
         addr.port = bound.port;
         err = rb_shard_listen(s->shard, &addr, NULL, type, ret_bound);
     }
     if (err == RB_OK) {
+        *ret_bound = *rb_networks_first(own);
+        ret_bound->port = addr.port;
         rb_log_inf(
             s->node->log,
             "Port %u is served on the dpdk port and on the kernel's loopback, and on no other "
@@ -157,10 +151,10 @@ static enum rb_err listen_at(struct node_shard *s, const char *host, int32_t por
 {
     struct rb_addr addr;
     enum rb_err err = rb_addr_parse(host, port < 0 ? 0 : (uint16_t)port, &addr);
-    if (err == RB_OK && rb_driver_port_address(s->node->driver) != NULL) {
+    if (err == RB_OK && rb_driver_port_networks(s->node->driver) != NULL) {
         err = listen_port(s, addr, type, ret_bound);
-    } else if (err == RB_OK &&
-               (!is_any_ipv4(&addr) || !listen_both(s, addr, type, ret_bound, &err))) {
+    } else if (err == RB_OK && (addr.family != 4 || !rb_addr_is_any(&addr) ||
+                                !listen_both(s, addr, type, ret_bound, &err))) {
         err = rb_shard_listen(s->shard, &addr, NULL, type, ret_bound);
     }
     if (err != RB_OK) {

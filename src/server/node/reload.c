@@ -148,6 +148,19 @@ static void log_changes(struct rb_node *node, const struct rb_config *now,
     }
 }
 
+/* A capture that cannot begin does not refuse the reload; the next one tries again. */
+static void follow_capture(struct rb_node *node, const struct rb_config *now,
+                           const struct rb_config_changes *changes)
+{
+    char why[RB_DRIVER_WHY_MAX];
+    if ((changes->what & RB_CHANGE_CAPTURE) != 0 || node->capture_failed) {
+        node->capture_failed = rb_driver_capture(node->driver, now->lists->dpdk, why) != RB_OK;
+        if (node->capture_failed) {
+            rb_log_err(node->log, "%s", why);
+        }
+    }
+}
+
 static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh, char *error)
 {
     struct rb_config_changes changes;
@@ -186,6 +199,7 @@ static enum rb_err reload_locked(struct rb_node *node, struct node_config *fresh
     if (node->host.applied != NULL) {
         node->host.applied(node->host.ctx, &before->config, now, &changes);
     }
+    follow_capture(node, now, &changes);
     log_changes(node, now, &changes);
     rb_node_warn_insecure(node, now);
     rb_node_config_release(&before->config);

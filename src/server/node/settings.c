@@ -211,7 +211,8 @@ static enum rb_err set_cluster(struct rb_core_settings *settings, const struct r
     }
     enum rb_err err = rb_route_tls_make(config, &tls, error);
     uint32_t port;
-    const struct rb_addr *only = config->lists->dpdk == NULL ? NULL : &config->lists->dpdk->address;
+    const struct rb_networks *only =
+        config->lists->dpdk == NULL ? NULL : &config->lists->dpdk->networks;
     settings->cluster = options;
     settings->route_count = options->route_count;
     settings->route_accept = tls.accept;
@@ -232,7 +233,7 @@ static enum rb_err set_links(struct rb_core_settings *settings, const struct rb_
                              struct rb_log *log, char error[RB_CONFIG_ERROR_MAX])
 {
     const struct rb_config_lists *lists = config->lists;
-    const struct rb_addr *only = lists->dpdk == NULL ? NULL : &lists->dpdk->address;
+    const struct rb_networks *only = lists->dpdk == NULL ? NULL : &lists->dpdk->networks;
     enum rb_err err = RB_OK;
     settings->js_domain_accounts = lists->js_domain_accounts;
     settings->js_domains = lists->js_domains;

@@ -458,7 +458,7 @@ def fault_of(scene, path, name, kind, words, change):
 
 
 def test_every_row_has_a_value():
-    source = {table: set(rows) for table, rows in rows_in_source().items() if table != ("transport", "dpdk_options")}
+    source = {table: set(rows) for table, rows in rows_in_source().items() if not table[1].startswith("dpdk_")}
     here = {table: set(values) for table, (_, _, values) in TABLES.items()}
     different = {table: source.get(table, set()) ^ here.get(table, set()) for table in source.keys() | here.keys()}
     expect(not any(different.values()), "in the source or in TABLES only: %s" % {table: names for table, names in different.items() if names})

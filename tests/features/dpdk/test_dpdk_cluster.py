@@ -11,7 +11,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 
 import pytest
@@ -90,20 +89,11 @@ def cluster(binaries, kinds, jetstream, links=CLUSTER):
     with contextlib.ExitStack() as stack:
         work = stack.enter_context(tempfile.TemporaryDirectory(prefix="dpdk-"))
         make_certificate(work)
-        network.cable("jack", "client")
-        stack.callback(ip, "link", "delete", "jack")
-        network.Server.plug("client")
         nodes = []
         for index, kind in enumerate(kinds):
             nodes.append(Node(binaries[index], index, kind, work, jetstream, links[index]))
             stack.callback(nodes[-1].remove)
-        jacks = ["jack", *(node.name for node in nodes)]
-        for name in jacks:
-            ip("link", "set", name, "arp", "off", "up")  # else this kernel answers there, past the switch
-        switch = stack.enter_context(subprocess.Popen(
-            [sys.executable, TESTS / "harness/switch.py", str(LOST_PERCENT), str(LATE_PERCENT), *jacks],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
-        switch.stdout.readline()
+        stack.enter_context(network.switch([node.name for node in nodes], "--lost", LOST_PERCENT, "--late", LATE_PERCENT))
         for node in nodes:
             node.start()
         yield nodes

@@ -3,19 +3,17 @@
 import contextlib
 import glob
 import itertools
-import random
 import signal
 import socket
 import subprocess
-import threading
 
 import pytest
 
 from harness import server as servers
 from harness import timing
 from harness.checks import Skipped, expect
-from harness.dpdk_peer import Peer
-from harness.network import SERVER, Server
+from harness.dpdk_peer import Peer, carry
+from harness.network import SERVER, SERVER6, Server
 
 pytestmark = pytest.mark.part("dpdk")
 PORTS = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # DPDK sees one queue of af_xdp on a veth
@@ -86,14 +84,9 @@ def test_large_payloads(binary, offloads):
         offers = subprocess.check_output(["pkg-config", "--modversion", "libdpdk"]).startswith(b"22.")  # docs/dpdk.md
         where = "port" if offloads == "true" and offers else "software"
         expect("checksums=%s segmentation=%s" % (where, where) in server.log(), server.log())
-        bodies = [random.Random(size).randbytes(size) for size in (1, 535, 1445, 1446, 1447, 2893, 65535, 1000001) * 4]
-        with Peer((SERVER, 4222)) as sender, Peer((SERVER, 4222)) as receiver:
-            receiver.subscribe("large")
-            thread = threading.Thread(target=lambda: [sender.publish("large", body) for body in bodies])
-            thread.start()
-            for body in bodies:
-                expect(receiver.receive()[2] == body, "another payload of %d bytes" % len(body))
-            thread.join()
+        for address in (SERVER, SERVER6):
+            with Peer((address, 4222)) as sender, Peer((address, 4222)) as receiver:
+                carry(sender, receiver, (1, 535, 1433, 1434, 1435, 2869, 65535, 1000001) * 4)
 
 
 def is_refused():

@@ -3,7 +3,8 @@
  * A third of them are for nobody, a third for the listener, a third for a connection that is open:
  * near its sequence numbers, with any flags, options and lengths, and mostly with checksums that are
  * right, so that they come far. Afterwards the port still serves. An argument is another seed.
- * Frames made by hand also show what the port does when a handshake loses segments.
+ * Frames made by hand also show what the port does when a handshake loses segments, and with segments
+ * that are old or out of its window.
  */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -30,11 +31,12 @@
 #include "veth.h"
 
 #define SKIPPED 77
-#define FRAME_COUNT 20000
+#define FRAME_COUNT 30000
 #define SEED 7
 #define SHIFT 2 /* so that what follows the header of 14 bytes is aligned */
 
 static const struct rb_addr own = { .family = 4, .ip = { 10, 79, 0, 2 } };
+static const struct rb_addr own6 = { .family = 6, .ip = { 0xFD, 0x79, [15] = 2 } };
 
 struct cable {
     struct rb_transport *t;
@@ -47,6 +49,8 @@ struct cable {
     uint32_t closed_count; /* by the frames */
     uint32_t accepted_count;
     uint64_t received_bytes;
+    struct rb_conn_id last; /* accepted */
+    uint16_t stranger_port;
 };
 
 static void poll_port(struct cable *cable)
@@ -57,6 +61,7 @@ static void poll_port(struct cable *cable)
         if (events[i].kind == RB_EVENT_FAILED) {
             assert_int_equal(rb_transport_close(cable->t, events[i].conn), RB_OK);
         }
+        cable->last = events[i].kind == RB_EVENT_ACCEPTED ? events[i].conn : cable->last;
         cable->closed_count += events[i].kind == RB_EVENT_CLOSED;
         cable->accepted_count += events[i].kind == RB_EVENT_ACCEPTED;
         cable->received_bytes += events[i].bytes.len;
@@ -169,6 +174,48 @@ static size_t draw_frame(struct cable *cable, uint8_t *frame)
     return len;
 }
 
+/* ICMPv6 of the types that a host reads, with and without a hop-by-hop header, or "too big" of either family. */
+static size_t draw_icmp(struct cable *cable, uint8_t *frame)
+{
+    static const uint8_t types[] = { 1, 2, 2, 128, 130, 131, 133, 134, 135, 135, 136, 136, 137 };
+    struct rb_env *draw = &cable->draw;
+    const size_t len = draw_frame(cable, frame);
+    uint8_t *const ip = frame + ETH_HLEN;
+    for (size_t i = ETH_HLEN + 20; i < len; i++) { /* small lengths and kinds lead further */
+        frame[i] = rb_env_below(draw, 4) == 0 ? frame[i] : (uint8_t)rb_env_below(draw, 3);
+    }
+    if (rb_env_below(draw, 4) == 0) {
+        ip[9] = IPPROTO_ICMP;
+        memcpy(ip + 20, (const uint8_t[]){ 3, 4 }, 2);
+        ip[28] = 0x45;
+        ip[34] = ip[35] = 0;
+        ip[37] = IPPROTO_TCP;
+        ((struct iphdr *)ip)->check = 0;
+        ((struct iphdr *)ip)->check = sum_up(ip, sizeof(struct iphdr), 0);
+        return len;
+    }
+    const size_t payload = len - ETH_HLEN - 40, extra = rb_env_below(draw, 4) == 0 ? 8 : 0;
+    memcpy(frame + 12,
+           (const uint8_t[]){ 0x86, 0xDD, 0x60, 0, 0, 0, (uint8_t)(payload >> 8), (uint8_t)payload,
+                              extra > 0 ? 0 : IPPROTO_ICMPV6, 255 },
+           10);
+    memcpy(ip + 8, own6.ip, 15);
+    memcpy(ip + 24, own6.ip, 16);
+    if (payload < extra + 24) {
+        return len;
+    }
+    uint8_t *const icmp = ip + 40 + extra;
+    ip[40] = IPPROTO_ICMPV6;
+    ip[41] = (uint8_t)(rb_env_below(draw, 10) == 0);
+    memcpy(icmp, (const uint8_t[]){ types[rb_env_below(draw, sizeof(types))], 0, 0, 0 }, 4);
+    memcpy(icmp + 8, rb_env_below(draw, 2) == 0 ? own6.ip : ip + 8, 16);
+    const uint16_t addresses = (uint16_t)~ntohs(sum_up(ip + 8, 32, 0));
+    const uint16_t sum =
+        sum_up(icmp, payload - extra, addresses + IPPROTO_ICMPV6 + (uint32_t)(payload - extra));
+    memcpy(icmp + 2, &sum, sizeof(sum));
+    return len;
+}
+
 static void any_frame_does_no_harm(void **state)
 {
     struct cable *cable = *state;
@@ -177,7 +224,7 @@ static void any_frame_does_no_harm(void **state)
     dial(cable);
     for (uint32_t i = 0; i < FRAME_COUNT; i++) {
         uint32_t closed_before = cable->closed_count;
-        size_t len = draw_frame(cable, frame);
+        size_t len = (i % 3 == 0 ? draw_icmp : draw_frame)(cable, frame);
         assert_true(send(cable->fd, frame, len, 0) == (ssize_t)len || errno == ENOBUFS);
         if (i % 8 == 0) {
             poll_port(cable);
@@ -197,21 +244,28 @@ static void any_frame_does_no_harm(void **state)
 #define STRANGER_MAC 2, 0, 0, 0, 0, 9
 #define STRANGER_IP 10, 79, 0, 9
 
-static void send_as_stranger(struct cable *cable, struct tcphdr segment)
+/* `timestamp` 0: without that option. */
+static void send_as_stranger(struct cable *cable, struct tcphdr segment, uint32_t timestamp,
+                             size_t payload_bytes)
 {
     static const uint8_t head[] = { STRANGER_MAC, 8, 0, 0x45,        0,  0,  40, 0, 0, 0, 0, 64,
                                     IPPROTO_TCP,  0, 0, STRANGER_IP, 10, 79, 0,  2 };
-    _Alignas(4) uint8_t room[SHIFT + 54];
+    const uint32_t options[3] = { htonl(TCPOPT_TSTAMP_HDR), htonl(timestamp) };
+    const size_t option_bytes = timestamp == 0 ? 0 : sizeof(options),
+                 len = 54 + option_bytes + payload_bytes;
+    _Alignas(4) uint8_t room[SHIFT + 1514] = { 0 };
     uint8_t *frame = room + SHIFT;
-    segment.source = htons(9999);
+    segment.source = htons(cable->stranger_port);
     segment.dest = htons(cable->bound.port);
-    segment.doff = 5;
+    segment.doff = timestamp == 0 ? 5 : 8;
     segment.window = htons(1000);
     memcpy(frame, cable->port_mac, ETH_ALEN);
     memcpy(frame + ETH_ALEN, head, sizeof(head));
     memcpy(frame + ETH_ALEN + sizeof(head), &segment, sizeof(segment));
-    seal(frame, 54);
-    assert_int_equal(send(cable->fd, frame, 54, 0), 54);
+    memcpy(frame + 54, options, option_bytes);
+    ((struct iphdr *)(frame + ETH_HLEN))->tot_len = htons((uint16_t)(len - ETH_HLEN));
+    seal(frame, len);
+    assert_int_equal(send(cable->fd, frame, len, 0), len);
 }
 
 /* Returns the port's next segment for the stranger. */
@@ -224,35 +278,73 @@ static struct tcphdr hear_as_stranger(struct cable *cable)
     for (time_t end = time(NULL) + 60;; poll_port(cable)) {
         assert_true(time(NULL) < end);
         if (recv(cable->fd, frame, sizeof(room) - SHIFT, MSG_DONTWAIT) >= 54 &&
-            ip->protocol == IPPROTO_TCP && tcp->dest == htons(9999)) {
+            ip->protocol == IPPROTO_TCP && tcp->dest == htons(cable->stranger_port)) {
             return *tcp;
         }
     }
 }
 
-/* The client's acknowledgement of the SYN is lost four times in a row. */
-static void handshake_outlasts_losses(void **state)
+/* The stranger connects from 100 on; its acknowledgement of the SYN is lost `losses` times. Returns the port's next number. */
+static uint32_t shake_hands(struct cable *cable, uint32_t timestamp, uint32_t losses)
 {
     static const uint8_t who_has[] = {
         255, 255, 255, 255, 255, 255,          STRANGER_MAC, 8, 6, 0, 1, 8,
         0,   6,   4,   0,   1,   STRANGER_MAC, STRANGER_IP,  0, 0, 0, 0, 0,
         0,   10,  79,  0,   2
     };
-    struct cable *cable = *state;
     struct tcphdr answer;
     dial(cable);
-    uint32_t before = cable->accepted_count;
+    const uint32_t before = cable->accepted_count;
+    cable->stranger_port++;
     assert_int_equal(send(cable->fd, who_has, sizeof(who_has), 0), sizeof(who_has));
-    send_as_stranger(cable, (struct tcphdr){ .syn = 1, .seq = htonl(100) });
-    for (uint32_t i = 0; i < 5; i++) {
+    send_as_stranger(cable, (struct tcphdr){ .syn = 1, .seq = htonl(99) }, timestamp, 0);
+    for (uint32_t i = 0; i <= losses; i++) {
         answer = hear_as_stranger(cable);
         assert_true(answer.syn && answer.ack);
     }
-    send_as_stranger(
-        cable,
-        (struct tcphdr){ .ack = 1, .seq = htonl(101), .ack_seq = htonl(ntohl(answer.seq) + 1) });
+    const uint32_t next = ntohl(answer.seq) + 1;
+    send_as_stranger(cable, (struct tcphdr){ .ack = 1, .seq = htonl(100), .ack_seq = htonl(next) },
+                     timestamp, 0);
     for (time_t end = time(NULL) + 60; cable->accepted_count == before; poll_port(cable)) {
         assert_true(time(NULL) < end);
+    }
+    return next;
+}
+
+/* Returns up to where the port acknowledges. */
+static uint32_t send_bytes(struct cable *cable, uint32_t seq, uint32_t ack, uint32_t timestamp,
+                           size_t len)
+{
+    send_as_stranger(cable, (struct tcphdr){ .ack = 1, .seq = htonl(seq), .ack_seq = htonl(ack) },
+                     timestamp, len);
+    return ntohl(hear_as_stranger(cable).ack_seq);
+}
+
+static void handshake_outlasts_losses(void **state)
+{
+    struct cable *cable = *state;
+    assert_int_equal(send_bytes(cable, 100, shake_hands(cable, 0, 4), 0, 10), 110);
+}
+
+static void an_old_or_guessed_segment_is_not_taken(void **state)
+{
+    struct cable *cable = *state;
+    const uint32_t next = shake_hands(cable, 5000, 0);
+    assert_int_equal(send_bytes(cable, 100, next, 4999, 10), 100);
+    assert_int_equal(send_bytes(cable, 100, next + 1, 5000, 10), 100);
+    assert_int_equal(send_bytes(cable, 100, next - (1U << 30), 5000, 10), 100);
+    assert_int_equal(send_bytes(cable, 100, next, 5000, 10), 110);
+}
+
+/* lwIP would keep it whole, and fail an assertion once the bytes before it have come. */
+static void an_early_segment_may_not_reach_beyond_the_window(void **state)
+{
+    struct cable *cable = *state;
+    const uint32_t next = shake_hands(cable, 0, 0), last = 100 + 65000; /* the window is 65,535 */
+    rb_transport_credit(cable->t, cable->last, false);
+    assert_int_equal(send_bytes(cable, last, next, 0, 1000), 100);
+    for (uint32_t seq = 100; seq < last; seq += 1000) {
+        assert_int_equal(send_bytes(cable, seq, next, 0, 1000), seq + 1000);
     }
 }
 
@@ -274,10 +366,11 @@ int main(int argc, char **argv)
     veth_create("rb0", "rb1", "10.79.0.1/24");
     static const char *const eal[] = { "--no-huge", "-m", "128",
                                        "--vdev=net_af_packet0,iface=rb0" };
-    const struct rb_dpdk_options options = {
-        .eal = eal, .eal_count = 4, .address = own, .prefix = 24
-    };
-    struct cable cable = { .client = -1, .fd = tap_cable("rb1") };
+    const struct rb_dpdk_options options = { .eal = eal,
+                                             .eal_count = 4,
+                                             .networks.ipv4 = { .address = own, .prefix = 24 },
+                                             .networks.ipv6 = { .address = own6, .prefix = 64 } };
+    struct cable cable = { .client = -1, .stranger_port = 9000, .fd = tap_cable("rb1") };
     struct rb_dpdk_port *port;
     struct rb_budget budget = { 0 };
     char why[RB_DPDK_WHY_MAX];
@@ -292,6 +385,8 @@ int main(int argc, char **argv)
     rb_env_seed(&cable.draw, argc > 1 ? strtoull(argv[1], NULL, 10) : SEED);
     const struct CMUnitTest cases[] = {
         cmocka_unit_test_prestate(handshake_outlasts_losses, &cable),
+        cmocka_unit_test_prestate(an_old_or_guessed_segment_is_not_taken, &cable),
+        cmocka_unit_test_prestate(an_early_segment_may_not_reach_beyond_the_window, &cable),
         cmocka_unit_test_prestate(any_frame_does_no_harm, &cable),
     };
     int failed_count = cmocka_run_group_tests_name("dpdk: frames", cases, NULL, NULL);

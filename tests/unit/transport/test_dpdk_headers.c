@@ -10,8 +10,8 @@
 
 #include <arpa/inet.h>
 
-#include "transport/dpdk/frame.h"
-#include "transport/dpdk/rss.h"
+#include "transport/dpdk/port/frame.h"
+#include "transport/dpdk/port/rss.h"
 
 #define HEADERS 54
 
@@ -26,13 +26,15 @@ static void the_hash_is_that_of_cards(void **state)
         { "161.142.100.80", "66.9.149.187", 1766, 2794, 0x51ccc178 },
         { "65.69.140.83", "199.92.111.2", 4739, 14230, 0xc626b0ea },
         { "12.22.207.184", "24.19.198.95", 38024, 12898, 0x5c2b394a },
+        { "3ffe:2501:200:3::1", "3ffe:2501:200:1fff::7", 1766, 2794, 0x40207d3d },
+        { "ff02::1", "3ffe:501:8::260:97ff:fe40:efab", 4739, 14230, 0xdde51bbf },
     };
     static struct rb_rss rss;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        in_addr_t to = inet_addr(rows[i].to);
-        struct rb_rss_ends ends = { inet_addr(rows[i].from), htons(rows[i].from_port),
-                                    htons(rows[i].to_port) };
-        rb_rss_init(&rss, (const uint8_t *)&to, 128, 3);
+        struct rb_addr to, from;
+        assert_true(rb_addr_parse_ip(rows[i].to, &to) && rb_addr_parse_ip(rows[i].from, &from));
+        const struct dpdk_ends ends = { from.ip, from.family, rows[i].from_port, rows[i].to_port };
+        rb_rss_init(&rss, &(struct rb_networks){ .ipv4.address = to, .ipv6.address = to }, 128, 3);
         assert_int_equal(rb_rss_hash(&rss, ends), rows[i].hash);
         assert_int_equal(rb_rss_owner(&rss, ends), (rows[i].hash & 127) % 3);
     }
@@ -44,10 +46,11 @@ static void each_shard_has_ports(void **state)
     static struct rb_rss rss;
     for (uint32_t shards = 1; shards <= 64; shards++) {
         uint32_t counts[64] = { 0 };
-        rb_rss_init(&rss, (const uint8_t[]){ 10, 0, 0, 2 }, 64 << shards % 6, shards);
+        rb_rss_init(&rss, &(struct rb_networks){ .ipv4.address.ip = { 10, 0, 0, 2 } },
+                    64 << shards % 6, shards);
         for (uint16_t port = 32768; port < 61000; port++) {
             counts[rb_rss_owner(
-                &rss, (struct rb_rss_ends){ inet_addr("10.0.0.3"), htons(6222), htons(port) })]++;
+                &rss, (struct dpdk_ends){ (const uint8_t[]){ 10, 0, 0, 3 }, 4, 6222, port })]++;
         }
         for (uint32_t i = 0; i < shards; i++) {
             assert_true(counts[i] > 28232 / shards / 3);
@@ -96,7 +99,7 @@ static void checksums_are_made_and_checked(void **state)
         struct dpdk_frame frame = segment(&buffer, len, len);
         uint16_t right = frame.tcp->cksum;
         assert_true(rb_dpdk_frame_is_intact(&frame));
-        rb_dpdk_frame_seal(&frame, false);
+        rb_dpdk_frame_seal(&frame, (struct dpdk_offloads){ 0 });
         assert_int_equal(frame.tcp->cksum, right);
     }
     for (uint32_t at = RTE_ETHER_HDR_LEN; at < HEADERS + 101; at++) {
@@ -116,7 +119,7 @@ static void the_verdict_of_the_port_counts(void **state)
     buffer.mbuf.ol_flags = RTE_MBUF_F_RX_IP_CKSUM_BAD;
     assert_false(rb_dpdk_frame_is_intact(&frame));
     buffer.mbuf.ol_flags = RTE_MBUF_F_RX_IP_CKSUM_GOOD | RTE_MBUF_F_RX_L4_CKSUM_NONE;
-    frame.tcp->cksum = frame.ip->hdr_checksum = 0; /* as after large receive */
+    frame.tcp->cksum = buffer.bytes[24] = 0; /* as after large receive */
     assert_true(rb_dpdk_frame_is_intact(&frame));
 }
 
@@ -132,10 +135,12 @@ static void joined_payloads_stay_where_they_are(void **state)
     }
     frame = rb_dpdk_frame_read(&buffers[0].mbuf); /* as a card with large receive gives it */
     assert_int_equal(frame.payload_bytes, 999);
-    rb_dpdk_frame_seal(&frame, false);
+    rb_dpdk_frame_seal(&frame, (struct dpdk_offloads){ 0 });
     assert_int_equal(frame.tcp->cksum, segment(&whole, UINT32_MAX - 400, 999).tcp->cksum);
 
-    rb_dpdk_frame_seal(&frame, true);
+    rb_dpdk_frame_seal(&frame, (struct dpdk_offloads){ .tcp_checksum = true }); /* as for virtio */
+    assert_true((buffers[0].mbuf.ol_flags & RTE_MBUF_F_TX_IP_CKSUM) == 0);
+    assert_int_equal(rte_raw_cksum(buffers[0].bytes + RTE_ETHER_HDR_LEN, 20), UINT16_MAX);
     assert_true((buffers[0].mbuf.ol_flags & RTE_MBUF_F_TX_TCP_SEG) != 0);
     assert_int_equal(buffers[0].mbuf.nb_segs, 3);
     assert_int_equal(buffers[0].mbuf.tso_segsz, 333);
@@ -163,7 +168,8 @@ static void only_what_continues_is_joined(void **state)
     assert_false(rb_dpdk_frame_join(&frame, &next));
     for (uint32_t i = 1; i < 45; i++) {
         next = segment(&buffers[i], 1460 * i, 1460);
-        assert_int_equal(rb_dpdk_frame_join(&frame, &next), HEADERS + 1460 * (i + 1) <= UINT16_MAX);
+        assert_int_equal(rb_dpdk_frame_join(&frame, &next),
+                         HEADERS + 1460 * (i + 1) <= UINT16_MAX - 4);
     }
 }
 

@@ -120,9 +120,9 @@ int main(void)
         return SKIPPED;
     }
     static const char *const eal[] = { "--no-huge", "-m", "128", "--vdev=net_tap0,iface=rb0" };
-    const struct rb_dpdk_options options = {
-        .eal = eal, .eal_count = 4, .address = own, .prefix = 24
-    };
+    const struct rb_dpdk_options options = { .eal = eal,
+                                             .eal_count = 4,
+                                             .networks.ipv4 = { .address = own, .prefix = 24 } };
     struct rb_dpdk_port *port;
     struct rb_budget budget = { 0 };
     char why[RB_DPDK_WHY_MAX];

@@ -38,15 +38,13 @@ static const struct rb_dpdk_options cable = {
     .eal = eal,
     .eal_count = 5,
     .port = "net_af_packet0",
-    .address = { .family = 4, .ip = { 10, 77, 0, 2 } },
-    .prefix = 24,
+    .networks.ipv4 = { .address = { .family = 4, .ip = { 10, 77, 0, 2 } }, .prefix = 24 },
 };
 static const struct rb_dpdk_options tap = {
     .eal = eal,
     .eal_count = 5,
     .port = "net_tap0",
-    .address = { .family = 4, .ip = { 10, 78, 0, 2 } },
-    .prefix = 24,
+    .networks.ipv4 = { .address = { .family = 4, .ip = { 10, 78, 0, 2 } }, .prefix = 24 },
     .idle = RB_DPDK_IDLE_BUSY,
 };
 
@@ -60,7 +58,7 @@ static void open_port(const struct rb_dpdk_options *options)
         fprintf(stderr, "%s\n", why);
         abort();
     }
-    own = kernel = options->address;
+    own = kernel = options->networks.ipv4.address;
     kernel.ip[3] = 1;
 }
 
@@ -225,7 +223,7 @@ static void a_missing_port_is_named_beside_those_there_are(void **state)
 static void wrong_options_are_refused_with_their_limits(void **state)
 {
     struct rb_dpdk_options options = cable;
-    options.prefix = 0;
+    options.networks.ipv4.prefix = 0;
     open_in_child(&options, RB_ERR_INVALID, "prefix");
     options = cable;
     options.window_bytes = 100;

@@ -31,7 +31,7 @@
     ((struct tcp_pcb **const[]){ &tcp_listen_pcbs.pcbs, &tcp_bound_pcbs, &tcp_active_pcbs,         \
                                  &tcp_tw_pcbs })
 
-/* stack.c; it sets the variables before the stack starts. */
+/* stack.c and interface.c; they set the variables before the stack starts. */
 extern _Thread_local uint32_t rb_lwip_window; /* bytes */
 extern _Thread_local void *rb_lwip_neighbours;
 uint32_t rb_lwip_random(void);

@@ -1,4 +1,4 @@
-/* hooks.h - functions of stack.c that lwIP calls beside its callbacks. */
+/* hooks.h - functions of the driver that lwIP calls beside its callbacks. */
 #pragma once
 
 #include "lwip/err.h"
@@ -11,11 +11,6 @@ struct tcp_pcb;
 /** Unpredictable from outside, and growing with time for the same two ends. Source: RFC 6528. */
 u32_t rb_lwip_first_sequence(const ip_addr_t *local_ip, u16_t local_port,
                              const ip_addr_t *remote_ip, u16_t remote_port);
-/** Sees each segment before it leaves, `pbuf` from its header on. The hook adds no options, so it
- * returns `options`. `pcb` may be
- *  NULL. */
-u32_t *rb_lwip_on_segment(const struct pbuf *pbuf, struct tcp_hdr *header,
-                          const struct tcp_pcb *pcb, u32_t *options);
-/** Sees each segment that comes for a connection, in host order, with so many bytes of options
- * behind its header. */
-err_t rb_lwip_on_arrival(struct tcp_pcb *pcb, const struct tcp_hdr *header, u16_t option_bytes);
+/** Sees each segment that comes for a connection; the fixed part of `header` is in host order. */
+err_t rb_lwip_on_arrival(struct tcp_pcb *pcb, const struct tcp_hdr *header,
+                         const struct pbuf *data);

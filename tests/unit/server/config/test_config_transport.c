@@ -14,6 +14,7 @@
 
 #define ADDRESS "address: \"10.0.0.2/24\""
 #define BLOCK(more) "transport { dpdk { " ADDRESS ", " more " } }"
+#define IPV6 "transport { dpdk { address: \"fd00::2/64\" } }"
 #define ROUTES(urls) "\ncluster { port: 6222, routes: [" urls "] }"
 
 static void load(struct rb_config *config, const char *text)
@@ -52,10 +53,10 @@ static void every_key_has_its_effect(void **state)
     assert_string_equal(dpdk->eal[0], "--no-huge");
     assert_string_equal(dpdk->eal[2], "512");
     assert_string_equal(dpdk->port, "0000:01:00.0");
-    assert_int_equal(dpdk->address.family, 4);
-    assert_memory_equal(dpdk->address.ip, ((uint8_t[]){ 10, 0, 0, 2 }), 4);
-    assert_int_equal(dpdk->prefix, 24);
-    assert_memory_equal(dpdk->gateway.ip, ((uint8_t[]){ 10, 0, 0, 1 }), 4);
+    assert_int_equal(dpdk->networks.ipv4.address.family, 4);
+    assert_memory_equal(dpdk->networks.ipv4.address.ip, ((uint8_t[]){ 10, 0, 0, 2 }), 4);
+    assert_int_equal(dpdk->networks.ipv4.prefix, 24);
+    assert_memory_equal(dpdk->networks.ipv4.gateway.ip, ((uint8_t[]){ 10, 0, 0, 1 }), 4);
     assert_int_equal(dpdk->queues, 4);
     assert_false(dpdk->offloads);
     assert_int_equal(dpdk->mtu, 9000);
@@ -77,7 +78,7 @@ static void an_address_is_enough(void **state)
     assert_true(dpdk->busy);
     assert_null(dpdk->port);
     assert_int_equal(dpdk->eal_count, 0);
-    assert_int_equal(dpdk->gateway.family, 0);
+    assert_int_equal(dpdk->networks.ipv4.gateway.family, 0);
     assert_int_equal(dpdk->idle_max_ns, 0);
     rb_config_deinit(&config);
     load(&config, "transport: epoll");
@@ -104,16 +105,18 @@ static void addresses_are_checked(void **state)
 {
     static const char *const not_addresses[] = { "10.0.0.2",    "10.0.0.2/33",
                                                  "10.0.0.2/0",  "10.0.0/24",
-                                                 "::1/64",      "10.0.0.2/24x",
+                                                 "fd00::2/129", "10.0.0.2/24x",
                                                  "10.0.0.2/-1", "" };
-    static const char *const not_hosts[] = { "10.0.0.0/24", "10.0.0.255/24", "127.0.0.2/8",
-                                             "224.0.0.1/4", "0.1.2.3/8" };
+    static const char *const not_hosts[] = {
+        "10.0.0.0/24", "10.0.0.255/24", "127.0.0.2/8", "224.0.0.1/4",        "0.1.2.3/8",
+        "::1/64",      "fe80::2/64",    "ff02::1/64",  "::ffff:10.0.0.2/120"
+    };
     char text[256], wanted[256];
     for (size_t i = 0; i < sizeof(not_addresses) / sizeof(not_addresses[0]); i++) {
         snprintf(text, sizeof(text), "transport { dpdk {\n address: \"%s\" } }", not_addresses[i]);
         snprintf(wanted, sizeof(wanted),
-                 "t.conf:2:2: address \"%s\" is not an IPv4 address with its network's bits, as in "
-                 "\"10.0.0.2/24\"",
+                 "t.conf:2:2: address \"%s\" is not an IP address with its network's bits, as in "
+                 "\"10.0.0.2/24\" or \"fd00::2/64\"",
                  not_addresses[i]);
         expect_error(text, wanted);
     }
@@ -124,11 +127,51 @@ static void addresses_are_checked(void **state)
         expect_error(text, wanted);
     }
     expect_error(BLOCK("\n gateway: \"10.0.0\""),
-                 "t.conf:2:2: gateway \"10.0.0\" is not an IPv4 address");
+                 "t.conf:2:2: gateway \"10.0.0\" is not an IP address");
+    expect_error("transport { dpdk {\n address: \"fd00::2/48\" } }",
+                 "t.conf:2:2: address \"fd00::2/48\": a port's IPv6 network has 64 to 128 bits");
+    expect_error("transport { dpdk {\n address: [\"10.0.0.2/24\", \"10.0.0.3/24\"] } }",
+                 "t.conf:2:2: address \"10.0.0.3/24\": a port has one address of IPv4");
+    expect_error(BLOCK("gateway: \"fe80::1\""),
+                 "t.conf:1:12: gateway fe80::1 needs an address of IPv6");
+    expect_error("transport { dpdk { address: \"fd00::2/112\", gateway: \"fd00::1:1\" } }",
+                 "t.conf:1:12: gateway fd00::1:1 is not a neighbour of fd00::2/112");
     expect_error(BLOCK("gateway: \"10.0.1.1\""),
                  "t.conf:1:12: gateway 10.0.1.1 is not a neighbour of 10.0.0.2/24");
     expect_error(BLOCK("gateway: \"10.0.0.2\""),
                  "t.conf:1:12: gateway 10.0.0.2 is not a neighbour of 10.0.0.2/24");
+}
+
+static void bond_vlan_ipv6_and_capture(void **state)
+{
+    struct rb_config config;
+    load(&config, "transport { dpdk { gateway: [\"fe80::1\", \"10.0.0.1\"], address: "
+                  "[\"fd00::2/64\", \"10.0.0.2/24\"], vlan: 7\n"
+                  "bond { mode: \"802.3ad\", ports: [a, b] }, capture { file: f, max_size: 5GB, "
+                  "snaplen: 96 } } }");
+    const struct rb_config_dpdk *dpdk = config.lists->dpdk;
+    const struct rb_network *ipv6 = &dpdk->networks.ipv6;
+    assert_true(ipv6->address.ip[15] == 2 && ipv6->prefix == 64 && ipv6->gateway.ip[0] == 0xFE);
+    assert_true(dpdk->networks.ipv4.prefix == 24 && dpdk->networks.ipv4.gateway.ip[3] == 1);
+    assert_true(dpdk->vlan == 7 && dpdk->bond == RB_CONFIG_BOND_LACP && dpdk->bond_port_count == 2);
+    assert_string_equal(dpdk->bond_ports[1], "b");
+    assert_string_equal(dpdk->capture_file, "f");
+    assert_true(dpdk->capture_bytes_max == UINT64_C(5) << 30 && dpdk->capture_snaplen == 96);
+    rb_config_deinit(&config);
+    expect_error(BLOCK("\n vlan: 4095"), "t.conf:2:2: vlan 4095 is not between 1 and 4094");
+    expect_error(BLOCK("bond {\n mode: random, ports: a }"),
+                 "t.conf:2:2: mode \"random\" is neither active-backup nor lacp");
+    expect_error(BLOCK("bond { mode: lacp\n ports: [a, b, a] }"),
+                 "t.conf:2:2: ports names \"a\" twice");
+    expect_error(BLOCK("bond { mode: lacp\n ports: [a, b, c, d, e, f, g, h, i] }"),
+                 "t.conf:2:2: ports has 9 names, 8 are the most");
+    expect_error(BLOCK("\n bond { mode: lacp }"),
+                 "t.conf:2:2: bond needs a mode and ports, as in bond { mode: lacp, ports: "
+                 "[\"0000:01:00.0\", \"0000:01:00.1\"] }");
+    expect_error(BLOCK("port: a, bond { mode: lacp, ports: b }"),
+                 "t.conf:1:12: dpdk has either a port or a bond");
+    expect_error(BLOCK("\n capture { }"),
+                 "t.conf:2:2: capture needs a file, as in capture { file: \"port.pcap\" }");
 }
 
 static void numbers_have_ranges(void **state)
@@ -160,9 +203,13 @@ static void what_the_port_cannot_do_is_refused(void **state)
         { BLOCK("") "\nhost: \"10.0.0.3\"",
           "host 10.0.0.3 is neither the address of the dpdk port, 10.0.0.2, nor on the loopback; "
           "0.0.0.0 is both" },
-        { BLOCK("") "\nhost: \"::\"",
-          "host :: is neither the address of the dpdk port, 10.0.0.2, nor on the loopback; 0.0.0.0 "
-          "is both" },
+        { BLOCK("") "\nhost: \"::\"", NULL },
+        { IPV6 ROUTES("\"nats://[fd00::3]:1\"") "\nhost: \"fd00::2\"", NULL },
+        { IPV6 ROUTES("\"nats://10.0.0.3:1\""),
+          "route nats://10.0.0.3:1 has an IPv4 address, and the dpdk port has IPv6 only" },
+        { IPV6 ROUTES("\"nats://[fd01::3]:1\""),
+          "route nats://[fd01::3]:1 is outside of the network of the dpdk port, fd00::2/64, which "
+          "has no gateway" },
         { BLOCK("") "\nwebsocket { listen: \"192.168.1.1:80\", no_tls: true }",
           "websocket host 192.168.1.1 is neither the address of the dpdk port, 10.0.0.2, nor on "
           "the "
@@ -224,6 +271,11 @@ static void a_port_is_set_up_once(void **state)
         { BLOCK("port: p"), "transport dpdk: port: old=, new=p" },
         { "transport { dpdk { address: \"10.0.0.2/25\" } }", "transport dpdk: address" },
         { BLOCK("gateway: \"10.0.0.1\""), "transport dpdk: gateway" },
+        { BLOCK("vlan: 7"), "transport dpdk: vlan: old=0, new=7" },
+        { BLOCK("bond { mode: lacp, ports: a }"), "transport dpdk: bond" },
+        { "transport { dpdk { address: [\"10.0.0.2/24\", \"fd00::2/64\"] } }",
+          "transport dpdk: address" },
+        { BLOCK("capture { file: f }"), NULL },
         { BLOCK("queues: 2"), "transport dpdk: queues: old=0, new=2" },
         { BLOCK("offloads: false"), "transport dpdk: offloads: old=true, new=false" },
         { BLOCK("offloads: true"), NULL },
@@ -261,6 +313,7 @@ int main(void)
         cmocka_unit_test(an_address_is_enough),
         cmocka_unit_test(names_and_blocks),
         cmocka_unit_test(addresses_are_checked),
+        cmocka_unit_test(bond_vlan_ipv6_and_capture),
         cmocka_unit_test(numbers_have_ranges),
         cmocka_unit_test(what_the_port_cannot_do_is_refused),
         cmocka_unit_test(a_port_is_set_up_once),

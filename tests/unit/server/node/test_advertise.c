@@ -31,10 +31,12 @@ static void says_that_it_cannot_list_interfaces(void **state)
     rb_advertise_hosts(arena, &log, "", "10.0.0.1", NULL, &advertised);
     assert_int_equal(advertised.host_count, 1);
     assert_string_equal(line, "");
-    const struct rb_addr only = { .family = 4, .ip = { 10, 0, 0, 2 } };
+    const struct rb_networks only = { .ipv4.address = { .family = 4, .ip = { 10, 0, 0, 2 } },
+                                      .ipv6.address = { .family = 6, .ip = { 0xfd, [15] = 2 } } };
     rb_advertise_hosts(arena, &log, "", "0.0.0.0", &only, &advertised);
-    assert_int_equal(advertised.host_count, 1);
+    assert_int_equal(advertised.host_count, 2);
     assert_true(rb_slice_equal(advertised.hosts[0], RB_S("10.0.0.2")));
+    assert_true(rb_slice_equal(advertised.hosts[1], RB_S("fd00::2")));
     assert_string_equal(line, "");
     rb_advertise_hosts(arena, &log, "", "0.0.0.0", NULL, &advertised);
     assert_int_equal(advertised.host_count, 0);

@@ -126,8 +126,9 @@ static void without_dpdk_it_is_refused(void **state)
     char why[RB_DRIVER_WHY_MAX];
     struct rb_log log = { .fd = -1 };
     struct rb_driver *driver = NULL;
-    struct rb_config_dpdk dpdk = { .address = { .family = 4, .ip = { 10, 0, 0, 2 } },
-                                   .prefix = 24 };
+    struct rb_config_dpdk dpdk = {
+        .networks.ipv4 = { .address = { .family = 4, .ip = { 10, 0, 0, 2 } }, .prefix = 24 }
+    };
     struct rb_driver_options options = {
         .shard_count = 1, .transport = "dpdk", .dpdk = &dpdk, .log = &log
     };

@@ -3,7 +3,7 @@
  * 1. DPDK can be started only once per process, even after a stop. A later call succeeds when it
  *    has the same arguments.
  * 2. We add arguments where the user said nothing: no telemetry, no worker threads (one core), no
- *    files shared with other processes, and no network card but the one that was named. DPDK would
+ *    files shared with other processes, and no network card but those that were named. DPDK would
  *    otherwise take over every card that it finds.
  * 3. DPDK writes to its log, getopt to stderr and the list of options to stdout. For the time of
  *    the call all three are ours. With --log-level the user asks to see the log: then it is DPDK's.
@@ -20,9 +20,9 @@
 #include <rte_log.h>
 
 #include "ringbus/check.h"
-#include "transport/dpdk/inside.h"
+#include "transport/dpdk/port/port.h"
 
-#define ADDED_ARGS_MAX 10
+#define ADDED_ARGS_MAX (6 + 2 * RB_DPDK_CARDS_MAX)
 #define HEARD_BYTES 2048
 
 static struct {
@@ -83,6 +83,15 @@ void rb_dpdk_eal_quote(char why[RB_DPDK_WHY_MAX])
     funlockfile(eal.stream);
 }
 
+enum rb_err rb_dpdk_refused(int error, const char *what, char why[RB_DPDK_WHY_MAX])
+{
+    /* Drivers return -1 for any fault, not only for EPERM. */
+    snprintf(why, RB_DPDK_WHY_MAX, "the port refuses %s%s%s", what, error == -1 ? "" : ": ",
+             error == -1 ? "" : strerror(-error));
+    rb_dpdk_eal_quote(why);
+    return error == -ENOMEM ? RB_ERR_MEMORY : RB_ERR_IO;
+}
+
 /* ---- arguments ---- */
 
 /* Whether one of the arguments is `option`, alone or with "=value". */
@@ -99,10 +108,33 @@ static bool has(const struct rb_dpdk_options *options, const char *option)
     return false;
 }
 
-/* "0000:01:00.0" or "01:00.0" */
-static bool is_pci(const char *port)
+static bool chooses_cards(const struct rb_dpdk_options *options)
 {
-    return port != NULL && strchr(port, ':') != NULL && strchr(port, '.') != NULL;
+    return has(options, "-a") || has(options, "--allow") || has(options, "-b") ||
+           has(options, "--block") || has(options, "--no-pci");
+}
+
+bool rb_dpdk_eal_names_devices(const struct rb_dpdk_options *options)
+{
+    return chooses_cards(options) || has(options, "--vdev");
+}
+
+static int add_cards(const struct rb_dpdk_options *options, char **args)
+{
+    const bool bonded = options->bond != RB_DPDK_BOND_NONE;
+    const char *const *names = bonded ? options->bond_ports : &options->port;
+    char pci[DPDK_PCI_NAME_BYTES];
+    int count = 0;
+    for (uint32_t i = 0; i < (bonded ? options->bond_port_count : options->port != NULL); i++) {
+        if (rb_dpdk_pci_name(names[i], pci)) {
+            args[count++] = "-a";
+            args[count++] = (char *)(uintptr_t)names[i];
+        }
+    }
+    if (count == 0) {
+        args[count++] = "--no-pci";
+    }
+    return count;
 }
 
 /* Invariant 2. Returns how many were added. */
@@ -128,13 +160,8 @@ static int add_args(const struct rb_dpdk_options *options, char **args, char cor
     } else if (!has(options, "--file-prefix") && !has(options, "--proc-type")) {
         args[count++] = "--in-memory";
     }
-    bool chosen = has(options, "-a") || has(options, "--allow") || has(options, "-b") ||
-                  has(options, "--block") || has(options, "--no-pci");
-    if (is_pci(options->port) && !chosen) {
-        args[count++] = "-a";
-        args[count++] = (char *)(uintptr_t)options->port;
-    } else if (!chosen) {
-        args[count++] = "--no-pci";
+    if (!chooses_cards(options)) {
+        count += add_cards(options, args + count);
     }
     rb_assert(count <= ADDED_ARGS_MAX);
     return count;
@@ -190,18 +217,20 @@ static int init_quietly(int count, char **args)
 static enum rb_err explain(char why[RB_DPDK_WHY_MAX])
 {
     flockfile(eal.stream);
-    bool huge = memmem(eal.heard, eal.heard_len, "hugepage", 8) != NULL ||
-                memmem(eal.heard, eal.heard_len, "memory", 6) != NULL;
+    const bool huge = memmem(eal.heard, eal.heard_len, "hugepage", 8) != NULL;
+    const bool memory = huge || memmem(eal.heard, eal.heard_len, "memory", 6) != NULL;
     funlockfile(eal.stream);
     if (huge) {
         snprintf(why, RB_DPDK_WHY_MAX,
                  "DPDK finds no huge pages: reserve some (echo 512 > /proc/sys/vm/nr_hugepages), "
                  "or do without by the EAL arguments \"--no-huge\", \"-m\", \"256\"");
+    } else if (memory) {
+        snprintf(why, RB_DPDK_WHY_MAX, "DPDK does not get the memory that it asks for");
     } else {
         snprintf(why, RB_DPDK_WHY_MAX, "DPDK does not start with these EAL arguments");
     }
     rb_dpdk_eal_quote(why);
-    return huge ? RB_ERR_MEMORY : rte_errno == EINVAL ? RB_ERR_INVALID : RB_ERR_IO;
+    return memory ? RB_ERR_MEMORY : rte_errno == EINVAL ? RB_ERR_INVALID : RB_ERR_IO;
 }
 
 static enum rb_err start(const struct rb_dpdk_options *options, char why[RB_DPDK_WHY_MAX])
@@ -211,13 +240,14 @@ static enum rb_err start(const struct rb_dpdk_options *options, char why[RB_DPDK
     for (uint32_t i = 0; i < eal.arg_count; i++) {
         args[count++] = eal.args[i];
     }
-    if (!has(options, "--log-level")) {
+    const bool quiet = !has(options, "--log-level");
+    if (quiet) {
         rte_openlog_stream(eal.stream);
         rte_log_set_global_level(RTE_LOG_ERR);
     }
     cpu_set_t before; /* DPDK binds the calling thread to a core */
     bool bound = pthread_getaffinity_np(pthread_self(), sizeof(before), &before) == 0;
-    int result = init_quietly(count, args);
+    int result = quiet ? init_quietly(count, args) : rte_eal_init(count, args);
     if (bound) {
         pthread_setaffinity_np(pthread_self(), sizeof(before), &before);
     }

@@ -1,0 +1,202 @@
+"""A DPDK port and clients beyond its network: far away, behind loss or a narrow link, and all at once. Needs root."""
+
+import contextlib
+import errno
+import itertools
+import resource
+import selectors
+import socket
+import statistics
+import struct
+import threading
+import time
+
+import pytest
+
+from harness import network, pcap, timing
+from harness import server as servers
+from harness.checks import expect
+from harness.dpdk_peer import Peer, carry
+from harness.network import CLIENT, CLIENT6, ROUTER6, SERVER, SERVER6, Server, ip
+
+pytestmark = pytest.mark.part("dpdk")
+
+GATEWAYS = 'gateway: ["%s", "%s"]\n' % (CLIENT, ROUTER6)
+TIMESTAMP = b"\x08\x0a"
+CROWD, HALF_OPEN = 10000, 40000
+WARM_UP_SECONDS, MEASURED_SECONDS, ROUNDS = 3, 5, 3
+
+
+def set_kernel(name, value):
+    """For this process's network alone."""
+    with open("/proc/sys/net/" + name, "w", encoding="ascii") as file:
+        file.write(str(value))
+
+
+def near(server):
+    """A client on the server's own machine."""
+    return Peer(None, link=network.inside(server.pid, lambda: servers.connect(("127.0.0.1", 4222))))
+
+
+@pytest.mark.parametrize("address", [SERVER, SERVER6])
+@pytest.mark.parametrize("kind", ["af_packet", "tap"])
+def test_router_reports_a_narrow_link(binary, kind, address):
+    """This process's kernel is the router, and the subscriber's own link is wide, so it announces long segments."""
+    with Server(binary, kind, "shards: 3", GATEWAYS) as server, network.namespace() as far:
+        set_kernel("ipv4/ip_forward", 1)
+        set_kernel("ipv6/conf/all/forwarding", 1)
+        network.cable("narrow", "wide")
+        ip("link", "set", "wide", "up", "netns", far)
+        ip("link", "set", "narrow", "mtu", 1300, "up")
+        for own, other, bits in (("10.97.0.1", "10.97.0.2", "/24"), ("fd97::1", "fd97::2", "/64")):
+            ip("address", "add", own + bits, "dev", "narrow", *["nodad"] * (":" in own))
+            ip("address", "add", other + bits, "dev", "wide", *["nodad"] * (":" in own), of=far)
+            ip("route", "add", "default", "via", own, of=far)
+        try:
+            for _ in range(6):  # for several shards
+                with near(server) as sender, Peer(None, link=network.inside(far, lambda: servers.connect((address, 4222)))) as receiver:
+                    begin = time.monotonic()
+                    carry(sender, receiver, (5000, 300000))
+                    expect(time.monotonic() - begin < 0.9, "the sender has waited for a timeout")
+        finally:
+            ip("link", "delete", "narrow")
+            set_kernel("ipv4/ip_forward", 0)
+
+
+@pytest.mark.parametrize("address, mtu", [(SERVER, 1420), (SERVER, 900), (SERVER6, 1280)])
+def test_narrow_link_without_icmp(binary, address, mtu):
+    with Server(binary, "af_packet", switched=("--mtu", mtu)) as server, near(server) as sender, Peer((address, 4222)) as receiver:
+        carry(sender, receiver, (5000, 1000000, 1000000))
+
+
+def test_distant_client(binary, tmp_path):
+    path = tmp_path / "port.pcap"
+    with Server(binary, "af_packet", dpdk='capture { file: "%s" }' % path, switched=("--delay", 225)) as server:
+        with near(server) as sender, Peer((SERVER, 4222)) as receiver:
+            begin = time.monotonic()
+            carry(sender, receiver, [1000000])
+            expect(time.monotonic() - begin < 10 * 0.45, "%.1f s" % (time.monotonic() - begin))
+        expect(server.metrics()["retransmits_total"] == 0, "segments were sent again")
+    sent = [segment for segment in pcap.segments(path) if segment.source_port == 4222]
+    expect(all(TIMESTAMP in segment.options and not segment.may_fragment for segment in sent if segment.payload), "timestamp or DF is missing")
+    expect(max(segment.window << 8 for segment in sent if segment.payload) == 256 << 10, "the window of a silent client has grown")
+    times = [segment.seconds for segment in sent if len(segment.payload) > 1400]
+    expect(sum(at < times[0] + 0.4 for at in times) == 10, "the first window is not ten segments")
+
+
+def syn(source):
+    """A packet of the family of `source`."""
+    header = struct.pack("!HHIIBBHHH", 1000, 4222, 7, 0, 0x50, pcap.SYN, 65535, 0, 0)
+    addresses = source + (socket.inet_aton(SERVER) if len(source) == 4 else socket.inet_pton(socket.AF_INET6, SERVER6))
+    checksum = -int.from_bytes(addresses + struct.pack("!HH", 6, 20) + header, "big") % 0xFFFF
+    begin = struct.pack("!BBHIBBH", 0x45, 0, 40, 0, 64, 6, 0) if len(source) == 4 else struct.pack("!IHBB", 6 << 28, 20, 6, 64)
+    return begin + addresses + header[:16] + struct.pack("!HH", checksum, 0)
+
+
+def leave_half_open(numbers, neighbours=False):
+    """From addresses that nobody has: of IPv4 behind this process's kernel, or of IPv6 in the port's own network."""
+    family, target, prefix = (socket.AF_INET6, SERVER6, b"\xfd\x99".ljust(11, b"\0") + b"\1") if neighbours else (socket.AF_INET, SERVER, b"")
+    with socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+        for number in numbers:
+            raw.sendto(syn(prefix + struct.pack("!I", 0x0A000000 + number)), (target, 0))
+            if number % 500 == 0:
+                time.sleep(0.01)
+
+
+def test_syn_is_answered_again_as_rfc_6298_says(binary, tmp_path):
+    path = tmp_path / "port.pcap"
+    with Server(binary, "af_packet", dpdk=GATEWAYS + 'capture { file: "%s" }' % path):
+        def answers():
+            return [segment.seconds for segment in pcap.segments(path) if segment.target_port == 1000]
+        leave_half_open([1])
+        expect(timing.until(lambda: len(answers()) == 4, 20), "not four answers")
+        times = answers()
+    for before, after, seconds in zip(times, times[1:], (1, 2, 4), strict=False):
+        expect(seconds <= after - before < seconds * 1.1 + 0.3, "%.2f s instead of %d" % (after - before, seconds))
+
+
+def connect_all(count, stack):
+    """All dial before any is served; each then logs in and gets its PONG."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
+    waiting = stack.enter_context(selectors.DefaultSelector())
+    for _ in range(count):
+        sock = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK))
+        expect(sock.connect_ex((SERVER, 4222)) == errno.EINPROGRESS, "the kernel does not dial")
+        waiting.register(sock, selectors.EVENT_READ)
+    while waiting.get_map():
+        ready = waiting.select(20)
+        expect(ready, "%d clients are not served" % len(waiting.get_map()))
+        for key, _ in ready:
+            data = key.fileobj.recv(4096)
+            expect(data, "a client was closed")
+            if data.startswith(b"INFO"):
+                key.fileobj.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
+            elif b"PONG" in data:
+                waiting.unregister(key.fileobj)
+
+
+@pytest.mark.parametrize("kind, shards", [("af_packet", 1), ("tap", 3)])
+def test_crowd_reconnects_at_once(binary, kind, shards):
+    set_kernel("ipv4/tcp_max_tw_buckets", 0)  # else ended connections use up the ports
+    with Server(binary, kind, "shards: %d" % shards) as server:
+        for _ in range(2):
+            with contextlib.ExitStack() as stack:
+                connect_all(CROWD, stack)
+                expect(server.metrics()["connections"] >= CROWD, str(server.metrics()))
+
+
+@pytest.mark.parametrize("neighbours", [False, True])
+def test_half_open_connections_keep_nobody_out(binary, neighbours):
+    with Server(binary, "af_packet", "shards: 2", GATEWAYS) as server, contextlib.ExitStack() as stack:
+        leave_half_open(range(HALF_OPEN), neighbours)
+        done = threading.Event()
+        flood = threading.Thread(target=leave_half_open, args=(itertools.takewhile(lambda _: not done.is_set(), range(HALF_OPEN, 100 * HALF_OPEN)), neighbours))
+        flood.start()
+        stack.callback(flood.join)
+        stack.callback(done.set)
+        expect(server.metrics()["syn_cookies_total"] > 0, "there is still room for handshakes")
+        connect_all(200, stack)
+        for address in (SERVER, SERVER6):
+            with Peer((address, 4222)) as sender, Peer((address, 4222)) as receiver:
+                carry(sender, receiver, (1000000, 1000000))
+                info = receiver.link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)
+                expect(info[5] & 7 == 7, "timestamps, SACK or the window's scale are missing")
+        expect(CLIENT6 in server.page("/connz?state=all"), "the monitor lacks the client's address")
+
+
+def rate(binary, kind, outward):
+    """Bytes per second of one connection at a round trip of 80 ms, with 1 % of the frames lost each way."""
+    message = b"PUB far 65536\r\n" + bytes(65536) + b"\r\n"
+    config = 'shards: 1\nwrite_deadline: "60s"\nauthorization { timeout: 30 }'
+    with Server(binary, kind, config, switched=("--delay", 40, "--lost", 1)) as server, near(server) as here, Peer((SERVER, 4222)) as there:
+        sender, receiver = (here, there) if outward else (there, here)
+        receiver.subscribe("far")
+        room, done = threading.Semaphore(400), threading.Event()
+
+        def send():
+            with contextlib.suppress(OSError):
+                while room.acquire() and not done.is_set():
+                    sender.send(message)
+
+        thread = threading.Thread(target=send)
+        thread.start()
+        begin, count = time.monotonic() + WARM_UP_SECONDS, 0
+        while (now := time.monotonic()) < begin + MEASURED_SECONDS:
+            receiver.receive()
+            room.release()
+            count += now >= begin
+        done.set()
+        room.release()
+        sender.link.shutdown(socket.SHUT_RDWR)
+        thread.join()
+    return count * 65536 / MEASURED_SECONDS
+
+
+@pytest.mark.parametrize("outward", [True, False], ids=["to the client", "from the client"])
+def test_lossy_distance_beside_the_kernel(binary, outward):
+    rounds = [(rate(binary, "af_packet", outward), rate(binary, "uring", outward)) for _ in range(ROUNDS)]
+    ours, kernels = (statistics.median(rates) for rates in zip(*rounds, strict=True))
+    control = servers.text_of("/proc/sys/net/ipv4/tcp_congestion_control").strip()
+    print("     DPDK %.2f MB/s, the kernel (%s) %.2f MB/s: %.2f" % (ours / 1e6, control, kernels / 1e6, ours / kernels))
+    expect(ours >= 0.7 * kernels, str(rounds))
