@@ -133,7 +133,8 @@ dpdk)
     inside ./dev build dpdk-tests
     inside pkg-config --modversion libdpdk
     smoke build-dpdk/ringbus
-    inside python3 tests/run.py system dpdk
+    inside ./dev sweep cards # its QEMU has igb; this also installs pytest
+    inside build-tools/bin/python3 tests/run.py system dpdk
     ;;
 newest) conda newest gcc_impl_linux-64 sysroot_linux-64 openssl ;;
 glibc2.34) conda glibc2.34 gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3 ;; # GCC 11 is RHEL 9's compiler
