@@ -280,10 +280,14 @@ def test_below_the_floor(binary, nats):
                 nats_stores.done(js, "STREAM.PURGE." + name, {"filter": name.lower() + ".b"})
             ack(js, held["acked"][:2] + [messages[3] for messages in held.values()])
             await_quiet(store)
+        # Now and then nats-server's file leaves no doubt: its floor (byte 3) is 0, or only message 5 is pending (byte 6 counts them).
+        states = {path.parent.name: path.read_bytes() for path in pathlib.Path(store).glob("**/S/obs/*/o.dat")}
+        doubts = [(name, pending) for name, pending in (("acked", "1 to 2"), ("repeated", "2"), ("waits", "1 to 2"))
+                  if states[name][3] > 0 and states[name][6] > 1]
         with node(binary, store, more=SHARDS) as new, client(new) as js:
             line = ("consumer 'APP > S > %s': the files do not show whether these pending messages below its ack floor were acknowledged, "
                     "so it delivers them again: %s")
-            expect_same([line % one for one in (("acked", "1 to 2"), ("repeated", "2"), ("waits", "1 to 2"))], differences_of(new))
+            expect_same([line % one for one in doubts], differences_of(new))
             for key in (("S", "waits"), ("JOBS", "worker")):
                 ack(js, held[key[1]][:2], "-NAK")
                 expect([seq_of(one) for one in pull(js, *key, 2)] == [1, 2], "a message that was not acknowledged is lost")
