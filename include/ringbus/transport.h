@@ -46,7 +46,7 @@ struct rb_addr {
 };
 
 /** Reads an address of IPv4 or IPv6, without brackets, zone or port, and never a name. */
-bool rb_addr_parse_ip(const char *text, struct rb_addr *ret_addr);
+bool rb_addr_parse_ip(struct rb_slice text, struct rb_addr *ret_addr);
 
 /** 0.0.0.0 or ::. */
 static inline bool rb_addr_is_any(const struct rb_addr *addr)

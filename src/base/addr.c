@@ -27,10 +27,16 @@ static bool is_mapped(const struct rb_addr *addr)
     return addr->family == 6 && memcmp(addr->ip, prefix, sizeof(prefix)) == 0;
 }
 
-bool rb_addr_parse_ip(const char *text, struct rb_addr *ret_addr)
+bool rb_addr_parse_ip(struct rb_slice text, struct rb_addr *ret_addr)
 {
-    struct rb_addr addr = { .family = strchr(text, ':') == NULL ? 4 : 6 };
-    if (inet_pton(addr.family == 4 ? AF_INET : AF_INET6, text, addr.ip) != 1) {
+    char copy[INET6_ADDRSTRLEN];
+    if (text.len == 0 || text.len >= sizeof(copy) || memchr(text.ptr, '\0', text.len) != NULL) {
+        return false;
+    }
+    memcpy(copy, text.ptr, text.len);
+    copy[text.len] = '\0';
+    struct rb_addr addr = { .family = strchr(copy, ':') == NULL ? 4 : 6 };
+    if (inet_pton(addr.family == 4 ? AF_INET : AF_INET6, copy, addr.ip) != 1) {
         return false;
     }
     *ret_addr = addr;

@@ -1,7 +1,6 @@
 /* rules.c - reads what a user may do: permissions, limits, networks, hours, connection types. */
 #include "jwt/jwt_inside.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -103,19 +102,15 @@ static void note_flaw(struct rb_jwt_reader *reader, struct rb_jwt_rules *rules, 
 
 static bool parse_network(struct rb_slice text, struct rb_jwt_network *ret_network)
 {
-    char ip[INET6_ADDRSTRLEN];
     struct rb_slice address;
+    struct rb_addr addr;
     uint64_t bits;
-    if (!rb_slice_next_part(&text, '/', &address) || address.len >= sizeof(ip) ||
-        !rb_slice_decimal(text, 3, &bits)) {
+    if (!rb_slice_next_part(&text, '/', &address) || !rb_addr_parse_ip(address, &addr) ||
+        !rb_slice_decimal(text, 3, &bits) || bits > (addr.family == 4 ? 32 : 128)) {
         return false;
     }
-    (void)snprintf(ip, sizeof(ip), "%.*s", RB_S_ARG(address));
-    bool v6 = strchr(ip, ':') != NULL;
-    *ret_network =
-        (struct rb_jwt_network){ .addr.family = v6 ? 6 : 4, .prefix_bits = (uint32_t)bits };
-    return bits <= (v6 ? 128u : 32u) && strlen(ip) == address.len &&
-           inet_pton(v6 ? AF_INET6 : AF_INET, ip, ret_network->addr.ip) == 1;
+    *ret_network = (struct rb_jwt_network){ .addr = addr, .prefix_bits = (uint32_t)bits };
+    return true;
 }
 
 /* Old tokens have one text with commas. */

@@ -18,9 +18,6 @@
  */
 #include "proto/proxy.h"
 
-#include <arpa/inet.h>
-#include <netinet/in.h>
-
 #include "base/ascii.h"
 
 #define V1_PREFIX RB_S("PROXY ")
@@ -86,18 +83,6 @@ static size_t split_fields(struct rb_slice line, struct rb_slice fields[V1_FIELD
     }
 }
 
-/* `ip` has room for either family. A NUL inside the text would end it early for inet_pton(). */
-static bool parse_ip(struct rb_slice text, int family, uint8_t ip[16])
-{
-    char copy[INET6_ADDRSTRLEN];
-    if (text.len >= sizeof(copy) || memchr(text.ptr, '\0', text.len) != NULL) {
-        return false;
-    }
-    memcpy(copy, text.ptr, text.len);
-    copy[text.len] = '\0';
-    return inet_pton(family, copy, ip) == 1;
-}
-
 static bool parse_port(struct rb_slice text, uint16_t *ret_port)
 {
     uint32_t port = 0;
@@ -131,17 +116,18 @@ static enum rb_proxy_result parse_v1_line(struct rb_slice line, bool *ret_has_ad
     if (!four && !rb_slice_equal(fields[0], RB_S("TCP6"))) {
         return bad(ret_why, "protocol is not TCP4, TCP6 or UNKNOWN");
     }
-    uint8_t source[16], destination[16];
+    struct rb_addr source, destination;
     uint16_t source_port, destination_port;
-    int family = four ? AF_INET : AF_INET6;
-    if (!parse_ip(fields[1], family, source) || !parse_ip(fields[2], family, destination)) {
+    const uint8_t family = four ? 4 : 6;
+    if (!rb_addr_parse_ip(fields[1], &source) || !rb_addr_parse_ip(fields[2], &destination) ||
+        source.family != family || destination.family != family) {
         return bad(ret_why, four ? "not an IPv4 address" : "not an IPv6 address");
     }
     if (!parse_port(fields[3], &source_port) || !parse_port(fields[4], &destination_port)) {
         return bad(ret_why, "not a port");
     }
     *ret_has_addr = true;
-    *ret_addr = addr_of(four ? 4 : 6, source, source_port);
+    *ret_addr = addr_of(family, source.ip, source_port);
     return RB_PROXY_DONE;
 }
 

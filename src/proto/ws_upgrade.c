@@ -7,7 +7,6 @@
  *    (Connection: close; there is no clock here, so it carries no Date).
  * 3. The text of an origin is compared, and never repeated to a client or the log.
  */
-#include <arpa/inet.h>
 #include <string.h>
 
 #include <openssl/evp.h>
@@ -15,6 +14,7 @@
 #include "base/base64.h"
 #include "proto/ws.h"
 #include "ringbus/check.h"
+#include "ringbus/transport.h"
 
 #define KEY_BYTES 24 /* base64 of 16 bytes */
 #define ACCEPT_BYTES 28
@@ -272,17 +272,8 @@ static struct rb_slice forwarded_for(const struct rb_http_request *request)
 {
     struct rb_slice list = rb_http_find(request, "X-Forwarded-For");
     struct rb_slice first = take_until(&list, ',');
-    char text[INET6_ADDRSTRLEN];
-    uint8_t address[16];
-    if (first.len == 0 || first.len >= sizeof(text)) {
-        return rb_slice_of(NULL, 0);
-    }
-    memcpy(text, first.ptr, first.len);
-    text[first.len] = '\0';
-    if (inet_pton(AF_INET, text, address) != 1 && inet_pton(AF_INET6, text, address) != 1) {
-        return rb_slice_of(NULL, 0);
-    }
-    return first;
+    struct rb_addr addr;
+    return rb_addr_parse_ip(first, &addr) ? first : rb_slice_of(NULL, 0);
 }
 
 /* ---------------------------------------------------------------- the response */

@@ -2,7 +2,6 @@
  * file. */
 #include "server/config/config.h"
 
-#include <arpa/inet.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -98,8 +97,8 @@ static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *optio
 {
     char address[RB_ADDR_TEXT_MAX];
     struct rb_addr addr;
-    if (!rb_addr_parse_ip(host, &addr) || rb_addr_is_loopback(&addr) || rb_addr_is_any(&addr) ||
-        rb_networks_own(&dpdk->networks, &addr)) {
+    if (!rb_addr_parse_ip(rb_slice_text(host), &addr) || rb_addr_is_loopback(&addr) ||
+        rb_addr_is_any(&addr) || rb_networks_own(&dpdk->networks, &addr)) {
         return true; /* a name is checked after it was resolved */
     }
     const struct rb_addr *own = &rb_networks_of(&dpdk->networks, addr.family)->address;
@@ -117,7 +116,7 @@ static bool check_port_dial(const struct rb_config_dpdk *dpdk, const char *what,
 {
     char address[RB_ADDR_TEXT_MAX];
     struct rb_addr addr;
-    if (!rb_addr_parse_ip(host, &addr) || rb_addr_is_loopback(&addr)) {
+    if (!rb_addr_parse_ip(rb_slice_text(host), &addr) || rb_addr_is_loopback(&addr)) {
         return true;
     }
     const struct rb_network *network = rb_networks_of(&dpdk->networks, addr.family);

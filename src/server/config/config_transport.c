@@ -71,12 +71,10 @@ static struct rb_network *network_of(struct rb_config_dpdk *dpdk, uint8_t family
 static void add_address(struct rb_load *load, const struct rb_conf_entry *entry, const char *text,
                         struct rb_config_dpdk *dpdk)
 {
-    char ip[RB_CONFIG_TEXT_MAX];
     struct rb_addr addr;
     int64_t prefix = 0;
     const size_t len = strcspn(text, "/");
-    snprintf(ip, sizeof(ip), "%.*s", (int)len, text);
-    if (text[len] == 0 || !rb_addr_parse_ip(ip, &addr) ||
+    if (text[len] == 0 || !rb_addr_parse_ip(rb_slice_of(text, len), &addr) ||
         !rb_config_parse_port(text + len + 1, &prefix) || prefix < 1 ||
         prefix > (addr.family == 4 ? 32 : 128)) {
         rb_load_error(load, entry,
@@ -101,7 +99,7 @@ static void add_gateway(struct rb_load *load, const struct rb_conf_entry *entry,
                         struct rb_config_dpdk *dpdk)
 {
     struct rb_addr addr;
-    if (!rb_addr_parse_ip(text, &addr)) {
+    if (!rb_addr_parse_ip(rb_slice_text(text), &addr)) {
         rb_load_error(load, entry, "%.*s \"%s\" is not an IP address", RB_KEY(entry), text);
     } else if (network_of(dpdk, addr.family)->gateway.family != 0) {
         rb_load_error(load, entry, "%.*s \"%s\": a port has one gateway of IPv%u", RB_KEY(entry),

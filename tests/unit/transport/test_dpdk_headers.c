@@ -32,7 +32,8 @@ static void the_hash_is_that_of_cards(void **state)
     static struct rb_rss rss;
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct rb_addr to, from;
-        assert_true(rb_addr_parse_ip(rows[i].to, &to) && rb_addr_parse_ip(rows[i].from, &from));
+        assert_true(rb_addr_parse_ip(rb_slice_text(rows[i].to), &to) &&
+                    rb_addr_parse_ip(rb_slice_text(rows[i].from), &from));
         const struct dpdk_ends ends = { from.ip, from.family, rows[i].from_port, rows[i].to_port };
         rb_rss_init(&rss, &(struct rb_networks){ .ipv4.address = to, .ipv6.address = to }, 128, 3);
         assert_int_equal(rb_rss_hash(&rss, ends), rows[i].hash);
