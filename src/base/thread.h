@@ -27,12 +27,12 @@ static inline bool rb_thread_start(pthread_t *ret_thread, void *(*run)(void *), 
 
 /** The thread blocks all signals, which belong to the program. */
 static inline bool rb_thread_start_unsignalled(pthread_t *ret_thread, void *(*run)(void *),
-                                               void *ctx)
+                                               void *ctx, size_t stack_bytes)
 {
     sigset_t all, before;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    const bool started = rb_thread_start(ret_thread, run, ctx);
+    const bool started = rb_thread_start_sized(ret_thread, run, ctx, stack_bytes);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return started;
 }

@@ -18,7 +18,6 @@
 
 #include <pthread.h>
 #include <sched.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <time.h>
@@ -142,24 +141,16 @@ static void *run_thread(void *arg)
     return NULL;
 }
 
-/* The program's own threads take the signals. */
 static enum rb_err start_threads(struct rb_work *work, uint32_t count)
 {
-    sigset_t all, before;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    enum rb_err err = RB_OK;
-    while (err == RB_OK && work->thread_count < count) {
+    for (; work->thread_count < count; work->thread_count++) {
         pthread_t *thread = &work->threads[work->thread_count];
-        if (!rb_thread_start(thread, run_thread, work)) {
-            err = RB_ERR_LIMIT;
-            break;
+        if (!rb_thread_start_unsignalled(thread, run_thread, work, RB_THREAD_STACK_BYTES)) {
+            return RB_ERR_LIMIT;
         }
         (void)pthread_setname_np(*thread, "rb-work"); /* for the eyes of top(1) only */
-        work->thread_count++;
     }
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return err;
+    return RB_OK;
 }
 
 enum rb_err rb_work_create(const struct rb_work_options *options, struct rb_work **ret_work)

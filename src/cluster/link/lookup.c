@@ -3,7 +3,6 @@
 
 #include <netdb.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
@@ -68,7 +67,7 @@ struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_en
     lookup->work = core->work;
     lookup->endpoint = *endpoint;
     pthread_t thread;
-    if (!rb_thread_start_unsignalled(&thread, run, lookup)) {
+    if (!rb_thread_start_unsignalled(&thread, run, lookup, RB_THREAD_STACK_BYTES)) {
         free(lookup);
         return NULL;
     }

@@ -12,7 +12,6 @@
 #include "server/ocsp/ocsp_inside.h"
 
 #include <fcntl.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <unistd.h>
@@ -192,11 +191,7 @@ void rb_ocsp_threads_join(struct rb_ocsp *ocsp)
 
 bool rb_ocsp_thread_start(pthread_t *thread, void *(*run)(void *ocsp), struct rb_ocsp *ocsp)
 {
-    sigset_t all, before;
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    const bool started = rb_thread_start_sized(thread, run, ocsp, STACK_BYTES);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    const bool started = rb_thread_start_unsignalled(thread, run, ocsp, STACK_BYTES);
     if (started) {
         (void)pthread_setname_np(*thread, "rb-ocsp");
     }

@@ -366,7 +366,7 @@ static struct rb_server *make_server(const struct rb_server_options *options)
 /* Invariant 2 */
 static bool run_starter(struct rb_server *server, pthread_t *ret_thread)
 {
-    return rb_thread_start_unsignalled(ret_thread, starter, server);
+    return rb_thread_start_unsignalled(ret_thread, starter, server, RB_THREAD_STACK_BYTES);
 }
 
 /* The caller holds `lock`. False: the time is over; -1: there is no limit. */

@@ -196,7 +196,7 @@ enum rb_err rb_dpdk_capture(struct rb_dpdk_port *port,
     atomic_store(&capture->frame_bytes_max, header.frame_bytes_max);
     atomic_store(&capture->left_out_count, 0);
     atomic_store(&port->capturing, true);
-    if (!rb_thread_start_unsignalled(&capture->thread, run, port)) {
+    if (!rb_thread_start_unsignalled(&capture->thread, run, port, RB_THREAD_STACK_BYTES)) {
         atomic_store(&port->capturing, false);
         fclose(file);
         capture->file = NULL;

@@ -267,7 +267,7 @@ enum rb_err rb_dpdk_watch_start(struct rb_dpdk_port *port, char why[RB_DPDK_WHY_
     }
     pthread_mutex_init(&watch->lock, NULL);
     rb_cond_init(&watch->changed);
-    if (!rb_thread_start_unsignalled(&watch->thread, run, watch)) {
+    if (!rb_thread_start_unsignalled(&watch->thread, run, watch, RB_THREAD_STACK_BYTES)) {
         free_watch(port);
         return RB_ERR_MEMORY;
     }
