@@ -1,7 +1,11 @@
-/* network.h - the addresses of an interface that the server drives itself, and what they reach. */
+/* network.h - an interface that the server drives itself: its bond, its addresses and their reach. */
 #pragma once
 
 #include "ringbus/transport.h"
+
+#define RB_BOND_CARDS_MAX 8
+
+enum rb_bond_mode { RB_BOND_NONE, RB_BOND_ACTIVE_BACKUP, RB_BOND_LACP };
 
 /** Of one family. Family 0 in `address` or `gateway`: there is none. */
 struct rb_network {

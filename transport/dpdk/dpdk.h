@@ -18,11 +18,8 @@
 #include "transport/mux/mux.h"
 
 #define RB_DPDK_WHY_MAX 512
-#define RB_DPDK_EAL_MAX 64  /* arguments */
-#define RB_DPDK_CARDS_MAX 8 /* of a bond */
+#define RB_DPDK_EAL_MAX 64 /* arguments */
 #define RB_DPDK_MTU_MAX 9000
-
-enum rb_dpdk_bond { RB_DPDK_BOND_NONE, RB_DPDK_BOND_ACTIVE_BACKUP, RB_DPDK_BOND_LACP };
 
 enum rb_dpdk_idle {
     RB_DPDK_IDLE_ADAPTIVE, /* sleeps for longer and longer, up to idle_ns, while nothing arrives */
@@ -33,7 +30,7 @@ struct rb_dpdk_options {
     const char *const *eal; /* EAL arguments without the program's name; borrowed during the call */
     uint32_t eal_count;
     const char *port; /* its name ("0000:01:00.0", "net_af_packet0"); NULL: the only one there is */
-    enum rb_dpdk_bond bond;
+    enum rb_bond_mode bond;
     const char *const *bond_ports; /* with a bond: instead of `port` */
     uint32_t bond_port_count;
     struct rb_networks networks; /* a prefix of IPv6 has 64 bits or more */

@@ -84,7 +84,7 @@ struct rb_config_dpdk {
     const char **eal; /* arguments of DPDK's environment */
     uint32_t eal_count;
     const char *port; /* NULL: the only one there is, or a bond */
-    enum { RB_CONFIG_BOND_NONE, RB_CONFIG_BOND_ACTIVE_BACKUP, RB_CONFIG_BOND_LACP } bond;
+    enum rb_bond_mode bond;
     const char **bond_ports;
     uint32_t bond_port_count;
     struct rb_networks networks;

@@ -14,7 +14,6 @@
 #include "server/config/config_load.h"
 
 #define EAL_ARGUMENTS_MAX 64
-#define BOND_PORTS_MAX 8
 #define VLAN_MAX 4094
 #define IPV6_PREFIX_MIN 64 /* lwIP finds neighbours only within 64 bits of its address */
 #define CAPTURE_BYTES_MIN 1024
@@ -220,10 +219,10 @@ static void set_bond_mode(struct rb_load *load, const struct rb_conf_entry *entr
     if (!rb_load_text(load, entry, text, sizeof(text))) {
         return;
     }
-    dpdk->bond = strcmp(text, "active-backup") == 0 ? RB_CONFIG_BOND_ACTIVE_BACKUP
-                 : strcmp(text, "lacp") == 0 || strcmp(text, "802.3ad") == 0 ? RB_CONFIG_BOND_LACP
-                                                                             : RB_CONFIG_BOND_NONE;
-    if (dpdk->bond == RB_CONFIG_BOND_NONE) {
+    dpdk->bond = strcmp(text, "active-backup") == 0                          ? RB_BOND_ACTIVE_BACKUP
+                 : strcmp(text, "lacp") == 0 || strcmp(text, "802.3ad") == 0 ? RB_BOND_LACP
+                                                                             : RB_BOND_NONE;
+    if (dpdk->bond == RB_BOND_NONE) {
         rb_load_error(load, entry, "%.*s \"%s\" is neither active-backup nor lacp", RB_KEY(entry),
                       text);
     }
@@ -235,9 +234,9 @@ static void set_bond_ports(struct rb_load *load, const struct rb_conf_entry *ent
     if (!rb_load_strings(load, entry, &dpdk->bond_ports, &dpdk->bond_port_count)) {
         return;
     }
-    if (dpdk->bond_port_count > BOND_PORTS_MAX) {
+    if (dpdk->bond_port_count > RB_BOND_CARDS_MAX) {
         rb_load_error(load, entry, "%.*s has %u names, %d are the most", RB_KEY(entry),
-                      dpdk->bond_port_count, BOND_PORTS_MAX);
+                      dpdk->bond_port_count, RB_BOND_CARDS_MAX);
         return;
     }
     for (uint32_t i = 0; i < dpdk->bond_port_count; i++) {
@@ -282,7 +281,7 @@ static void set_bond(struct rb_load *load, const struct rb_conf_entry *entry, vo
 {
     const struct rb_config_dpdk *dpdk = base;
     if (load_block(load, entry, dpdk_bond_options, base) &&
-        (dpdk->bond == RB_CONFIG_BOND_NONE || dpdk->bond_port_count == 0)) {
+        (dpdk->bond == RB_BOND_NONE || dpdk->bond_port_count == 0)) {
         rb_load_error(load, entry,
                       "%.*s needs a mode and ports, as in bond { mode: lacp, ports: "
                       "[\"0000:01:00.0\", \"0000:01:00.1\"] }",
@@ -341,7 +340,7 @@ static void check_dpdk(struct rb_load *load, const struct rb_conf_entry *entry,
         rb_load_error(load, entry, "idle_max is of idle: adaptive, a busy port never sleeps");
         return;
     }
-    if (dpdk->port != NULL && dpdk->bond != RB_CONFIG_BOND_NONE) {
+    if (dpdk->port != NULL && dpdk->bond != RB_BOND_NONE) {
         rb_load_error(load, entry, "%.*s has either a port or a bond", RB_KEY(entry));
     }
     check_gateway(load, entry, &dpdk->networks.ipv4);

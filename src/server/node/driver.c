@@ -117,9 +117,7 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
         .eal = config->eal,
         .eal_count = config->eal_count,
         .port = config->port,
-        .bond = config->bond == RB_CONFIG_BOND_LACP            ? RB_DPDK_BOND_LACP
-                : config->bond == RB_CONFIG_BOND_ACTIVE_BACKUP ? RB_DPDK_BOND_ACTIVE_BACKUP
-                                                               : RB_DPDK_BOND_NONE,
+        .bond = config->bond,
         .bond_ports = config->bond_ports,
         .bond_port_count = config->bond_port_count,
         .networks = config->networks,

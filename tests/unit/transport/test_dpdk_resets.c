@@ -157,7 +157,7 @@ static void rename_taps(void)
     assert_int_equal(status, 0);
 }
 
-static void open_rig(struct rig *rig, enum rb_dpdk_bond bond)
+static void open_rig(struct rig *rig, enum rb_bond_mode bond)
 {
     static const char *const eal[] = { "--no-huge", "-m", "128", "--vdev=net_tap0,iface=rb0",
                                        "--vdev=net_tap1,iface=rb1" };
@@ -207,7 +207,7 @@ static void a_connection_outlasts_resets(void **state)
 {
     struct rig rig;
     struct rb_dpdk_stats stats;
-    open_rig(&rig, RB_DPDK_BOND_NONE);
+    open_rig(&rig, RB_BOND_NONE);
     for (uint32_t i = 1; i <= 2; i++) {
         device.failing_resets = i - 1;
         device.hangs = true;
@@ -226,7 +226,7 @@ static void a_connection_outlasts_resets(void **state)
 static void a_bond_goes_on_while_a_reset_fails(void **state)
 {
     struct rig rig;
-    open_rig(&rig, RB_DPDK_BOND_ACTIVE_BACKUP);
+    open_rig(&rig, RB_BOND_ACTIVE_BACKUP);
     device.failing_resets = 1000;
     device.hangs = true;
     TURN_UNTIL(&rig, device.failing_resets < 1000);
@@ -256,7 +256,7 @@ static void a_refused_offload_is_done_in_software(void **state)
     if (RTE_VER_YEAR > 22) {
         skip(); /* the server uses no offload of this tap */
     }
-    open_rig(&rig, RB_DPDK_BOND_NONE);
+    open_rig(&rig, RB_BOND_NONE);
     rte_eth_fp_ops[device.number].tx_pkt_prepare = refuse_offloads;
     bytes_flow(&rig);
     assert_true(has_logged(&rig, "the driver refuses an offload"));

@@ -28,11 +28,11 @@
 /* Invariant 1. */
 static struct {
     char bus[NAME_BYTES], name[NAME_BYTES], args[2 * NAME_BYTES];
-} closed[RB_DPDK_CARDS_MAX];
+} closed[RB_BOND_CARDS_MAX];
 
 static void plug_in_closed(void)
 {
-    for (uint32_t i = 0; i < RB_DPDK_CARDS_MAX; i++) {
+    for (uint32_t i = 0; i < RB_BOND_CARDS_MAX; i++) {
         if (closed[i].name[0] != 0) {
             (void)rte_eal_hotplug_add(closed[i].bus, closed[i].name, closed[i].args);
             closed[i].name[0] = 0;
@@ -93,7 +93,7 @@ int rb_dpdk_bond_add(const struct rb_dpdk_port *port, const struct dpdk_card *ca
         return -EINVAL;
     }
     struct rte_ether_addr mac;
-    if (port->bond == RB_DPDK_BOND_LACP && rte_eth_macaddr_get(port->number, &mac) == 0) {
+    if (port->bond == RB_BOND_LACP && rte_eth_macaddr_get(port->number, &mac) == 0) {
         (void)rte_eth_dev_default_mac_addr_set(card->number, &mac); /* invariant 2 */
     }
     return 0;
@@ -107,24 +107,24 @@ int rb_dpdk_bond_remove(const struct rb_dpdk_port *port, const struct dpdk_card 
 bool rb_dpdk_card_has_link(const struct rb_dpdk_port *port, const struct dpdk_card *card)
 {
     struct rte_eth_link link;
-    if (port->bond == RB_DPDK_BOND_NONE) {
+    if (port->bond == RB_BOND_NONE) {
         const int error = rte_eth_link_get_nowait(card->number, &link);
         return error == -ENOTSUP || (error == 0 && link.link_status == RTE_ETH_LINK_UP);
     }
-    uint16_t numbers[RB_DPDK_CARDS_MAX];
-    int count = rte_eth_bond_active_members_get(port->number, numbers, RB_DPDK_CARDS_MAX);
+    uint16_t numbers[RB_BOND_CARDS_MAX];
+    int count = rte_eth_bond_active_members_get(port->number, numbers, RB_BOND_CARDS_MAX);
     while (count > 0 && numbers[count - 1] != card->number) {
         count--;
     }
     return count > 0;
 }
 
-static enum rb_err make_bond(struct rb_dpdk_port *port, enum rb_dpdk_bond bond,
+static enum rb_err make_bond(struct rb_dpdk_port *port, enum rb_bond_mode bond,
                              char why[RB_DPDK_WHY_MAX])
 {
     struct rte_ether_addr mac;
     const int number = rte_eth_bond_create(
-        BOND_NAME, bond == RB_DPDK_BOND_LACP ? BONDING_MODE_8023AD : BONDING_MODE_ACTIVE_BACKUP,
+        BOND_NAME, bond == RB_BOND_LACP ? BONDING_MODE_8023AD : BONDING_MODE_ACTIVE_BACKUP,
         (uint8_t)RTE_MAX(port->cards[0].node, 0));
     if (number < 0) {
         return rb_dpdk_refused(number, "to be a bond", why);
@@ -145,7 +145,7 @@ static enum rb_err make_bond(struct rb_dpdk_port *port, enum rb_dpdk_bond bond,
 enum rb_err rb_dpdk_cards_open(struct rb_dpdk_port *port, const struct rb_dpdk_options *options,
                                char why[RB_DPDK_WHY_MAX])
 {
-    const bool bonded = options->bond != RB_DPDK_BOND_NONE;
+    const bool bonded = options->bond != RB_BOND_NONE;
     plug_in_closed();
     for (uint32_t i = 0; i < (bonded ? options->bond_port_count : 1); i++) {
         const enum rb_err err =
@@ -156,7 +156,7 @@ enum rb_err rb_dpdk_cards_open(struct rb_dpdk_port *port, const struct rb_dpdk_o
         port->card_count++;
     }
     port->number = port->cards[0].number;
-    port->speaks_lacp = bonded ? options->bond == RB_DPDK_BOND_LACP
+    port->speaks_lacp = bonded ? options->bond == RB_BOND_LACP
                                : rte_eth_bond_mode_get(port->number) == BONDING_MODE_8023AD;
     return bonded ? make_bond(port, options->bond, why) : RB_OK;
 }
@@ -200,7 +200,7 @@ static void close_card(const struct dpdk_card *card, uint32_t index)
 
 void rb_dpdk_cards_close(struct rb_dpdk_port *port)
 {
-    if (port->bond != RB_DPDK_BOND_NONE) {
+    if (port->bond != RB_BOND_NONE) {
         /* While they run: the bond frees the queues of a stopped card, which crashes a tap in 24.11. */
         for (uint32_t i = 0; i < port->card_count; i++) {
             (void)rb_dpdk_bond_remove(port, &port->cards[i]);

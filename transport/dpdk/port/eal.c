@@ -22,7 +22,7 @@
 #include "ringbus/check.h"
 #include "transport/dpdk/port/port.h"
 
-#define ADDED_ARGS_MAX (6 + 2 * RB_DPDK_CARDS_MAX)
+#define ADDED_ARGS_MAX (6 + 2 * RB_BOND_CARDS_MAX)
 #define HEARD_BYTES 2048
 
 static struct {
@@ -121,7 +121,7 @@ bool rb_dpdk_eal_names_devices(const struct rb_dpdk_options *options)
 
 static int add_cards(const struct rb_dpdk_options *options, char **args)
 {
-    const bool bonded = options->bond != RB_DPDK_BOND_NONE;
+    const bool bonded = options->bond != RB_BOND_NONE;
     const char *const *names = bonded ? options->bond_ports : &options->port;
     char pci[DPDK_PCI_NAME_BYTES];
     int count = 0;

@@ -72,7 +72,7 @@ static enum rb_err take_options(struct rb_dpdk_port *port, const struct rb_dpdk_
         snprintf(why, RB_DPDK_WHY_MAX, "the port needs an address with a prefix");
         return RB_ERR_INVALID;
     }
-    rb_assert(options->bond_port_count <= RB_DPDK_CARDS_MAX &&
+    rb_assert(options->bond_port_count <= RB_BOND_CARDS_MAX &&
               options->networks.ipv6.prefix <= 128);
     if (window < WINDOW_MIN || window > WINDOW_MAX) {
         return refuse(RB_ERR_INVALID, why, "the window", window, WINDOW_MIN, WINDOW_MAX);
@@ -121,7 +121,7 @@ static struct rte_mempool *create_pool(uint32_t count, uint32_t cache, uint16_t 
 /* The bonding driver makes a pool for each card when its link comes up, and aborts if it cannot. */
 static bool has_memory_for_lacp(const struct rb_dpdk_port *port)
 {
-    if (port->bond != RB_DPDK_BOND_LACP) {
+    if (port->bond != RB_BOND_LACP) {
         return true;
     }
     const size_t frames =
@@ -208,7 +208,7 @@ enum rb_err rb_dpdk_open(const struct rb_dpdk_options *given, struct rb_dpdk_por
     }
     memset(port, 0, bytes);
     enum rb_err err = take_options(port, &options, why);
-    if (err == RB_OK && options.port == NULL && options.bond == RB_DPDK_BOND_NONE &&
+    if (err == RB_OK && options.port == NULL && options.bond == RB_BOND_NONE &&
         !rb_dpdk_eal_names_devices(&options)) {
         err = rb_dpdk_pci_find(found, why);
         options.port = found;

@@ -43,10 +43,10 @@ struct dpdk_watch;
 /* Constant while the port is open, but for what is atomic, `shared` and `queues`. */
 struct rb_dpdk_port {
     uint16_t number, vlan;
-    enum rb_dpdk_bond bond; /* that we have made */
+    enum rb_bond_mode bond; /* that we have made */
     bool speaks_lacp;       /* also a bond that the EAL arguments have made */
     uint32_t card_count;
-    struct dpdk_card cards[RB_DPDK_CARDS_MAX];
+    struct dpdk_card cards[RB_BOND_CARDS_MAX];
     struct dpdk_plan plan;
     uint32_t drop_percent;
     struct rte_mempool *pool;

@@ -95,9 +95,9 @@ static void describe(struct rb_dpdk_port *port, const char *drivers, bool steers
         names, plan->queue_count, by(steers), by(plan->ipv4.tcp_checksum),
         by(plan->ipv4.joined_max > 0),
         by((plan->conf.rxmode.offloads & RTE_ETH_RX_OFFLOAD_TCP_LRO) != 0), drivers,
-        port->bond == RB_DPDK_BOND_NONE   ? ""
-        : port->bond == RB_DPDK_BOND_LACP ? " bond=lacp"
-                                          : " bond=active-backup");
+        port->bond == RB_BOND_NONE   ? ""
+        : port->bond == RB_BOND_LACP ? " bond=lacp"
+                                     : " bond=active-backup");
 }
 
 enum rb_err rb_dpdk_port_start(struct rb_dpdk_port *port, char why[RB_DPDK_WHY_MAX])

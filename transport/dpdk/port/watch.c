@@ -45,7 +45,7 @@ struct dpdk_watch {
     char *why;
     atomic_bool stopping;
     uint64_t round;
-    struct watched_card cards[RB_DPDK_CARDS_MAX];
+    struct watched_card cards[RB_BOND_CARDS_MAX];
     _Atomic uint64_t dropped_count, link_loss_count, reset_count;
     _Atomic uint32_t link_count;
 };
@@ -107,7 +107,7 @@ static void withdraw(struct dpdk_watch *watch, struct watched_card *watched)
     rb_log_wrn(port->log, "DPDK: the device needs a reset: port=%s%s", watched->card->name, why);
     atomic_fetch_add(&watch->reset_count, 1);
     pause_shards(port);
-    if (port->bond != RB_DPDK_BOND_NONE) { /* invariant 3 */
+    if (port->bond != RB_BOND_NONE) { /* invariant 3 */
         (void)rb_dpdk_bond_remove(port, watched->card);
     }
     watched->withdrawn = true;
@@ -125,8 +125,8 @@ static void reset(struct dpdk_watch *watch, struct watched_card *watched)
     error = error == -ENOTSUP ? rte_eth_dev_stop(watched->card->number) : error;
     if (error == 0) {
         pause_shards(port);
-        error = port->bond == RB_DPDK_BOND_NONE ? rb_dpdk_port_restart(port)
-                                                : rb_dpdk_bond_add(port, watched->card);
+        error = port->bond == RB_BOND_NONE ? rb_dpdk_port_restart(port)
+                                           : rb_dpdk_bond_add(port, watched->card);
         watched->withdrawn = error != 0;
         resume_shards(watch);
     }
@@ -239,7 +239,7 @@ static void *run(void *ctx)
         rb_dpdk_eal_listen();
     }
     follow_events(watch, false);
-    if (watch->port->bond == RB_DPDK_BOND_NONE) {
+    if (watch->port->bond == RB_BOND_NONE) {
         (void)rte_eth_dev_stop(watch->port->number); /* and with it the driver's timers */
     }
     rte_thread_unregister();

@@ -153,7 +153,7 @@ static void bond_vlan_ipv6_and_capture(void **state)
     const struct rb_network *ipv6 = &dpdk->networks.ipv6;
     assert_true(ipv6->address.ip[15] == 2 && ipv6->prefix == 64 && ipv6->gateway.ip[0] == 0xFE);
     assert_true(dpdk->networks.ipv4.prefix == 24 && dpdk->networks.ipv4.gateway.ip[3] == 1);
-    assert_true(dpdk->vlan == 7 && dpdk->bond == RB_CONFIG_BOND_LACP && dpdk->bond_port_count == 2);
+    assert_true(dpdk->vlan == 7 && dpdk->bond == RB_BOND_LACP && dpdk->bond_port_count == 2);
     assert_string_equal(dpdk->bond_ports[1], "b");
     assert_string_equal(dpdk->capture_file, "f");
     assert_true(dpdk->capture_bytes_max == UINT64_C(5) << 30 && dpdk->capture_snaplen == 96);
