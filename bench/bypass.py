@@ -13,6 +13,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, "tests"))
@@ -77,6 +78,16 @@ def print_table(found: dict[str, list[dict[str, float]]]) -> None:
         print("| %s | %s |" % (title, " | ".join(cells)))
 
 
+def compare(options: argparse.Namespace, run: Callable[[argparse.Namespace, str, str], dict[str, float]], ports: list[str]) -> None:
+    """Measures the servers in interleaved rounds, and prints the table."""
+    found: dict[str, list[dict[str, float]]] = {label: [] for label in ("nats-server", "io_uring", *ports) if options.nats or label != "nats-server"}
+    for _ in range(options.rounds):
+        for scenario in ("latency", "flow"):
+            for label, results in found.items():
+                results.append(run(options, label, scenario))
+    print_table(found)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("-r", "--rounds", type=int, default=5)
@@ -88,12 +99,7 @@ def main() -> None:
     if len(os.sched_getaffinity(0)) < 2 or not os.access(options.load, os.X_OK):
         parser.error('this needs two cores and %s, which "./dev build dpdk" makes' % options.load)
     servers.stop_servers_at_exit()
-    found: dict[str, list[dict[str, float]]] = {label: [] for label in ("nats-server", "io_uring", *MTUS) if options.nats or label != "nats-server"}
-    for _ in range(options.rounds):
-        for scenario in ("latency", "flow"):
-            for label, results in found.items():
-                results.append(measure(options, label, scenario))
-    print_table(found)
+    compare(options, measure, list(MTUS))
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-from bypass import ROOT, print_table
+from bypass import ROOT, compare
 
 sys.path.insert(0, os.path.join(ROOT, "tests"))
 from harness import network, timing
@@ -128,12 +128,7 @@ def main() -> None:
     if not os.access(options.load, os.X_OK):
         parser.error('this needs %s, which "./dev build dpdk" makes' % options.load)
     with namespaces(options) if options.namespaces else contextlib.nullcontext():
-        found: dict[str, list[dict[str, float]]] = {label: [] for label in ("nats-server", "io_uring", "DPDK") if options.nats or label != "nats-server"}
-        for _ in range(options.rounds):
-            for scenario in ("latency", "flow"):
-                for label, results in found.items():
-                    results.append(measure(options, label, scenario))
-    print_table(found)
+        compare(options, measure, ["DPDK"])
 
 
 if __name__ == "__main__":
