@@ -97,7 +97,8 @@ static bool check_port_host(const struct rb_config_dpdk *dpdk, const char *optio
 {
     char address[RB_ADDR_TEXT_MAX];
     struct rb_addr addr;
-    if (!rb_addr_parse_ip(rb_slice_text(host), &addr) || rb_addr_is_loopback(&addr) ||
+    const struct rb_slice without_zone = rb_slice_of(host, strcspn(host, "%"));
+    if (!rb_addr_parse_ip(without_zone, &addr) || rb_addr_is_loopback(&addr) ||
         rb_addr_is_any(&addr) || rb_networks_own(&dpdk->networks, &addr)) {
         return true; /* a name is checked after it was resolved */
     }
@@ -116,6 +117,11 @@ static bool check_port_dial(const struct rb_config_dpdk *dpdk, const char *what,
 {
     char address[RB_ADDR_TEXT_MAX];
     struct rb_addr addr;
+    if (strchr(host, '%') != NULL) {
+        return refuse(error,
+                      "%s %s names an interface of the kernel, but links leave by the dpdk port",
+                      what, shown);
+    }
     if (!rb_addr_parse_ip(rb_slice_text(host), &addr) || rb_addr_is_loopback(&addr)) {
         return true;
     }

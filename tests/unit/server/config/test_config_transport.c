@@ -222,6 +222,12 @@ static void what_the_port_cannot_do_is_refused(void **state)
           "10.0.0.2/24, which has no gateway" },
         { BLOCK("gateway: \"10.0.0.1\"") ROUTES("\"nats://[fd00::3]:1\""),
           "route nats://[fd00::3]:1 has an IPv6 address, and the dpdk port has IPv4 only" },
+        { BLOCK("") ROUTES("\"nats://[fe80::3%25eth0]:1\""),
+          "route nats://[fe80::3%25eth0]:1 names an interface of the kernel, but links leave by "
+          "the dpdk port" },
+        { BLOCK("") "\nhost: \"fe80::2%eth0\"",
+          "host fe80::2%eth0 is neither the address of the dpdk port, 10.0.0.2, nor on the "
+          "loopback; 0.0.0.0 is both" },
         { BLOCK("") "\nleafnodes { listen: \"10.0.1.3:1\" }",
           "leafnodes host 10.0.1.3 is neither the address of the dpdk port, 10.0.0.2, nor on the "
           "loopback; 0.0.0.0 is both" },
