@@ -3,8 +3,8 @@
 import collections
 import struct
 
-SYN, ACK = 2, 16
-Segment = collections.namedtuple("Segment", "seconds vlan source_port target_port seq flags window options payload may_fragment")
+SYN, RST, ACK = 2, 4, 16
+Segment = collections.namedtuple("Segment", "seconds vlan source_port target_port seq flags window options payload may_fragment target_ip")
 
 
 def frames(path):
@@ -28,4 +28,5 @@ def segments(path):
         if packet[:3] == b"\x08\x00\x45" and packet[11] == 6:
             tcp = packet[22:2 + struct.unpack_from("!H", packet, 4)[0]]
             end = (tcp[12] >> 4) * 4
-            yield Segment(seconds, vlan, *struct.unpack_from("!HHI", tcp), *struct.unpack_from("!BH", tcp, 13), tcp[20:end], tcp[end:], packet[8] & 0x40 == 0)
+            yield Segment(seconds, vlan, *struct.unpack_from("!HHI", tcp), *struct.unpack_from("!BH", tcp, 13), tcp[20:end], tcp[end:],
+                          packet[8] & 0x40 == 0, packet[18:22])

@@ -4,35 +4,25 @@
  *    a listener that remembers it can help, by repeating its SYN. So the room is ample.
  * 2. Beyond it, lwIP still makes a pcb and sends the answer, but the first sequence number is a
  *    cookie, and we free the pcb at once. An acknowledgement with a valid cookie gets a new one.
- *
- *      cookie:  | hash of ends, the peer's number, time and the next fields: 24 | MSS: 3 | SACK: 1 | scale: 4 |
- *
- * 3. Cookies count only for as long as one that we sent is valid, so nobody can guess one otherwise.
- * 4. A flood from made-up neighbours would push the real ones out of lwIP's tables. So a cookie goes
- *    to where its SYN came from, and while cookies count, no SYN is repeated.
- * Source: RFC 4987, 3.6; RFC 6528 (first sequence numbers).
+ * 3. A flood from made-up neighbours would push the real ones out of lwIP's tables. So a cookie goes
+ *    to where its SYN came from, and while any cookie is valid, no SYN is repeated.
+ * Source: RFC 6528 (first sequence numbers).
  */
 #include "transport/dpdk/handshake.h"
 
 #include "arch/hooks.h"
 #include "lwip/priv/tcp_priv.h"
+#include "transport/dpdk/cookie.h"
 
 #define HALF_OPEN_MAX 16384 /* of the port */
 #define HALF_OPEN_SHARD_MIN 1024
-#define HANDSHAKE_TICKS                                                                            \
-    (18000 / TCP_SLOW_INTERVAL) /* lwIP would forget it after 20 s, in silence */
-#define COOKIE_PERIOD_SHIFT 35  /* 34 s; a cookie lasts into the next period */
-#define COOKIE_MSS_SHIFT 5
-#define COOKIE_SELECTIVE 0x10U
-#define COOKIE_SCALE 0x0FU
-#define COOKIE_FIELDS 0xFFU
-
-static const uint16_t cookie_mss[] = { 536, 1220, 1300, 1360, 1400, 1440, 1460, 8940 };
+/* lwIP would forget a handshake after 20 s, in silence. */
+#define HANDSHAKE_TICKS (18000 / TCP_SLOW_INTERVAL)
 
 static _Thread_local struct {
     uint32_t count, count_max;
-    uint64_t cookie_count, cookie_period; /* the period of the last one */
-    bool answers_by_cookie;               /* for the segment that lwIP has now */
+    uint64_t cookie_count;
+    bool answers_by_cookie; /* for the segment that lwIP has now */
     uint32_t cookie;
     struct tcp_pcb *forgotten;
 } handshakes;
@@ -60,17 +50,10 @@ uint64_t rb_dpdk_handshake_end(struct tcp_pcb *pcb)
     return rb_dpdk_stack_clock() - (uintptr_t)tcp_ext_arg_get(pcb, 0);
 }
 
-/* Invariant 3. */
-static bool cookies_count(void)
-{
-    return handshakes.cookie_count > 0 &&
-           rb_dpdk_stack_now() >> COOKIE_PERIOD_SHIFT <= handshakes.cookie_period + 1;
-}
-
 bool rb_dpdk_handshake_expire(struct tcp_pcb *pcb)
 {
-    if (pcb->state == SYN_RCVD && cookies_count()) {
-        pcb->rtime = 0; /* invariant 4 */
+    if (pcb->state == SYN_RCVD && rb_dpdk_cookies_are_valid()) {
+        pcb->rtime = 0; /* invariant 3 */
     }
     const bool late = pcb->state == SYN_RCVD && tcp_ticks - pcb->tmr > HANDSHAKE_TICKS;
     if (late) {
@@ -84,7 +67,6 @@ static err_t on_syn(u8_t id, struct tcp_pcb_listen *listener, struct tcp_pcb *pc
     if (handshakes.answers_by_cookie) {
         handshakes.forgotten = pcb;
         handshakes.cookie_count++;
-        handshakes.cookie_period = rb_dpdk_stack_now() >> COOKIE_PERIOD_SHIFT;
     } else {
         rb_dpdk_handshake_begin(pcb);
     }
@@ -109,25 +91,6 @@ u32_t rb_lwip_first_sequence(const ip_addr_t *local_ip, u16_t local_port,
 
 /* ---- cookies ---- */
 
-static uint32_t bake(struct dpdk_ends ends, uint32_t peer_seq, uint64_t period, uint32_t fields)
-{
-    return (uint32_t)rb_dpdk_secret_hash(ends, (period << 8 | fields) << 32 | peer_seq) << 8 |
-           fields;
-}
-
-static uint32_t cookie_for(const struct dpdk_arrival *syn)
-{
-    struct dpdk_tcp_options options;
-    rb_dpdk_packet_options((const uint8_t *)syn->tcp, &options);
-    uint32_t mss_index = LWIP_ARRAYSIZE(cookie_mss) - 1;
-    while (mss_index > 0 && cookie_mss[mss_index] > options.mss) {
-        mss_index--;
-    }
-    return bake(syn->ends, lwip_ntohl(syn->tcp->seqno), rb_dpdk_stack_now() >> COOKIE_PERIOD_SHIFT,
-                mss_index << COOKIE_MSS_SHIFT | (options.selective ? COOKIE_SELECTIVE : 0) |
-                    options.scale);
-}
-
 static struct tcp_pcb_listen *find_listener(const ip_addr_t *ip, uint16_t port)
 {
     struct tcp_pcb_listen *listener = tcp_listen_pcbs.listen_pcbs;
@@ -140,7 +103,8 @@ static struct tcp_pcb_listen *find_listener(const ip_addr_t *ip, uint16_t port)
 }
 
 /* Invariant 2: the pcb as it was when it had sent its SYN. */
-static void restore(const struct dpdk_arrival *ack, uint32_t cookie)
+static void restore(const struct dpdk_arrival *ack, uint32_t cookie,
+                    const struct dpdk_tcp_options *of_syn)
 {
     const ip_addr_t local = dpdk_ip(ack->packet.family, ack->packet.target);
     struct tcp_pcb_listen *listener = find_listener(&local, ack->ends.local_port);
@@ -162,15 +126,13 @@ static void restore(const struct dpdk_arrival *ack, uint32_t cookie)
     pcb->snd_wl1 = pcb->rcv_nxt - 1;
     pcb->snd_wl2 = pcb->lastack = cookie;
     pcb->snd_nxt = pcb->snd_lbb = cookie + 1;
-    pcb->mss = tcp_eff_send_mss_netif(cookie_mss[(cookie & COOKIE_FIELDS) >> COOKIE_MSS_SHIFT],
-                                      netif_default, &pcb->remote_ip);
+    pcb->mss = tcp_eff_send_mss_netif(of_syn->mss, netif_default, &pcb->remote_ip);
     pcb->ts_recent = options.timestamp;
     pcb->ts_lastacksent = pcb->rcv_nxt;
-    pcb->flags |= (options.has_timestamp ? TF_TIMESTAMP : 0) |
-                  ((cookie & COOKIE_SELECTIVE) != 0 ? TF_SACK : 0);
-    if ((cookie & COOKIE_SCALE) != DPDK_NO_SCALE) {
+    pcb->flags |= (options.has_timestamp ? TF_TIMESTAMP : 0) | (of_syn->selective ? TF_SACK : 0);
+    if (of_syn->scale != DPDK_NO_SCALE) {
         pcb->flags |= TF_WND_SCALE;
-        pcb->snd_scale = cookie & COOKIE_SCALE;
+        pcb->snd_scale = of_syn->scale;
         pcb->rcv_scale = TCP_RCV_SCALE;
         pcb->rcv_wnd = pcb->rcv_ann_wnd = TCP_WND;
     }
@@ -178,17 +140,14 @@ static void restore(const struct dpdk_arrival *ack, uint32_t cookie)
     TCP_REG_ACTIVE(pcb);
 }
 
-static void redeem(const struct dpdk_arrival *ack)
+static void accept_cookie(const struct dpdk_arrival *ack)
 {
-    const uint64_t period = rb_dpdk_stack_now() >> COOKIE_PERIOD_SHIFT;
-    if (!cookies_count() || rb_dpdk_find(tcp_active_pcbs, ack->ends) != NULL ||
-        rb_dpdk_find(tcp_tw_pcbs, ack->ends) != NULL) {
-        return;
-    }
-    const uint32_t cookie = lwip_ntohl(ack->tcp->ackno) - 1, seq = lwip_ntohl(ack->tcp->seqno) - 1;
-    if (cookie == bake(ack->ends, seq, period, cookie & COOKIE_FIELDS) ||
-        cookie == bake(ack->ends, seq, period - 1, cookie & COOKIE_FIELDS)) {
-        restore(ack, cookie);
+    const uint32_t cookie = lwip_ntohl(ack->tcp->ackno) - 1;
+    struct dpdk_tcp_options of_syn;
+    if (rb_dpdk_find(tcp_active_pcbs, ack->ends) == NULL &&
+        rb_dpdk_find(tcp_tw_pcbs, ack->ends) == NULL &&
+        rb_dpdk_cookie_accept(ack->ends, lwip_ntohl(ack->tcp->seqno) - 1, cookie, &of_syn)) {
+        restore(ack, cookie, &of_syn);
     }
 }
 
@@ -197,8 +156,8 @@ static void redeem(const struct dpdk_arrival *ack)
 void rb_dpdk_handshake_before(const struct dpdk_arrival *arrival)
 {
     const uint8_t flags = TCPH_FLAGS(arrival->tcp) & (TCP_SYN | TCP_ACK | TCP_RST);
-    if (flags == TCP_ACK) {
-        redeem(arrival);
+    if (flags == TCP_ACK && rb_dpdk_cookies_are_valid()) {
+        accept_cookie(arrival);
     } else if (flags == TCP_SYN) {
         /* A peer may use its port again before we have forgotten its last connection from there.
          * Its first sequence number says whether it means a new one. Source: RFC 1122, 4.2.2.13. */
@@ -208,8 +167,11 @@ void rb_dpdk_handshake_before(const struct dpdk_arrival *arrival)
         }
         handshakes.answers_by_cookie = handshakes.count >= handshakes.count_max;
         if (handshakes.answers_by_cookie) {
-            handshakes.cookie = cookie_for(arrival);
-            rb_dpdk_interface_answer(arrival->source_mac); /* invariant 4 */
+            struct dpdk_tcp_options options;
+            rb_dpdk_packet_options((const uint8_t *)arrival->tcp, &options);
+            handshakes.cookie =
+                rb_dpdk_cookie_make(arrival->ends, lwip_ntohl(arrival->tcp->seqno), &options);
+            rb_dpdk_interface_answer(arrival->source_mac); /* invariant 3 */
         }
     }
 }

@@ -1,4 +1,4 @@
-/* handshake.h - connections before they are established: their number, timers and SYN cookies. */
+/* handshake.h - connections before they are established: their number and their timers. */
 #pragma once
 
 #include "transport/dpdk/stack.h"

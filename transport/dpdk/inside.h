@@ -1,9 +1,10 @@
 /* inside.h - shared by the files of the DPDK driver only.
  *
  *   transport.c  the turn         conn.c       connections -> events    listen.c   listeners, connect
- *   stack.c      lwIP's world     handshake.c  SYN cookies              stream.c   lwIP and the sender
- *   interface.c  neighbours       memory.c     lwIP's memory            packet.c   reads headers
+ *   stack.c      lwIP's world     handshake.c  half-open connections    cookie.c   SYN cookies
+ *   interface.c  neighbours       stream.c     lwIP and the sender      packet.c   reads headers
  *   tcp/         the sender       port/        all that calls DPDK      absent.c   without DPDK
+ *   memory.c     lwIP's memory
  *
  * Only port/ sees DPDK's headers, and only the files beside this one see lwIP's. */
 #pragma once

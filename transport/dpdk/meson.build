@@ -26,7 +26,7 @@ lwip_args = ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir
 lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w', '-fwrapv'], include_directories: inc_public)
 dep_dpdk = declare_dependency(dependencies: [dep_dpdk, cc.find_library('rte_net_bond')])
 lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 'stack.c', 'interface.c', 'handshake.c', 'stream.c',
-  'memory.c', 'packet.c', dpdk_sender_sources, 'port/capture.c', 'port/cards.c', 'port/eal.c', 'port/fit.c', 'port/frame.c', 'port/open.c',
+  'cookie.c', 'memory.c', 'packet.c', dpdk_sender_sources, 'port/capture.c', 'port/cards.c', 'port/eal.c', 'port/fit.c', 'port/frame.c', 'port/open.c',
   'port/pci.c', 'port/receive.c', 'port/rss.c', 'port/start.c', 'port/transmit.c', 'port/watch.c',
   c_args: lwip_args, include_directories: [inc_public, inc_base, inc_transport],
   dependencies: [lib_base, dep_dpdk, dep_threads], link_with: lib_lwip_static)

@@ -24,6 +24,7 @@
 #include "lwip/prot/icmp6.h"
 #include "lwip/sys.h"
 #include "ringbus/check.h"
+#include "transport/dpdk/cookie.h"
 #include "transport/dpdk/handshake.h"
 #include "transport/dpdk/stream.h"
 
@@ -350,6 +351,7 @@ uint64_t rb_dpdk_stack_tick(uint64_t now_ns)
         run_in_each_bucket(run_slow_timer);
         tcp_ticks++;
     }
+    rb_dpdk_cookies_expire();
     rb_dpdk_interface_tick(now_ns);
     return now_ns + TCP_TMR_INTERVAL * DPDK_MS_NS;
 }
@@ -372,6 +374,7 @@ struct rb_env *rb_dpdk_stack_env(void)
 
 static void free_stack(void)
 {
+    rb_dpdk_cookies_stop();
     rb_dpdk_streams_stop();
     rb_dpdk_memory_stop();
     free(stack);
@@ -394,6 +397,7 @@ enum rb_err rb_dpdk_stack_start(struct rb_dpdk_port *port, struct dpdk_queue *qu
     rb_lwip_window = stack->view->window_bytes;
     rb_dpdk_memory_start(budget);
     rb_dpdk_streams_start(stack->view, budget);
+    rb_dpdk_cookies_start(budget);
     rb_dpdk_handshakes_start(stack->view->rss.shard_count);
     const enum rb_err err = rb_dpdk_interface_start(port, queue, shard);
     if (err != RB_OK) {

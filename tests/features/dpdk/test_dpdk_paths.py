@@ -84,13 +84,13 @@ def test_distant_client(binary, tmp_path):
     expect(sum(at < times[0] + 0.4 for at in times) == 10, "the first window is not ten segments")
 
 
-def syn(source):
+def packet(source, flags=pcap.SYN, seq=7, ack=0, payload=b""):
     """A packet of the family of `source`."""
-    header = struct.pack("!HHIIBBHHH", 1000, 4222, 7, 0, 0x50, pcap.SYN, 65535, 0, 0)
+    tcp = struct.pack("!HHIIBBHHH", 1000, 4222, seq, ack, 0x50, flags, 65535, 0, 0) + payload
     addresses = source + (socket.inet_aton(SERVER) if len(source) == 4 else socket.inet_pton(socket.AF_INET6, SERVER6))
-    checksum = -int.from_bytes(addresses + struct.pack("!HH", 6, 20) + header, "big") % 0xFFFF
-    begin = struct.pack("!BBHIBBH", 0x45, 0, 40, 0, 64, 6, 0) if len(source) == 4 else struct.pack("!IHBB", 6 << 28, 20, 6, 64)
-    return begin + addresses + header[:16] + struct.pack("!HH", checksum, 0)
+    checksum = -int.from_bytes(addresses + struct.pack("!HH", 6, len(tcp)) + tcp + bytes(len(tcp) % 2), "big") % 0xFFFF
+    begin = struct.pack("!BBHIBBH", 0x45, 0, 20 + len(tcp), 0, 64, 6, 0) if len(source) == 4 else struct.pack("!IHBB", 6 << 28, len(tcp), 6, 64)
+    return begin + addresses + tcp[:16] + struct.pack("!H", checksum) + tcp[18:]
 
 
 def leave_half_open(numbers, neighbours=False):
@@ -98,7 +98,7 @@ def leave_half_open(numbers, neighbours=False):
     family, target, prefix = (socket.AF_INET6, SERVER6, b"\xfd\x99".ljust(11, b"\0") + b"\1") if neighbours else (socket.AF_INET, SERVER, b"")
     with socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         for number in numbers:
-            raw.sendto(syn(prefix + struct.pack("!I", 0x0A000000 + number)), (target, 0))
+            raw.sendto(packet(prefix + struct.pack("!I", 0x0A000000 + number)), (target, 0))
             if number % 500 == 0:
                 time.sleep(0.01)
 
@@ -163,6 +163,35 @@ def test_half_open_connections_keep_nobody_out(binary, neighbours):
                 info = receiver.link.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)
                 expect(info[5] & 7 == 7, "timestamps, SACK or the window's scale are missing")
         expect(CLIENT6 in server.page("/connz?state=all"), "the monitor lacks the client's address")
+
+
+def test_cookie_opens_one_connection(binary, tmp_path):
+    """A late copy of a connection's first segment must not publish its message again."""
+    path, source = tmp_path / "port.pcap", socket.inet_aton("10.96.0.1")
+    with (Server(binary, "af_packet", "shards: 1", GATEWAYS + 'capture { file: "%s", snaplen: 96 }' % path) as server,
+          Peer((SERVER, 4222)) as receiver, socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw):
+        def send(*fields):
+            raw.sendto(packet(source, *fields), (SERVER, 0))
+
+        def answers(flag):
+            return [segment for segment in pcap.segments(path) if segment.target_ip == source and segment.flags & flag]
+
+        receiver.subscribe("once")
+        leave_half_open(range(HALF_OPEN))
+        cookies = server.metrics()["syn_cookies_total"]
+        send(pcap.SYN)
+        answer = timing.until(lambda: answers(pcap.SYN))[0]
+        expect(server.metrics()["syn_cookies_total"] > cookies, "the answer is no cookie")
+        data = b'CONNECT {"verbose":false}\r\nPUB once 4\r\nsent\r\n'
+        first = (pcap.ACK, 8, (answer.seq + 1) % 2**32, data)
+        send(*first)
+        expect(receiver.receive()[2] == b"sent", "another message")
+        send(pcap.RST, 8 + len(data))
+        expect(timing.until(lambda: server.metrics()["connections"] == 1), "the connection has not ended")
+        send(*first)
+        expect(timing.until(lambda: answers(pcap.RST), 10), "the server has opened the connection again")
+        receiver.publish("once", b"marker")
+        expect(receiver.receive()[2] == b"marker", "the message has come twice")
 
 
 def rate(binary, kind, outward):
