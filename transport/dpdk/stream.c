@@ -141,6 +141,7 @@ static void send_fin_when_due(struct stream *stream)
     struct tcp_pcb *pcb = stream->pcb;
     if (stream->owes_fin && stream->sender.unacknowledged.end == stream->sender.buffer.end) {
         stream->owes_fin = false;
+        rb_dpdk_enter(rb_dpdk_bucket(dpdk_ends_of(pcb)));
         pcb->cwnd = streams.window_bytes_max; /* lwIP's own would hold the FIN back */
         (void)tcp_shutdown(pcb, 0, 1);        /* without memory for it now, lwIP's timer does it */
     }
