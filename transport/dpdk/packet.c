@@ -10,6 +10,8 @@
 #define ICMP_BYTES 8
 #define TCP_BYTES 20
 #define TCP_QUOTED_BYTES 8 /* ports and sequence number: all that ICMP must quote */
+#define LONE_TIMESTAMP_BYTES 12
+#define LONE_TIMESTAMP_HEAD 0x0101080AU /* NOP, NOP, kind, length */
 
 static uint16_t read_u16(const uint8_t *at)
 {
@@ -100,6 +102,13 @@ void rb_dpdk_packet_options(const uint8_t *header, struct dpdk_tcp_options *ret_
 {
     const uint32_t end = (header[12] >> 4) * 4U;
     *ret_options = (struct dpdk_tcp_options){ .scale = DPDK_NO_SCALE };
+    /* Nearly every segment has only a timestamp, in the layout of RFC 7323, appendix A. */
+    if (end == TCP_BYTES + LONE_TIMESTAMP_BYTES &&
+        read_u32(header + TCP_BYTES) == LONE_TIMESTAMP_HEAD) {
+        ret_options->has_timestamp = true;
+        ret_options->timestamp = read_u32(header + TCP_BYTES + 4);
+        return;
+    }
     for (uint32_t at = TCP_BYTES; at + 2 <= end && header[at] != TCPOPT_EOL;) {
         if (header[at] == TCPOPT_NOP) {
             at++;

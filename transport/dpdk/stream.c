@@ -34,6 +34,7 @@ struct stream {
     uint64_t period_ns;                  /* invariant 4: when the measurement began */
     uint32_t period_bytes, window_bytes; /* read since then; the whole receive window */
     bool owes_fin;
+    bool wants_room; /* the owner has more bytes than the sender has taken */
     struct rb_tcp_sender sender;
 };
 
@@ -183,7 +184,10 @@ static uint32_t pump(struct stream *stream, uint64_t now_ns)
 
 size_t rb_dpdk_stream_append(struct tcp_pcb *pcb, struct rb_slice bytes)
 {
-    return rb_tcp_sender_append(&stream_of(pcb)->sender, bytes);
+    struct stream *stream = stream_of(pcb);
+    const size_t taken = rb_tcp_sender_append(&stream->sender, bytes);
+    stream->wants_room = taken < bytes.len;
+    return taken;
 }
 
 void rb_dpdk_stream_push(struct tcp_pcb *pcb)
@@ -306,7 +310,7 @@ static void acknowledge(struct stream *stream, const struct tcp_hdr *header,
     if ((pcb->flags & TF_FIN) == 0) {
         pcb->lastack = stream->sender.unacknowledged.begin;
     }
-    if (was_busy) {
+    if (was_busy && (!rb_tcp_sender_is_done(&stream->sender) || stream->wants_room)) {
         make_due(stream);
     }
 }
