@@ -1,4 +1,4 @@
-"""Four shards on virtual ports with one, two and four queues, with and without offloads. Needs root."""
+"""Several shards on virtual ports with one or more queues, with and without offloads. Needs root."""
 
 import contextlib
 import glob
@@ -6,13 +6,14 @@ import itertools
 import signal
 import socket
 import subprocess
+import time
 
 import pytest
 
 from harness import server as servers
 from harness import timing
 from harness.checks import Skipped, expect
-from harness.dpdk_peer import Peer, carry
+from harness.dpdk_peer import Load, Peer, carry
 from harness.network import SERVER, SERVER6, Server
 
 pytestmark = pytest.mark.part("dpdk")
@@ -20,6 +21,7 @@ PORTS = [*itertools.product(("af_packet", "tap"), (1, 2, 4)), ("af_xdp", 1)]  # 
 
 SHARDS, CONNECTIONS, BUSIEST_MAX = 4, 64, 0.40
 ROUNDS, BATCH = 60, 500
+PAUSE_SECONDS = 4  # longer than two timeouts of retransmission
 
 
 @contextlib.contextmanager
@@ -87,6 +89,25 @@ def test_large_payloads(binary, offloads):
         for address in (SERVER, SERVER6):
             with Peer((address, 4222)) as sender, Peer((address, 4222)) as receiver:
                 carry(sender, receiver, (1, 535, 1433, 1434, 1435, 2869, 65535, 1000001) * 4)
+
+
+@pytest.mark.parametrize("kind, shards, queues", [("af_packet", 64, 1), ("tap", 32, 0)])  # 0: the default
+def test_many_shards_and_a_pause(binary, kind, shards, queues):
+    """Each shard must learn its neighbours from the one that reads them. No connection ends while the process is stopped."""
+    with Server(binary, kind, "shards: %d" % shards, 'idle_max: "10ms"', queues=queues) as server, contextlib.ExitStack() as stack:
+        peers = [stack.enter_context(Peer((address, 4222))) for _ in range(10 * shards) for address in (SERVER, SERVER6)]
+        expect(all(server.metrics(shard)["connections"] > 0 for shard in range(shards)), "a shard has no connection")
+        with Load([SERVER, SERVER6] * 2) as load:
+            load.goes_on()
+            server.process.send_signal(signal.SIGSTOP)
+            try:
+                time.sleep(PAUSE_SECONDS)
+            finally:
+                server.process.send_signal(signal.SIGCONT)
+            load.goes_on()
+        for peer in peers[::10]:
+            peer.flush()
+        carry(peers[0], peers[-1], [1000000])
 
 
 def is_refused():

@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <rte_eal.h>
+
 #include "base/number.h"
 #include "transport/dpdk/port/rss.h"
 
@@ -62,16 +64,26 @@ static uint16_t fit_ring(const struct dpdk_abilities *abilities,
     return (uint16_t)(doubles ? rte_align32prevpow2(count) : count);
 }
 
+static uint32_t queues_of_port(const struct dpdk_abilities *abilities)
+{
+    const uint32_t claimed =
+        (uint32_t)rb_min(abilities->info.max_rx_queues, abilities->info.max_tx_queues);
+    if (has_driver(abilities, "net_e1000_em")) {
+        return 1; /* it claims two, but most of these cards have one */
+    }
+    if (has_driver(abilities, "net_tap")) {
+        /* That of DPDK 22.11 puts two files of each queue into one message, and checks no limit. */
+        return (uint32_t)rb_min(claimed, RTE_MP_MAX_FD_NUM / 2);
+    }
+    return claimed;
+}
+
 /* Invariant 1. */
 static enum rb_err fit_queues(const struct dpdk_abilities *abilities,
                               const struct rb_dpdk_options *options, struct dpdk_plan *plan,
                               char why[RB_DPDK_WHY_MAX])
 {
-    const struct rte_eth_dev_info *info = &abilities->info;
-    /* The driver of e1000 and e1000e claims two queues, but most of these cards have one. */
-    const uint32_t of_port = has_driver(abilities, "net_e1000_em")
-                                 ? 1
-                                 : (uint32_t)rb_min(info->max_rx_queues, info->max_tx_queues);
+    const uint32_t of_port = queues_of_port(abilities);
     const uint32_t most = (uint32_t)rb_min(of_port, options->shard_count);
     const uint32_t rx_rings = has_driver(abilities, "net_vmxnet3") ? 2 : 1;
     const uint32_t pair_frames =
