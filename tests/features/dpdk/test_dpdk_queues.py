@@ -94,7 +94,7 @@ def test_large_payloads(binary, offloads):
 @pytest.mark.parametrize("kind, shards, queues", [("af_packet", 64, 1), ("tap", 32, 0)])  # 0: the default
 def test_many_shards_and_a_pause(binary, kind, shards, queues):
     """Each shard must learn its neighbours from the one that reads them. No connection ends while the process is stopped."""
-    with Server(binary, kind, "shards: %d" % shards, 'idle_max: "10ms"', queues=queues) as server, contextlib.ExitStack() as stack:
+    with Server(binary, kind, "shards: %d" % shards, 'idle_max: "10ms", mbufs: 65536', queues=queues) as server, contextlib.ExitStack() as stack:
         peers = [stack.enter_context(Peer((address, 4222))) for _ in range(10 * shards) for address in (SERVER, SERVER6)]
         expect(all(server.metrics(shard)["connections"] > 0 for shard in range(shards)), "a shard has no connection")
         with Load([SERVER, SERVER6] * 2) as load:
