@@ -76,6 +76,19 @@ void rb_raft_campaign(struct step *step, bool transfer)
     ask_voters(step, RB_RAFT_PRE_VOTE, raft->term + 1);
 }
 
+void rb_raft_canvass(struct step *step)
+{
+    const struct rb_raft *const raft = step->raft;
+    if (raft->role == RB_RAFT_CANDIDATE) {
+        rb_raft_wait_election(step);
+        if (raft->vote_durable) {
+            ask_voters(step, RB_RAFT_VOTE, raft->term);
+        }
+    } else if (raft->role != RB_RAFT_LEADER) {
+        rb_raft_campaign(step, false);
+    }
+}
+
 /* Invariant 4. A pre-vote for the present term wakes the leader, and nobody grants it. */
 void rb_raft_ask_leader(struct step *step)
 {

@@ -347,13 +347,16 @@ static bool lacks_commit(const struct rb_raft *raft, const struct slot *slot)
     return slot->match == raft->last && slot->told_commit < raft->commit;
 }
 
+/* The member has to answer a heartbeat first. One that is paused would find the message when the
+ * transfer is long given up, and depose its leader. */
 static void send_transfer(struct step *step)
 {
     struct rb_raft *raft = step->raft;
     const struct slot *slot = rb_raft_slot(raft, raft->transfer);
     if (slot == NULL || step->now_ns >= raft->transfer_ns) {
         raft->transfer = nobody; /* it did not take over: go on */
-    } else if (slot->match == raft->last && !raft->transfer_told) {
+    } else if (slot->match == raft->last && slot->round >= raft->transfer_round &&
+               !raft->transfer_told) {
         rb_raft_send(step, RB_RAFT_CAMPAIGN_NOW, slot->member.id);
         raft->transfer_told = true;
     }
@@ -447,7 +450,7 @@ enum rb_err rb_raft_transfer(struct step *step)
         return RB_ERR_BUSY;
     }
     if (!is_self(raft, slot)) {
-        rb_raft_wake(step);
+        raft->transfer_round = rb_raft_begin_read(step);
         raft->transfer = slot->member.id;
         raft->transfer_ns = step->now_ns + raft->election_ns;
         raft->transfer_told = false;

@@ -431,6 +431,9 @@ static enum rb_err dispatch(struct step *step)
             rb_raft_campaign(step, true);
         }
         return RB_OK;
+    case RB_RAFT_CANVASS:
+        rb_raft_canvass(step);
+        return RB_OK;
     case RB_RAFT_RESIGN:
         if (step->raft->role != RB_RAFT_LEADER) {
             return RB_ERR_STALE;

@@ -144,8 +144,9 @@ enum rb_raft_event_kind {
                                complete and durable */
     RB_RAFT_WAKE,           /* ends the quiet: see above */
     RB_RAFT_GONE, /* the leader is gone, as far as this node knows: it campaigns after `random` ns, at most a quarter of `election_ns` */
-    RB_RAFT_CAMPAIGN, /* the leader's node is known to be gone: do not wait for the timer */
-    RB_RAFT_RESIGN,   /* a leader becomes a follower, though nobody takes over */
+    RB_RAFT_CAMPAIGN, /* begins a term without a pre-vote, which deposes a leader of an earlier one */
+    RB_RAFT_CANVASS, /* asks for pre-votes without waiting for the timer; a candidate repeats its requests */
+    RB_RAFT_RESIGN, /* a leader becomes a follower, though nobody takes over */
 };
 
 struct rb_raft_event {

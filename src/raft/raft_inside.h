@@ -61,7 +61,7 @@ struct rb_raft {
     uint64_t round, round_confirmed;
     bool read_waits, transfer_told;
     struct rb_raft_id transfer;
-    uint64_t transfer_ns, quorum_ns;
+    uint64_t transfer_round, transfer_ns, quorum_ns;
 
     uint64_t timer_ns;
     bool quiet;
@@ -119,6 +119,7 @@ enum rb_err rb_raft_change(struct step *step);
 
 /* elect.c */
 void rb_raft_campaign(struct step *step, bool transfer);
+void rb_raft_canvass(struct step *step);
 void rb_raft_ask_leader(struct step *step);
 void rb_raft_vote_durable(struct step *step);
 void rb_raft_on_vote_message(struct step *step, const struct rb_raft_message *message);

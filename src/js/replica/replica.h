@@ -145,7 +145,7 @@ void rb_js_replica_read(struct rb_js_group *group, struct rb_js_read *read);
 
 /**
  * Asks for the lead at once; for one replica of a new group, so that it need not wait for an election.
- * Others that are about to lead are disturbed.
+ * It deposes no leader that a majority hears, so the group may well be an old one.
  */
 void rb_js_replica_campaign(struct rb_js_group *group);
 /** Lets a passive replica campaign. The only voter of a group does so at once. */

@@ -291,8 +291,10 @@ void rb_js_replica_pass_on(struct rb_js_replica *r)
 void rb_js_replica_campaign(struct rb_js_group *group)
 {
     if (group->replica != NULL && replica_runs(group->replica)) {
-        (void)rb_js_replica_step(group->replica,
-                                 (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN });
+        /* The first term needs no pre-vote: no leader has an earlier one. */
+        const enum rb_raft_event_kind kind =
+            group->replica->term == 0 ? RB_RAFT_CAMPAIGN : RB_RAFT_CANVASS;
+        (void)rb_js_replica_step(group->replica, (struct rb_raft_event){ .kind = kind });
         group_want_turn(group);
     }
 }

@@ -198,6 +198,45 @@ static void transfer_moves_the_lead(void **state)
     assert_int_equal(rig_propose(rig, 2, 8), RB_OK);
 }
 
+static void silent_member_is_not_told_to_campaign(void **state)
+{
+    struct rig *rig = *state;
+    const struct rb_raft_event transfer = { .kind = RB_RAFT_TRANSFER,
+                                            .member = { { 2, 1 }, true } };
+    rig_elect(rig, 1);
+    rig->away[2] = true;
+    assert_int_equal(rig_step(rig, 1, transfer), RB_OK);
+    rig_wait(rig, 130);
+    assert_int_equal(rig->sent_count[RB_RAFT_CAMPAIGN_NOW], 0);
+}
+
+static void canvass_deposes_nobody(void **state)
+{
+    struct rig *rig = *state;
+    const struct rb_raft_event canvass = { .kind = RB_RAFT_CANVASS };
+    assert_int_equal(rig_step(rig, 1, canvass), RB_OK);
+    rig_settle(rig);
+    assert_int_equal(rig_leader(rig), 1);
+    rig_restart(rig, 2);
+    assert_int_equal(rig_step(rig, 2, canvass), RB_OK);
+    rig_settle(rig);
+    assert_int_equal(rig_leader(rig), 1);
+    assert_int_equal(rig_status(rig, 2).term, 1);
+}
+
+static void candidate_asks_again_in_its_term(void **state)
+{
+    struct rig *rig = *state;
+    rig->away[2] = rig->away[3] = true;
+    assert_int_equal(rig_step(rig, 1, (struct rb_raft_event){ .kind = RB_RAFT_CAMPAIGN }), RB_OK);
+    rig_settle(rig);
+    rig->away[2] = false;
+    assert_int_equal(rig_step(rig, 1, (struct rb_raft_event){ .kind = RB_RAFT_CANVASS }), RB_OK);
+    rig_settle(rig);
+    assert_int_equal(rig_leader(rig), 1);
+    assert_int_equal(rig_status(rig, 1).term, 1);
+}
+
 /* Thesis 6.4: a leader that was replaced without noticing must not answer. */
 static void reads_need_a_majority(void **state)
 {
@@ -467,6 +506,9 @@ int main(void)
         TEST(cut_off_member_disturbs_nobody),
         TEST(leader_without_majority_gives_up),
         TEST(transfer_moves_the_lead),
+        TEST(silent_member_is_not_told_to_campaign),
+        TEST(canvass_deposes_nobody),
+        TEST(candidate_asks_again_in_its_term),
         TEST(reads_need_a_majority),
         cmocka_unit_test(reads_of_followers_need_a_majority),
         TEST(silent_follower_gets_a_window),
