@@ -11,7 +11,7 @@ lib_storage_static = static_library('rbstorage',
   'store/store_files.c', 'store/store_grow.c', 'store/store_head.c', 'store/store_home.c',
   'store/store_index.c', 'store/store_io.c', 'store/store_life.c', 'store/store_mark.c', 'store/store_mend.c', 'store/store_open.c',
   'store/store_pack.c', 'store/store_pages.c', 'store/store_parts.c', 'store/store_place.c', 'store/store_recover.c',
-  'store/store_replay.c', 'store/store_rest.c', 'store/store_slot.c', 'store/store_stage.c', 'store/store_view.c',
+  'store/store_replay.c', 'store/store_rest.c', 'store/store_slot.c', 'store/store_stage.c', 'store/store_view.c', 'store/store_pin.c',
   'store/store_tidy.c', 'store/store_wipe.c',
   include_directories: [inc_public, inc_base, inc_storage], dependencies: [lib_base, dep_uring, dep_xxhash, dep_lz4, dep_crypto, dep_threads])
 lib_storage = declare_dependency(link_with: lib_storage_static,

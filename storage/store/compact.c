@@ -565,7 +565,8 @@ bool rb_store_dead_step(struct rb_msgstore *store)
     for (struct rb_list *at = store->dead.next; at != &store->dead; at = next) {
         struct store_segment *segment = RB_CONTAINER(at, struct store_segment, dead_link);
         next = at->next;
-        bool held = segment->op_count > 0 || segment->erase_count > 0 || segment->staged_count > 0;
+        bool held = segment->op_count > 0 || segment->erase_count > 0 ||
+                    segment->staged_count > 0 || segment->pinned_count > 0;
         for (uint32_t i = 0; i < segment->block_count && !held; i++) {
             struct store_block *block = segment->blocks[i];
             if (block != NULL && block->mark == 0 && block->redo_end == 0) {

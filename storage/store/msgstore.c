@@ -104,6 +104,9 @@ static void remove_found(struct rb_msgstore *store, const struct rb_index_messag
         }
         store->removed(store->owner, entry->seq, entry->bytes, subject);
     }
+    if (!rb_list_empty(&store->pins) && segment != NULL) {
+        rb_store_pins_keep(segment, entry, erase);
+    }
     if (!rb_index_remove(store->index, entry->seq)) {
         rb_assert(rb_index_lost(store->index)); /* the index has just found the message */
         return;
@@ -245,9 +248,9 @@ static enum rb_err get_from_block(struct store_block *block, const struct rb_ind
     return rb_store_record(block, entry->place, entry->seq, ret_record);
 }
 
-static enum rb_err get_from(struct rb_msgstore *store, struct store_segment *segment,
-                            const struct rb_index_message *entry, bool alone,
-                            struct rb_msgstore_wait *wait, struct store_record *ret_record)
+static inline enum rb_err get_from(struct rb_msgstore *store, struct store_segment *segment,
+                                   const struct rb_index_message *entry, bool alone,
+                                   struct rb_msgstore_wait *wait, struct store_record *ret_record)
 {
     uint32_t number = rb_store_block_of(segment, entry->place);
     struct store_block *block = segment->blocks[number];
@@ -275,6 +278,19 @@ static enum rb_err get_from(struct rb_msgstore *store, struct store_segment *seg
     return err == RB_ERR_BUSY || err == RB_ERR_FULL
                ? load(store, segment, number, entry, part, err, alone, wait)
                : err;
+}
+
+enum rb_err rb_store_get_at(struct store_segment *segment, const struct rb_index_message *entry,
+                            struct rb_msgstore_wait *wait, struct rb_message *ret_message)
+{
+    struct store_record record = { 0 };
+    const enum rb_err err = entry->place < segment->bytes
+                                ? get_from(segment->store, segment, entry, false, wait, &record)
+                                : RB_ERR_CORRUPT;
+    if (err == RB_OK) {
+        *ret_message = rb_store_message_of(&record);
+    }
+    return err;
 }
 
 /* With `ret_head` it may leave the body out, and then sets body_len. */

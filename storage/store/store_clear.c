@@ -4,6 +4,7 @@
  *   polls: segments without messages are removed, from the last to the first; the old index'
  *          memory is freed
  */
+#include "ringbus/msgpin.h"
 #include "storage/store/store_inside.h"
 
 #define SEGMENTS 64u /* segments checked in a poll */
@@ -27,10 +28,14 @@ enum rb_err rb_msgstore_clear(struct rb_msgstore *store, uint64_t keep, uint64_t
 {
     struct rb_msgstore_state before, after;
     rb_msgstore_state(store, &before);
+    if (!rb_list_empty(&store->pins) && before.messages <= RB_MSGPIN_KEPT_MAX) {
+        return RB_ERR_BUSY; /* pins need the place of each message */
+    }
     enum rb_err err = rb_index_clear(store->index, keep);
     if (err != RB_OK) {
         return err;
     }
+    rb_store_pins_end(store);
     for (uint32_t i = 0; i < store->segment_count; i++) {
         store->segments[i]->live_bytes = store->segments[i]->live_count = 0;
     }

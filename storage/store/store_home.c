@@ -298,6 +298,9 @@ static bool unlink_from_loads(struct rb_msgstore_home *home, struct rb_msgstore_
     struct rb_list *dead = &wait->store->dead;
     for (struct rb_list *at = dead->next; at != dead; at = at->next) {
         struct store_segment *segment = RB_CONTAINER(at, struct store_segment, dead_link);
+        if (rb_store_parts_unwait(segment, wait)) {
+            return true;
+        }
         for (uint32_t n = 0; n < segment->block_count; n++) {
             if (segment->blocks[n] != NULL &&
                 rb_store_unlink_wait(&segment->blocks[n]->waits, wait)) {

@@ -15,7 +15,7 @@
  *   store_replay.c      those, after a restart      store_discard.c  freeing large memory
  *   store_fetch.c       index pages for gets        store_wipe.c     copies of erased messages
  *   store_cache.c       what stays in memory        frames.c         memory for what is read
- *   store_head.c        messages without their body
+ *   store_head.c        messages without their body store_pin.c      removed messages for a reader
  *
  *   store -> segments, by sequence -> blocks, by offset -> records
  *   home:  all blocks in memory, all open files
@@ -27,7 +27,7 @@
  *    are segments of their own.
  * 3. Memory that slices may point to is freed in the next poll, not before.
  * 4. A segment that no longer belongs to the store is `dead`; its file is removed when no
- *    checkpoint on disk refers to it.
+ *    checkpoint on disk refers to it, and no pin.
  */
 #pragma once
 
@@ -171,6 +171,7 @@ struct store_segment {
     uint32_t rewrites;     /* how often bytes on the disk were overwritten */
     uint32_t tries;        /* attempts to open its file */
     uint32_t staged_count; /* staged records that have not ended */
+    uint32_t pinned_count; /* removed messages that pins keep (store_pin.c) */
     uint64_t referred;     /* newest checkpoint that refers to the segment; 0: none */
     uint64_t file_bytes;
     uint64_t room_bytes; /* allocated size of its file; UINT64_MAX: not allocated ahead */
@@ -326,6 +327,7 @@ struct rb_msgstore {
     struct store_opening *opening;
     struct store_writing *writing, *founding;
     struct store_view *view; /* NULL: there is none */
+    struct rb_list pins;
     struct store_wipe wipe;
     enum rb_err viewed_err, view_read_err;
     uint64_t viewed_index;
@@ -445,8 +447,10 @@ uint32_t rb_store_segment_number(const struct rb_msgstore *store,
                                  const struct store_segment *segment);
 /** Removes a segment from the table; its file is removed later. */
 void rb_store_segment_die(struct store_segment *segment);
-/** The same for a segment of a file store that is not in the table. */
+/** The same for a segment that is not in the table. */
 void rb_store_segment_bury(struct store_segment *segment);
+/** Drops what a dead segment has in memory, when nobody reads it any more. */
+void rb_store_segment_shed(struct store_segment *segment);
 /** Frees a segment and its blocks; no operation is in flight. */
 void rb_store_segment_free(struct store_segment *segment);
 /** Begins a new block of `cap` bytes at the end of the segment. */
@@ -684,6 +688,19 @@ void rb_store_mend_done(struct rb_msgstore *store, uint64_t seq);
 /** Call when messages were removed. */
 void rb_store_mend_removed(struct rb_msgstore *store);
 void rb_store_mend_free(struct rb_msgstore *store);
+
+/* ---- store_pin.c ---- */
+
+/** msgstore.c: rb_msgstore_get() of the record at this place, which the index need not have. */
+RB_MUST_CHECK enum rb_err rb_store_get_at(struct store_segment *segment,
+                                          const struct rb_index_message *entry,
+                                          struct rb_msgstore_wait *wait,
+                                          struct rb_message *ret_message);
+/** Call before a message of the segment leaves the index. */
+void rb_store_pins_keep(struct store_segment *segment, const struct rb_index_message *entry,
+                        bool erase);
+/** All pins let go of their messages, and are broken. */
+void rb_store_pins_end(struct rb_msgstore *store);
 
 /* ---- store_stage.c ---- */
 

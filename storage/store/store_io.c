@@ -346,7 +346,7 @@ void rb_store_block_completed(struct rb_msgstore_home *home, struct store_block 
         return;
     }
     bool unwanted = block->mark == 0 && block->redo_end == 0 && segment->erase_count == 0;
-    if (segment->dead && unwanted) {
+    if (segment->dead && segment->pinned_count == 0 && unwanted) {
         block->state = BLOCK_OPEN;
         rb_store_block_drop(block);
         rb_store_wake(store);

@@ -22,7 +22,7 @@ static void init_store(struct rb_msgstore *store, struct rb_msgstore_home *home,
     struct rb_list *lists[] = { &store->busy_link, &store->told_link, &store->partial_link,
                                 &store->dead,      &store->unsynced,  &store->candidates,
                                 &store->erasing,   &store->mended,    &store->refused_link,
-                                &store->wipe.link };
+                                &store->wipe.link, &store->pins };
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         rb_list_init(lists[i]);
     }
@@ -221,6 +221,7 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
     store->state = STORE_CLOSING;
     rb_list_remove(&store->wipe.link);
     store->destroying = destroy && !store->memory;
+    rb_store_pins_end(store);
     rb_store_stage_free(store);
     for (uint32_t i = 0; i < store->segment_count; i++) {
         shed(store->segments[i]);
@@ -270,6 +271,7 @@ static void free_segments(struct rb_msgstore *store)
 void rb_store_free(struct rb_msgstore *store)
 {
     struct rb_msgstore_home *home = store->home;
+    rb_store_pins_end(store);
     rb_store_opening_free(store);
     rb_store_writing_free(store);
     rb_store_stage_free(store);

@@ -231,7 +231,7 @@ void rb_store_part_completed(struct rb_msgstore_home *home, struct rb_disk_op *o
     if (store->state != STORE_READY || segment->dead || store->erase_count > 0) {
         rb_store_wake(store);
     }
-    bool wanted = store->state == STORE_READY && !segment->dead;
+    bool wanted = store->state == STORE_READY && (!segment->dead || segment->pinned_count > 0);
     if (op->err != RB_OK && ++part->tries < STORE_READ_TRIES && wanted) {
         part->state = PART_QUEUED;
         rb_list_append(&home->part_loads, &part->link);

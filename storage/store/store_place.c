@@ -304,15 +304,28 @@ static void shed_blocks(struct store_segment *segment)
     }
 }
 
-void rb_store_segment_bury(struct store_segment *segment)
+void rb_store_segment_shed(struct store_segment *segment)
 {
-    segment->dead = segment->sealed = true;
+    if (segment->store->memory) {
+        rb_store_segment_free(segment);
+        return;
+    }
     segment->tail = NULL;
     segment->bytes = pad(segment->bytes); /* the unwritten part is not needed */
     shed_blocks(segment);
     rb_store_parts_shed(segment);
-    rb_list_append(&segment->store->dead, &segment->dead_link);
     rb_store_wake(segment->store);
+}
+
+void rb_store_segment_bury(struct store_segment *segment)
+{
+    segment->dead = segment->sealed = true;
+    rb_list_append(&segment->store->dead, &segment->dead_link);
+    if (segment->pinned_count == 0) {
+        rb_store_segment_shed(segment);
+    } else if (segment->tail != NULL) {
+        rb_store_block_close(segment->tail);
+    }
 }
 
 void rb_store_segment_die(struct store_segment *segment)
@@ -328,11 +341,7 @@ void rb_store_segment_die(struct store_segment *segment)
     store->moving = store->moving == segment ? NULL : store->moving;
     rb_list_remove(&segment->candidate);
     store->condemned_count -= segment->condemned;
-    if (store->memory) {
-        rb_store_segment_free(segment);
-    } else {
-        rb_store_segment_bury(segment);
-    }
+    rb_store_segment_bury(segment);
 }
 
 void rb_store_segment_less(struct store_segment *segment, uint32_t cost)

@@ -30,7 +30,7 @@ foreach path : [
 endforeach
 
 # A message store in arrays, with the symbols of the real one. Whole, so that it comes before storage's.
-lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c', 'msgstore_model_stage.c',
+lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c', 'msgstore_model_pin.c', 'msgstore_model_stage.c',
   include_directories: [inc_public, inc_proto], dependencies: [lib_proto, lib_base])
 lib_msgstore_model = declare_dependency(link_whole: lib_msgstore_model_static,
   include_directories: [inc_public, include_directories('.')], dependencies: [lib_proto, lib_base])

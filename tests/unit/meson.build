@@ -61,6 +61,7 @@ unit_tests = {
     'msgstore_grow': [lib_storage, ['store_rig']],
     'msgstore_mend': [lib_storage, ['store_rig', 'msgstore_rig']],
     'msgstore_view': [lib_storage, ['store_rig', 'msgstore_rig']],
+    'msgstore_pin': [lib_storage, ['store_rig', 'msgstore_rig']],
   },
   'proto': {
     'parse': [lib_proto, ['notes']],

@@ -43,6 +43,7 @@ static void cut(struct run *r)
 {
     bool power = seed_chance(&r->seed, 600);
     seed_trace(&r->seed, "%s", power ? "power cut" : "kill");
+    run_pins_deinit(r);
     store_rig_cut(&r->rig, power);
     *(power ? &r->totals->cuts : &r->totals->kills) += 1;
     run_drop_gets(r, NULL);
@@ -153,6 +154,9 @@ static void work(struct run *r)
         if (r->views && !any_lost(r)) {
             run_view_turn(r);
         }
+        if (r->has_pins && !any_lost(r)) {
+            run_pins_turn(r);
+        }
         if (r->mends) {
             run_mend_turn(r);
         }
@@ -215,6 +219,7 @@ static void close_all(struct run *r)
 {
     run_faults(r, false);
     run_mend_end(r);
+    run_pins_end(r);
     store_rig_settle(&r->rig);
     for (uint32_t i = 0; i < GETS_MAX; i++) {
         if (r->gets[i].s != NULL) {
@@ -307,6 +312,7 @@ static void draw_plan(struct run *r, uint64_t seed)
 
 static void run_deinit(struct run *r)
 {
+    run_pins_deinit(r);
     store_rig_cut(&r->rig, true);
     for (int i = 0; i < STORES; i++) {
         run_forget_snapshots(&r->stores[i]);
@@ -338,6 +344,7 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     r->rig.on_event = run_on_event;
     draw_plan(r, seed);
     rb_msgstore_home_destroy(r->rig.home);
+    r->has_pins = seed % 11 % 2 == 0 && seed % 11 < 10;
     r->heads = seed % 7 < 2;
     if (seed % 7 == 1 || seed % 7 == 2) { /* gets change what the machine leaves to the cache */
         static struct rb_budget_pool pool;

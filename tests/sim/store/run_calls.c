@@ -33,8 +33,13 @@ static bool was_erased(const struct subject_store *s, uint64_t id)
 void run_check_body(struct subject_store *s, uint64_t seq, enum rb_err err,
                     const struct rb_message *found)
 {
+    run_check_message(s, &s->model.at[seq - 1], seq, err, found);
+}
+
+void run_check_message(struct subject_store *s, const struct model_message *m, uint64_t seq,
+                       enum rb_err err, const struct rb_message *found)
+{
     struct run *r = s->run;
-    const struct model_message *m = &s->model.at[seq - 1];
     char subject[64];
     r->totals->gets++;
     if (err == RB_ERR_CORRUPT) {
@@ -315,6 +320,7 @@ void run_remove_one(struct run *r, struct subject_store *s)
     bool erase = r->erases && seed_chance(&r->seed, 300) && s->erased_count < ERASED_MAX;
     bool there = model_has(&s->model, seq);
     if (there && erase) {
+        run_pins_erased(s, seq);
         s->erased_from[s->erased_count] = r->next_index;
         s->erased[s->erased_count++] = s->model.at[seq - 1].id;
     }

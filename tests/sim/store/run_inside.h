@@ -13,6 +13,7 @@
 #define STORES 3 /* the last one is in memory */
 #define SNAPSHOTS_MAX 256
 #define GETS_MAX 8
+#define PINS 3
 #define BODY_MAX 400000
 #define ERASED_MAX 4096
 #define PIECE_BYTES 65536u /* of a view, per read */
@@ -55,6 +56,16 @@ struct viewing {
     struct subject_store copy;
 };
 
+/** A reader with a pin (run_pin.c). */
+struct pinning {
+    struct subject_store *of; /* NULL: none */
+    struct rb_msgpin *pin;
+    struct rb_msgstore_wait wait;
+    struct model model;
+    uint64_t seq;  /* the last one read */
+    uint32_t pace; /* messages per turn */
+};
+
 struct pending_get {
     struct rb_msgstore_wait wait;
     struct subject_store *s;
@@ -76,6 +87,8 @@ struct run {
     bool views; /* stores are copied while they work */
     bool mends; /* damaged messages get their text back */
     struct viewing view;
+    bool has_pins;
+    struct pinning pins[PINS];
     bool pages_leave;
     bool floods; /* its stores get enough messages for bulk pages */
     bool erases; /* a power cut in the middle of one leaves a body that looks damaged */
@@ -92,6 +105,9 @@ bool run_is_lost(struct subject_store *s);
 /* Compares the result of get() with a message of the model. */
 void run_check_body(struct subject_store *s, uint64_t seq, enum rb_err err,
                     const struct rb_message *found);
+/* The same for a message that the store may have removed. */
+void run_check_message(struct subject_store *s, const struct model_message *m, uint64_t seq,
+                       enum rb_err err, const struct rb_message *found);
 /* Appends many short messages. */
 void run_flood(struct run *r, struct subject_store *s);
 void run_begin_get(struct run *r, struct subject_store *s);
@@ -111,6 +127,13 @@ void run_view_turn(struct run *r);
 void run_view_event(struct subject_store *s, const struct rb_msgstore_event *event);
 /* Forgets the copy being made: its store is gone. */
 void run_view_deinit(struct run *r);
+
+/* run_pin.c */
+void run_pins_turn(struct run *r);
+void run_pins_erased(const struct subject_store *s, uint64_t seq);
+/* Without faults: each reader gets to its end. */
+void run_pins_end(struct run *r);
+void run_pins_deinit(struct run *r);
 
 /* run_mend.c */
 void run_mend_turn(struct run *r);

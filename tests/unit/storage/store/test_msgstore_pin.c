@@ -1,0 +1,71 @@
+/* test_msgstore_pin.c - what a pin costs, and its limits. The simulator of stores checks what it reads. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "msgstore_rig.h"
+#include "ringbus/msgpin.h"
+
+#define COUNT 100u
+#define LEN 60000u
+
+static struct rb_msgpin *pin_half_removed(struct fixture *f, const char *directory)
+{
+    struct rb_msgpin *pin;
+    open_store(f, directory);
+    append_many(f, 1, COUNT, LEN);
+    assert_int_equal(rb_msgpin_create(f->store, true, &pin), RB_OK);
+    assert_int_equal(rb_msgstore_purge_below(f->store, COUNT / 2 + 1), COUNT / 2);
+    store_rig_settle(&f->rig);
+    return pin;
+}
+
+static void reading_frees_what_was_kept(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_msgpin *const pin = pin_half_removed(f, NULL);
+    const uint64_t used_bytes = f->rig.budget.used_bytes;
+    struct rb_message message;
+    for (uint64_t seq = 1; seq <= COUNT; seq++) {
+        assert_int_equal(rb_msgpin_next(pin, NULL, &message), RB_OK);
+        assert_int_equal(message.seq, seq);
+        store_rig_turn(&f->rig);
+    }
+    assert_int_equal(rb_msgpin_next(pin, NULL, &message), RB_ERR_MISSING);
+    assert_false(rb_msgpin_broken(pin));
+    assert_true(f->rig.budget.used_bytes < used_bytes - COUNT / 3 * LEN);
+    rb_msgpin_destroy(pin);
+}
+
+static void pin_lets_go_when_memory_is_short(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_msgpin *const pin = pin_half_removed(f, NULL);
+    struct rb_message message;
+    f->rig.budget.limit_bytes = f->rig.budget.used_bytes + LEN;
+    assert_true(rb_msgstore_remove(f->store, COUNT, false));
+    assert_true(rb_msgpin_broken(pin));
+    assert_int_equal(rb_msgpin_next(pin, NULL, &message), RB_OK);
+    assert_int_equal(message.seq, COUNT / 2 + 1);
+    rb_msgpin_destroy(pin);
+}
+
+static void pin_may_outlive_its_store(void **state)
+{
+    struct fixture *f = *state;
+    struct rb_msgpin *const pin = pin_half_removed(f, DIRECTORY);
+    reopen(f);
+    rb_msgpin_destroy(pin);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(reading_frees_what_was_kept, setup, teardown),
+        cmocka_unit_test_setup_teardown(pin_lets_go_when_memory_is_short, setup, teardown),
+        cmocka_unit_test_setup_teardown(pin_may_outlive_its_store, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
