@@ -11,25 +11,30 @@
 #include "js/request/documents.h"
 #include "proto/s2.h"
 
-#define DAMAGED_PER_CALL 1024u /* they add no bytes */
+#define MESSAGES_PER_CALL 1024u
+#define CONSUMERS_PER_CALL 64u
+#define CONSUMER_BYTES_PER_CALL (128u << 10)
 
 void rb_js_archiver_init(struct rb_js_archiver *archiver, struct rb_js_stream *stream,
                          bool no_consumers)
 {
-    struct rb_msgstore_state state;
-    rb_msgstore_state(stream->store, &state);
-    *archiver = (struct rb_js_archiver){ .stream = stream,
-                                         .seq = state.first_seq,
-                                         .last_seq = state.last_seq,
-                                         .consumers_done = no_consumers };
-    rb_out_init(&archiver->raw, stream->account->js->budget);
-    rb_out_init(&archiver->framed, stream->account->js->budget);
+    struct rb_budget *const budget = stream->account->js->budget;
+    const bool keeps = stream->config->retention == RB_JS_LIMITS; /* rule 2 */
+    *archiver = (struct rb_js_archiver){ .stream = stream, .no_consumers = no_consumers };
+    rb_msgstore_state(stream->store, &archiver->state);
+    archiver->seq = archiver->state.first_seq;
+    rb_out_init(&archiver->raw, budget);
+    rb_out_init(&archiver->framed, budget);
+    rb_out_init(&archiver->consumers, budget);
+    archiver->raw.failed = rb_msgpin_create(stream->store, keeps, &archiver->pin) != RB_OK;
 }
 
 void rb_js_archiver_deinit(struct rb_js_archiver *archiver)
 {
+    rb_msgpin_destroy(archiver->pin);
     rb_out_deinit(&archiver->raw);
     rb_out_deinit(&archiver->framed);
+    rb_out_deinit(&archiver->consumers);
 }
 
 void rb_js_left_out_add(struct rb_js_left_out *left_out, uint64_t seq)
@@ -77,14 +82,13 @@ static void frame(struct rb_js_archiver *archiver, bool rest)
 static void make_begin(struct rb_js_archiver *archiver)
 {
     struct rb_js_stream *stream = archiver->stream;
-    const struct rb_js_info_options options = { .cluster = false };
     uint8_t head[RB_S2_HEAD_BYTES];
     struct rb_writer out = rb_writer_over(head, sizeof(head));
     struct rb_out state;
     rb_s2_write_head(&out);
     rb_out_put(&archiver->framed, rb_slice_of(head, sizeof(head)));
     rb_out_init(&state, archiver->raw.budget);
-    rb_js_write_state(&state, stream, &options);
+    rb_js_write_state_of(&state, &archiver->state, archiver->consumer_count);
     rb_archive_begin(&archiver->raw);
     rb_archive_put(&archiver->raw,
                    &(struct rb_archive_entry){ .name = RB_S("state.json"),
@@ -103,13 +107,14 @@ static void make_consumer(struct rb_js_archiver *archiver, const struct rb_js_co
     rb_json_object(&text);
     rb_json_key(&text, "config");
     rb_doc_write(&text, &rb_js_consumer_config_type, consumer->config);
-    rb_js_consumer_write_state(&text, consumer, archiver->last_seq);
+    rb_js_consumer_write_state(&text, consumer, archiver->state.last_seq);
     rb_json_object_end(&text);
-    rb_archive_put(&archiver->raw,
+    archiver->consumer_count++;
+    rb_archive_put(&archiver->consumers,
                    &(struct rb_archive_entry){ .name = rb_slice_of(name, (size_t)len),
                                                .payload = rb_out_slice(&text),
                                                .time_ns = (int64_t)consumer->created_ns });
-    archiver->raw.failed = archiver->raw.failed || text.failed;
+    archiver->raw.failed = archiver->raw.failed || text.failed || archiver->consumers.failed;
     rb_out_deinit(&text);
 }
 
@@ -119,22 +124,39 @@ static bool wants_more(const struct rb_js_archiver *archiver, size_t bytes)
 }
 
 /* In the order of their names. */
-static void make_consumers(struct rb_js_archiver *archiver, size_t bytes)
+static void collect_consumers(struct rb_js_archiver *archiver)
 {
-    while (wants_more(archiver, bytes)) {
+    const size_t bytes_max = archiver->consumers.len + CONSUMER_BYTES_PER_CALL;
+    for (uint32_t i = 0; i < CONSUMERS_PER_CALL && archiver->consumers.len < bytes_max; i++) {
         const struct rb_js_consumer *consumer = rb_js_consumer_after(
             archiver->stream, rb_slice_of(archiver->consumer, archiver->consumer_len));
-        if (consumer == NULL) {
-            archiver->consumers_done = true;
+        if (consumer == NULL || archiver->no_consumers) {
+            make_begin(archiver);
+            archiver->phase = RB_JS_ARCHIVER_COPIES;
             return;
         }
         rb_steps_take(1);
         if (!consumer->config->direct) {
             make_consumer(archiver, consumer);
-            frame(archiver, false);
         }
         archiver->consumer_len = consumer->name.len;
         memcpy(archiver->consumer, consumer->name.ptr, consumer->name.len);
+    }
+}
+
+static void copy_consumers(struct rb_js_archiver *archiver, size_t bytes)
+{
+    while (wants_more(archiver, bytes)) {
+        const size_t left = archiver->consumers.len - archiver->copied_bytes;
+        const size_t len = left < RB_S2_WRITE_MAX ? left : RB_S2_WRITE_MAX;
+        if (len == 0) {
+            archiver->phase = RB_JS_ARCHIVER_READS;
+            return;
+        }
+        rb_out_put(&archiver->raw,
+                   rb_slice_of(archiver->consumers.bytes + archiver->copied_bytes, len));
+        archiver->copied_bytes += len;
+        frame(archiver, false);
     }
 }
 
@@ -154,29 +176,31 @@ static void make_message(struct rb_js_archiver *archiver, const struct rb_messag
 static enum rb_js_archived make_messages(struct rb_js_archiver *archiver, size_t bytes,
                                          struct rb_msgstore_wait *wait)
 {
-    struct rb_msgstore *const store = archiver->stream->store;
-    const uint64_t left_out_max = archiver->left_out.count + DAMAGED_PER_CALL;
-    while (wants_more(archiver, bytes) && archiver->left_out.count < left_out_max) {
+    const struct rb_js_stream_config *const config = archiver->stream->config;
+    const bool replaces = config->max_msgs_per_subject > 0 || config->allow_rollup_hdrs;
+    for (uint32_t i = 0; i < MESSAGES_PER_CALL && wants_more(archiver, bytes); i++) {
+        if (replaces && rb_msgpin_broken(archiver->pin)) {
+            return RB_JS_ARCHIVED_OUTRUN;
+        }
         struct rb_message message;
-        const uint64_t seq = rb_msgstore_next(store, archiver->seq);
-        if (rb_msgstore_lost(store)) {
+        const enum rb_err err = rb_msgpin_next(archiver->pin, wait, &message);
+        if (rb_msgstore_lost(archiver->stream->store)) {
             return RB_JS_ARCHIVED_LOST;
         }
-        if (seq == 0 || seq > archiver->last_seq) {
+        if (err == RB_ERR_MISSING) {
             rb_archive_end(&archiver->raw);
             frame(archiver, true);
             return RB_JS_ARCHIVED_ALL;
         }
-        const enum rb_err err = rb_msgstore_get(store, seq, wait, &message);
         if (err == RB_ERR_BUSY) {
             return RB_JS_ARCHIVED_WAITS;
         }
         if (err == RB_OK) {
             make_message(archiver, &message);
         } else {
-            rb_js_left_out_add(&archiver->left_out, seq);
+            rb_js_left_out_add(&archiver->left_out, message.seq);
         }
-        archiver->seq = seq + 1;
+        archiver->seq = message.seq + 1;
     }
     return RB_JS_ARCHIVED_SOME;
 }
@@ -185,14 +209,13 @@ enum rb_js_archived rb_js_archiver_make(struct rb_js_archiver *archiver, size_t 
                                         struct rb_msgstore_wait *wait)
 {
     enum rb_js_archived made = RB_JS_ARCHIVED_SOME;
-    if (!archiver->begun) {
-        archiver->begun = true;
-        make_begin(archiver);
+    if (archiver->phase == RB_JS_ARCHIVER_COLLECTS) {
+        collect_consumers(archiver);
     }
-    if (!archiver->consumers_done) {
-        make_consumers(archiver, bytes);
+    if (archiver->phase == RB_JS_ARCHIVER_COPIES) {
+        copy_consumers(archiver, bytes);
     }
-    if (archiver->consumers_done) {
+    if (archiver->phase == RB_JS_ARCHIVER_READS) {
         made = make_messages(archiver, bytes, wait);
     }
     return archiver->raw.failed || archiver->framed.failed ? RB_JS_ARCHIVED_NO_MEMORY : made;

@@ -1,9 +1,13 @@
 /* archiver.h - makes the archive of a stream piece by piece: state, consumers, messages, in an S2 stream.
  *
- * An archive has the messages that existed at init() and still exist when it reaches them; messages
- * removed meanwhile are a gap, and so are damaged ones. Consumers in it ignore later messages, and their
- * delivery position is that of the last ack, so after a restore they redeliver messages that were
- * unacknowledged.
+ *   COLLECTS the consumers -> writes the state, then COPIES them -> READS the messages
+ *
+ * 1. An archive has the messages that existed at init(), but for damaged and erased ones.
+ * 2. Consumers are saved a little later, without what they know of newer messages. So a stream whose acks
+ *    remove messages leaves out removed ones: after a restore nobody would acknowledge them.
+ * 3. When the pin breaks, removed messages are gaps as well. If newer ones may have replaced them, as in a
+ *    bucket, the archive fails.
+ * 4. The state has the number of consumers that follow it, since nats-server reads exactly so many.
  */
 #pragma once
 
@@ -12,6 +16,7 @@
 #include <stdint.h>
 
 #include "js/stream/stream.h"
+#include "ringbus/msgpin.h"
 
 /** Damaged messages that are named; further ones are counted. */
 #define RB_JS_LEFT_OUT_MAX 16u
@@ -22,13 +27,21 @@ struct rb_js_left_out {
     uint64_t seqs[RB_JS_LEFT_OUT_MAX];
 };
 
+enum rb_js_archiver_phase { RB_JS_ARCHIVER_COLLECTS, RB_JS_ARCHIVER_COPIES, RB_JS_ARCHIVER_READS };
+
 struct rb_js_archiver {
     struct rb_js_stream *stream;
     struct rb_out framed; /* the result; the caller removes what it has taken */
     struct rb_js_left_out left_out;
-    uint64_t seq, last_seq; /* the next message, and the last one */
-    struct rb_out raw;      /* entries that are not framed yet */
-    bool begun, consumers_done;
+    enum rb_js_archiver_phase phase;
+    struct rb_msgstore_state state; /* at init() */
+    struct rb_msgpin *pin;
+    uint64_t seq;            /* messages below it are done */
+    struct rb_out raw;       /* entries that are not framed yet */
+    struct rb_out consumers; /* their entries */
+    size_t copied_bytes;     /* of those */
+    uint32_t consumer_count;
+    bool no_consumers;
     uint8_t consumer[RB_JS_NAME_MAX]; /* name of the last consumer written */
     size_t consumer_len;
 };
@@ -38,7 +51,8 @@ enum rb_js_archived {
     RB_JS_ARCHIVED_SOME,
     RB_JS_ARCHIVED_WAITS, /* for a message: LOADED follows */
     RB_JS_ARCHIVED_NO_MEMORY,
-    RB_JS_ARCHIVED_LOST, /* the store has lost its index */
+    RB_JS_ARCHIVED_LOST,   /* the store has lost its index */
+    RB_JS_ARCHIVED_OUTRUN, /* rule 3 */
 };
 
 /** `stream` has a store, and outlives all calls but deinit(). */

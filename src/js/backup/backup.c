@@ -68,22 +68,18 @@ static void finish(struct backup *backup)
     rb_free(budget, backup, backup->bytes);
 }
 
-static void end(struct rb_js_transfer *transfer)
-{
-    struct backup *backup = RB_CONTAINER(transfer, struct backup, transfer);
-    rb_js_send_status(transfer->account, backup->deliver, RB_S(""), RB_S("500 stream is gone"),
-                      RB_S(""));
-    finish(backup);
-}
-
+/* `line`: a status and its text. */
 static void give_up(struct backup *backup, const char *line)
 {
     struct rb_js_account *account = backup->transfer.account;
     rb_js_send_status(account, backup->deliver, RB_S(""), rb_slice_text(line), RB_S(""));
-    bool damaged = line[0] == '5'; /* a receiver that went away is not worth an error */
-    rb_js_transfer_advise(&backup->transfer, RB_JS_BACKUP_COMPLETE, 0,
-                          damaged ? strchr(line, ' ') + 1 : NULL);
+    rb_js_transfer_advise(&backup->transfer, RB_JS_BACKUP_COMPLETE, 0, strchr(line, ' ') + 1);
     finish(backup);
+}
+
+static void end(struct rb_js_transfer *transfer)
+{
+    give_up(RB_CONTAINER(transfer, struct backup, transfer), "500 stream is gone");
 }
 
 /* ---- what is sent ---- */
@@ -186,6 +182,9 @@ static void go_on(struct backup *backup)
         case RB_JS_ARCHIVED_LOST:
             give_up(backup, "500 index is damaged");
             return;
+        case RB_JS_ARCHIVED_OUTRUN:
+            give_up(backup, "500 messages were replaced before they were saved");
+            return;
         case RB_JS_ARCHIVED_SOME:
             break;
         }
@@ -277,7 +276,6 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
     int64_t window = between(doc->window_size, WINDOW_DEFAULT, WINDOW_MIN, WINDOW_MAX);
     backup->in_flight_max = (uint32_t)((uint64_t)window / backup->chunk_bytes);
     backup->in_flight_max += backup->in_flight_max == 0;
-    rb_js_archiver_init(&backup->archiver, stream, doc->no_consumers);
     rb_nuid(js->env, backup->nuid);
     char subject[2 * RB_JS_NAME_MAX];
     int len = snprintf(subject, sizeof(subject), "$JS.SNAPSHOT.ACK.%.*s.%.*s.*.*",
@@ -287,6 +285,7 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
         rb_free(js->budget, backup, backup->bytes);
         return NULL;
     }
+    rb_js_archiver_init(&backup->archiver, stream, doc->no_consumers);
     return backup;
 }
 

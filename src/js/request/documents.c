@@ -51,6 +51,26 @@ static void write_stream_config(struct rb_out *out, const struct rb_js_stream *s
     }
 }
 
+static void write_store_state(struct rb_out *out, const struct rb_msgstore_state *state,
+                              uint32_t consumer_count, const struct rb_js_info_options *options)
+{
+    /* A stream that never had a message has no first one either. */
+    uint64_t first = state->last_seq == 0 && state->first_seq == 1 ? 0 : state->first_seq;
+    rb_json_set_uint(out, "messages", state->messages);
+    rb_json_set_uint(out, "bytes", state->bytes);
+    rb_json_set_uint(out, "first_seq", state->messages > 0 ? state->first_seq : first);
+    rb_json_set_time(out, "first_ts", state->messages > 0 ? state->first_ns : 0);
+    rb_json_set_uint(out, "last_seq", state->last_seq);
+    rb_json_set_time(out, "last_ts", state->last_ns);
+    rb_json_opt_uint(out, "num_subjects", state->subjects);
+    rb_json_opt_raw(out, "subjects", options->subjects);
+    if (state->deleted > 0) {
+        rb_json_set_uint(out, "num_deleted", state->deleted);
+        rb_json_opt_raw(out, "deleted", options->deleted);
+    }
+    rb_json_set_uint(out, "consumer_count", consumer_count);
+}
+
 static void write_state_members(struct rb_out *out, struct rb_js_stream *stream,
                                 const struct rb_js_info_options *options)
 {
@@ -58,21 +78,15 @@ static void write_state_members(struct rb_out *out, struct rb_js_stream *stream,
     if (stream->store != NULL) {
         rb_msgstore_state(stream->store, &state);
     }
-    /* A stream that never had a message has no first one either. */
-    uint64_t first = state.last_seq == 0 && state.first_seq == 1 ? 0 : state.first_seq;
-    rb_json_set_uint(out, "messages", state.messages);
-    rb_json_set_uint(out, "bytes", state.bytes);
-    rb_json_set_uint(out, "first_seq", state.messages > 0 ? state.first_seq : first);
-    rb_json_set_time(out, "first_ts", state.messages > 0 ? state.first_ns : 0);
-    rb_json_set_uint(out, "last_seq", state.last_seq);
-    rb_json_set_time(out, "last_ts", state.last_ns);
-    rb_json_opt_uint(out, "num_subjects", state.subjects);
-    rb_json_opt_raw(out, "subjects", options->subjects);
-    if (state.deleted > 0) {
-        rb_json_set_uint(out, "num_deleted", state.deleted);
-        rb_json_opt_raw(out, "deleted", options->deleted);
-    }
-    rb_json_set_uint(out, "consumer_count", stream->consumer_count);
+    write_store_state(out, &state, stream->consumer_count, options);
+}
+
+void rb_js_write_state_of(struct rb_out *out, const struct rb_msgstore_state *state,
+                          uint32_t consumer_count)
+{
+    rb_json_object(out);
+    write_store_state(out, state, consumer_count, &(struct rb_js_info_options){ .cluster = false });
+    rb_json_object_end(out);
 }
 
 void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,

@@ -60,6 +60,9 @@ void rb_js_write_info(struct rb_out *out, struct rb_js_stream *stream,
 /** Writes the state of a stream: {...}. */
 void rb_js_write_state(struct rb_out *out, struct rb_js_stream *stream,
                        const struct rb_js_info_options *options);
+/** The same object, with figures of an earlier moment. */
+void rb_js_write_state_of(struct rb_out *out, const struct rb_msgstore_state *state,
+                          uint32_t consumer_count);
 /** What an account uses, on this server or in its whole cluster. */
 struct rb_js_account_figures {
     struct rb_js_figures {

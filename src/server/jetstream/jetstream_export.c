@@ -195,7 +195,8 @@ static bool write_archive(int folder_fd, struct rb_inspection *inspection,
     while (good && *ret_made != RB_JS_ARCHIVED_ALL && *ret_made != RB_JS_ARCHIVED_LOST) {
         *ret_made = rb_js_archiver_make(archiver, PIECE_BYTES, &wait);
         errno = ENOMEM;
-        good = *ret_made != RB_JS_ARCHIVED_NO_MEMORY && write_out(fd, &archiver->framed) &&
+        good = *ret_made != RB_JS_ARCHIVED_NO_MEMORY && *ret_made != RB_JS_ARCHIVED_OUTRUN &&
+               write_out(fd, &archiver->framed) &&
                rb_inspection_turn(inspection, archiver->stream, archiver->seq - 1);
     }
     rb_msgstore_forget(&wait);

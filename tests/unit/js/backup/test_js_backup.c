@@ -17,6 +17,7 @@
 #include "storage/disk/sim.h"
 
 #define MS 1000000u
+#define COMPLETE "$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.S"
 
 struct archive {
     uint8_t *bytes;
@@ -29,6 +30,7 @@ static int setup(void **state)
     js_rig_listen(rig, "snap");
     js_rig_listen(rig, "ack");
     js_rig_listen(rig, "end");
+    js_rig_listen(rig, COMPLETE);
     *state = rig;
     return 0;
 }
@@ -51,15 +53,19 @@ static void fill(struct js_rig *rig, int count)
     assert_non_null(js_rig_request(rig, "$JS.API.STREAM.MSG.DELETE.S", NULL, "{\"seq\":2}"));
 }
 
-/* Takes a snapshot as a client does; *ret_status is the last message's headers. */
-static struct archive take_snapshot(struct js_rig *rig, bool ack, char ret_status[128])
+static void begin_snapshot(struct js_rig *rig)
 {
-    struct archive archive = { NULL, 0 };
     js_rig_forget(rig);
     assert_non_null(strstr(js_rig_request(rig, "$JS.API.STREAM.SNAPSHOT.S", NULL,
                                           "{\"deliver_subject\":\"snap\",\"chunk_size\":1024,"
                                           "\"window_size\":4096}"),
                            "\"state\":{\"messages\":"));
+}
+
+/* Receives a snapshot as a client does; *ret_status is the last message's headers. */
+static struct archive receive_snapshot(struct js_rig *rig, bool ack, char ret_status[128])
+{
+    struct archive archive = { NULL, 0 };
     ret_status[0] = '\0';
     uint32_t seen = 0, in_flight = 0;
     for (int round = 0; round < 20000; round++) {
@@ -87,6 +93,18 @@ static struct archive take_snapshot(struct js_rig *rig, bool ack, char ret_statu
     }
     fail_msg("the snapshot does not end");
     return archive;
+}
+
+static struct archive take_snapshot(struct js_rig *rig, bool ack, char ret_status[128])
+{
+    begin_snapshot(rig);
+    return receive_snapshot(rig, ack, ret_status);
+}
+
+static void assert_advised(struct js_rig *rig, const char *error)
+{
+    assert_int_equal(js_rig_heard(rig, COMPLETE), 1);
+    assert_non_null(strstr(js_rig_nth(rig, COMPLETE, 0)->body, error));
 }
 
 /* Begins; gives the subject for the chunks. */
@@ -231,6 +249,7 @@ static void receivers_that_stop_are_left(void **state)
     struct archive archive = take_snapshot(rig, false, status);
     assert_string_equal(status, "NATS/1.0 408 No Flow Response\r\n\r\n");
     assert_int_equal(archive.len, 4096); /* the window */
+    assert_advised(rig, "\"error\":\"No Flow Response\"");
     free(archive.bytes);
     js_rig_forget(rig);
     assert_non_null(
@@ -239,6 +258,31 @@ static void receivers_that_stop_are_left(void **state)
     assert_int_equal(requests->transfer_count, 1);
     js_rig_advance(rig, UINT64_C(3000) * MS);
     assert_int_equal(requests->transfer_count, 0);
+}
+
+static void deletion_fails_the_backup(void **state)
+{
+    struct js_rig *rig = *state;
+    fill(rig, 100);
+    begin_snapshot(rig);
+    assert_true(js_rig_delete(rig, "S", NULL));
+    assert_advised(rig, "\"error\":\"stream is gone\"");
+}
+
+/* nats-server reads as many consumers as the state names, and no message below its first sequence. */
+static void state_describes_the_archive(void **state)
+{
+    struct js_rig *rig = *state;
+    fill(rig, 10);
+    assert_non_null(js_rig_request(rig, "$JS.API.STREAM.SNAPSHOT.S", NULL,
+                                   "{\"deliver_subject\":\"later\",\"no_consumers\":true}"));
+    assert_non_null(js_rig_request(rig, "$JS.API.STREAM.PURGE.S", NULL, ""));
+    js_rig_listen(rig, "later");
+    js_rig_advance(rig, 100 * MS);
+    const struct js_rig_message *const chunk = js_rig_nth(rig, "later", 0);
+    const struct rb_slice first = RB_S("\"first_seq\":1,"), count = RB_S("\"consumer_count\":0}");
+    assert_non_null(memmem(chunk->payload, chunk->len, first.ptr, first.len));
+    assert_non_null(memmem(chunk->payload, chunk->len, count.ptr, count.len));
 }
 
 static void damaged_archives_leave_nothing(void **state)
@@ -504,6 +548,74 @@ static void archives_in_any_order(void **state)
 }
 
 #ifdef JS_RIG_REAL
+enum { KEYS = 3000 };
+
+static void put_keys(struct js_rig *rig, const char *headers, int version)
+{
+    for (int i = 0; i < KEYS; i++) {
+        char subject[32], body[128];
+        (void)snprintf(subject, sizeof(subject), "s.%d", i * (version == 0 ? 1 : 7) % KEYS);
+        (void)snprintf(body, sizeof(body), "%100d", version);
+        js_rig_publish(rig, subject, NULL, headers, body);
+    }
+    js_rig_settle(rig);
+}
+
+static void begin_with_bucket(struct js_rig *rig, const char *config)
+{
+    char json[256];
+    (void)snprintf(json, sizeof(json), "{\"name\":\"S\",\"subjects\":[\"s.>\"],%s}", config);
+    js_rig_make(rig, json);
+    put_keys(rig, NULL, 0);
+    begin_snapshot(rig);
+    js_rig_advance(rig, 10 * MS);
+}
+
+static void rewritten_keys_are_saved(void **state)
+{
+    static const char *const forms[][2] = {
+        { "\"max_msgs_per_subject\":1", NULL },
+        { "\"max_msgs_per_subject\":2,\"compression\":\"s2\"", NULL },
+        { "\"max_msgs_per_subject\":1,\"storage\":\"memory\"", NULL },
+        { "\"max_msgs\":3000", NULL },
+        { "\"allow_rollup_hdrs\":true", "Nats-Rollup: sub\r\n" },
+        { "\"allow_rollup_hdrs\":true", "Nats-Rollup: all\r\n" },
+    };
+    struct js_rig *rig = *state;
+    char status[128], subject[128];
+    for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
+        begin_with_bucket(rig, forms[i][0]);
+        put_keys(rig, forms[i][1], 1);
+        put_keys(rig, forms[i][1], 2);
+        const struct archive archive = receive_snapshot(rig, true, status);
+        assert_string_equal(status, "NATS/1.0 204\r\n\r\n");
+        assert_true(js_rig_delete(rig, "S", NULL));
+        begin_restore(rig, subject);
+        const char *const end = finish_restore(rig, subject, &archive, 20000);
+        assert_non_null(strstr(end, "\"last_seq\":3000,"));
+        assert_non_null(strstr(end, "\"num_subjects\":3000,"));
+        assert_true(js_rig_delete(rig, "S", NULL));
+        free(archive.bytes);
+    }
+}
+
+/* An erased value is in no backup. That fails only if the key lives on. */
+static void erased_values_are_not_saved(void **state)
+{
+    struct js_rig *rig = *state;
+    char status[128];
+    for (int lives = 0; lives < 2; lives++) {
+        begin_with_bucket(rig, "\"max_msgs_per_subject\":2");
+        assert_non_null(js_rig_request(rig, lives ? "s.2999" : "s.0", NULL, "new"));
+        assert_non_null(js_rig_request(rig, "$JS.API.STREAM.MSG.DELETE.S", NULL, "{\"seq\":3000}"));
+        const struct archive archive = receive_snapshot(rig, true, status);
+        assert_non_null(strstr(status, lives ? "500 messages were replaced" : "204"));
+        assert_null(memmem(archive.bytes, archive.len, "s.2999", 6));
+        assert_true(js_rig_delete(rig, "S", NULL));
+        free(archive.bytes);
+    }
+}
+
 static bool has_files(struct js_rig *rig, const char *directory)
 {
     const char *name;
@@ -558,10 +670,14 @@ int main(void)
         cmocka_unit_test_setup_teardown(archives_of_version_1, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(mirrors_of_version_1, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(expiry_waits, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(deletion_fails_the_backup, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(state_describes_the_archive, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(archives_are_not_news, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(full_streams_come_back, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(archives_in_any_order, setup, js_rig_free),
 #ifdef JS_RIG_REAL
+        cmocka_unit_test_setup_teardown(rewritten_keys_are_saved, setup, js_rig_free),
+        cmocka_unit_test_setup_teardown(erased_values_are_not_saved, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(sorting_is_cut, setup, js_rig_free),
 #endif
     };
