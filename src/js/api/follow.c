@@ -29,8 +29,7 @@ static bool has_all(struct rb_js_follower *follower, const struct rb_js_stream *
                     const struct rb_js_group_status *status)
 {
     bool before = follower->caught_up;
-    follower->caught_up = status->voter && status->leader.node != 0 &&
-                          status->told_commit_index > 0 &&
+    follower->caught_up = status->voter && status->leader.node != 0 && status->caught_up &&
                           stream->group.applied >= status->told_commit_index;
     return before && follower->caught_up;
 }
@@ -74,7 +73,7 @@ static void look_at(struct rb_js_stream *stream, uint32_t *advisories)
         has_all(follower, stream, &status) && stream->config->allow_direct && !status.damaged;
     if (reads && !stream->reads) {
         (void)!rb_js_direct_open(stream); /* without memory the others answer */
-    } else if (stream->reads && (!status.voter || status.damaged)) {
+    } else if (stream->reads && (!status.voter || status.damaged || !status.caught_up)) {
         stream->reads = false;
         rb_js_direct_close(stream);
     }

@@ -31,6 +31,8 @@ void rb_js_cluster_account_info(struct rb_js_request *request);
 
 /** True if none of the stream's servers is there. */
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment);
+/** False if too few of them are there for a majority. While members change, any one may be enough. */
+bool rb_js_may_have_leader(struct rb_js *js, const struct rb_js_assignment *assignment);
 
 /* Handlers of endpoints */
 void rb_js_control_stream_stepdown(struct rb_js_request *request);

@@ -82,7 +82,7 @@ static struct listed *find(struct page *page, struct rb_slice name)
     return NULL;
 }
 
-/* True if all servers of each stream without a reply are offline. */
+/* True if no stream without a reply can have a leader. */
 static bool is_hopeless(struct rb_js_request *request)
 {
     const struct page *page = request->state;
@@ -91,7 +91,7 @@ static bool is_hopeless(struct rb_js_request *request)
         if (!page->items[i].replied) {
             const struct rb_js_assignment *assignment =
                 rb_js_assignment_find(request->account, page->items[i].name);
-            hopeless = assignment != NULL && rb_js_all_offline(request->js, assignment);
+            hopeless = assignment != NULL && !rb_js_may_have_leader(request->js, assignment);
         }
     }
     return hopeless;

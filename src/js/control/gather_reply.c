@@ -2,7 +2,7 @@
  * here gets them, and passes those about streams to the homes of these.
  *
  * A list may have hundreds of infos, so they are written in slices. What an answer says is true when
- * it leaves: only a leader tells of its stream, or any replica when there is no leader. */
+ * it leaves: only a leader tells of its stream. A replica that knows no leader may be new, or far behind. */
 #include <string.h>
 
 #include "base/steps.h"
@@ -79,14 +79,16 @@ static bool is_known_here(const struct rb_js_stream *stream)
     if (!rb_js_in_cluster(stream->account->js)) {
         return true;
     }
+    const struct rb_js_assignment *const assignment =
+        rb_js_assignment_find(stream->account, stream->name);
     if (stream->phase == RB_JS_STREAM_OFFLINE) {
-        const struct rb_js_assignment *assignment =
-            rb_js_assignment_find(stream->account, stream->name);
         return assignment != NULL && assignment->doc->members.count == 1;
     }
-    return stream->phase == RB_JS_STREAM_SERVING &&
-           (rb_js_stream_leads(stream) || (stream->follower.alone_since_ns != 0 &&
-                                           rb_js_group_status(&stream->group).leader.node == 0));
+    if (stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(stream)) {
+        return !rb_js_assign_lacks_consumers(assignment, stream);
+    }
+    return assignment != NULL && stream->follower.alone_since_ns != 0 &&
+           rb_js_assign_lost(assignment, stream);
 }
 
 static bool list_some(struct rb_chore *chore, uint32_t steps)

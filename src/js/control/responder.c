@@ -4,7 +4,7 @@
  *   anything else, or no such stream:  the server that leads the meta group
  *   no leader:  the request waits ---there is one---> that one answers a query
  *                                 ---too long------> the first member that is there: E10008, or the
- *                                                    info of the stream as that member knows it
+ *                                                    info of the stream, if rule 9 allows
  *
  * 1. All others free the request at once, without an answer.
  * 2. A request that changes something is not carried out once it has waited for a leader: an earlier one may
@@ -21,6 +21,8 @@
  *    E10008, late enough for an answer of the next leader to come first, or when it ends.
  * 7. The home that has the replica decides for its server. It may have a record before or after the account's home.
  * 8. While a server takes over a store of nats-server, the meta leader lets requests wait: it does not know all streams yet.
+ * 9. A replica tells its own state only if no leader is to be expected, and it has applied all that it heard from the last one.
+ *    One that is new, or has heard no leader since its start, may have nothing of a full stream.
  */
 #include <string.h>
 
@@ -86,17 +88,28 @@ static enum verdict of_meta(const struct rb_js_request *request)
 
 /* ---- streams ---- */
 
+static uint32_t count_online(struct rb_js *js, const struct rb_doc_strings *names)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < names->count; i++) {
+        const struct rb_js_server *server =
+            rb_js_server_named(rb_js_meta_servers(js), names->items[i]);
+        count += server != NULL && server->online;
+    }
+    return count;
+}
+
 bool rb_js_all_offline(struct rb_js *js, const struct rb_js_assignment *assignment)
 {
-    const struct rb_doc_strings *members = &assignment->doc->members;
-    for (uint32_t i = 0; i < members->count; i++) {
-        const struct rb_js_server *server =
-            rb_js_server_named(rb_js_meta_servers(js), members->items[i]);
-        if (server != NULL && server->online) {
-            return false;
-        }
-    }
-    return true;
+    return count_online(js, &assignment->doc->members) == 0;
+}
+
+bool rb_js_may_have_leader(struct rb_js *js, const struct rb_js_assignment *assignment)
+{
+    const struct rb_js_meta_record *const doc = assignment->doc;
+    const uint32_t online = count_online(js, &doc->members);
+    return rb_js_assignment_moves(doc) ? online + count_online(js, &doc->leaving) > 0
+                                       : online > doc->members.count / 2;
 }
 
 bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *assignment)
@@ -119,7 +132,7 @@ static enum verdict of_replica(const struct rb_js_assignment *assignment,
         return alone ? NOBODY : UNKNOWN;
     }
     if (rb_js_stream_leads(stream)) {
-        return OURS;
+        return rb_js_assign_lacks_consumers(assignment, stream) ? SOON : OURS;
     }
     if (rb_js_assign_lost(assignment, stream)) {
         return LOST;
@@ -204,6 +217,19 @@ static bool is_long_alone(struct rb_js_account *account, const struct rb_js_assi
     return since_ns != 0 && account->js->now_ns > since_ns + LONG_NS;
 }
 
+/* Rule 9. */
+static bool may_tell_state(struct rb_js_account *account, const struct rb_js_assignment *assignment)
+{
+    if (!is_replica(account, assignment) ||
+        (rb_js_may_have_leader(account->js, assignment) && !is_long_alone(account, assignment))) {
+        return false;
+    }
+    const struct rb_js_stream *const stream =
+        rb_js_stream_find(account, assignment->doc->config.name);
+    const struct rb_js_group_status status = rb_js_group_status(&stream->group);
+    return !status.damaged && status.caught_up && stream->group.applied >= status.told_commit_index;
+}
+
 /* Nobody leads, and the request has waited for long enough. Rule 5. */
 static void give_up(struct rb_js_request *request, bool elected)
 {
@@ -213,7 +239,7 @@ static void give_up(struct rb_js_request *request, bool elected)
     bool ours = elected || is_long_alone(request->account, assignment) ||
                 speaks(rb_js_meta_servers(js), by_members ? &assignment->doc->members : NULL);
     if (ours && (request->endpoint->flags & RB_JS_OF_REPLICA) != 0 &&
-        is_replica(request->account, assignment)) {
+        may_tell_state(request->account, assignment)) {
         request->leaderless = true;
         rb_js_barrier_add(&request->barrier);
     } else if (ours) {

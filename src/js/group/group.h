@@ -258,6 +258,8 @@ struct rb_js_group_status {
     uint64_t term, commit_index;
     /* by leaders since the start; more than commit_index: this replica lacks some */
     uint64_t told_commit_index;
+    /* it has what a leader had at some moment since its start, and needs no snapshot */
+    bool caught_up;
     uint64_t given_ns; /* when the leader before gave it the lead of this term; 0: none did */
     bool voter;        /* and its log has no damaged entry that is still to be applied */
     bool quiet;

@@ -244,6 +244,13 @@ bool rb_js_assign_lost(const struct rb_js_assignment *assignment, const struct r
            log.runs && !log.has_state && rb_js_group_status(&stream->group).leader.node == 0;
 }
 
+bool rb_js_assign_lacks_consumers(const struct rb_js_assignment *assignment,
+                                  const struct rb_js_stream *stream)
+{
+    return stream->in_memory && stream->restore_at != SIZE_MAX && assignment != NULL &&
+           rb_js_assignment_keeps_nothing(assignment->doc) && assignment->doc->consumers.len > 0;
+}
+
 /* Invariant 2. A home that may have forgotten a replica is no first member, unless this record makes
  * the stream and a client still waits for it. */
 static bool is_first(const struct rb_js_duty *duty)
@@ -325,7 +332,7 @@ static uint64_t lack_state(struct rb_js_duty *duty, struct rb_js_stream *stream)
     return RB_JS_DUTY_DONE;
 }
 
-/* Asks for the lead of a new group at once, instead of waiting for an election. */
+/* Asks for the lead of a group that may be new, instead of waiting for an election. */
 static uint64_t follow(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;

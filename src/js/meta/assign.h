@@ -36,6 +36,9 @@ bool rb_js_assign_forgot(const struct rb_js *js);
 /** True if `stream` is to be the only replica, and waits for a state that nobody has. */
 bool rb_js_assign_lost(const struct rb_js_assignment *assignment,
                        const struct rb_js_stream *stream);
+/** True while a stream in memory has yet to get its consumers back from the record. `assignment` may be NULL. */
+bool rb_js_assign_lacks_consumers(const struct rb_js_assignment *assignment,
+                                  const struct rb_js_stream *stream);
 /** The assignment is about to be freed or forgotten. */
 void rb_js_assign_end(struct rb_js_assignment *assignment);
 /** Once a turn: goes on with what had to wait. True: there was work. */

@@ -169,6 +169,7 @@ struct rb_js_replica {
     enum rb_raft_role role;
     uint64_t term, commit;
     uint64_t told_commit; /* what leaders said is committed; this replica may lack it */
+    uint64_t goal;        /* it has caught up when this index is applied; 0: not known */
     uint64_t counted_commit, earlier_commit; /* `commit` at the last two rb_js_peers_incomplete() */
     uint64_t tended;                         /* the last entry when the learners were looked at */
     uint64_t own_index; /* the first entry of the term that this replica leads */

@@ -303,7 +303,7 @@ enum rb_err rb_js_replica_refound(struct rb_js_group *group, uint64_t number)
     r->opening->members = (struct rb_raft_members){ .count = 1, .member = { { r->self, true } } };
     r->vote = r->returned = (struct rb_raft_id){ 0 };
     r->snapshot_index = RB_JS_NO_SNAPSHOT;
-    r->told_commit = 0;
+    r->told_commit = r->goal = 0;
     leave_raft(r);
     write_identity(r);
     return RB_OK;

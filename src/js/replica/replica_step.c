@@ -105,6 +105,7 @@ static void update_tail(struct rb_js_replica *r, const struct rb_raft_effects *e
 static void set_role(struct rb_js_replica *r, const struct rb_raft_effects *effects)
 {
     if (effects->role != RB_RAFT_LEADER) {
+        r->goal = replica_leads(r) ? r->commit : r->goal;
         rb_js_replica_depose(r);
     } else if (effects->entries == &effects->own_entry) {
         r->own_index = effects->first_index;
@@ -260,6 +261,17 @@ static void step_message(struct rb_js_replica *r, const struct rb_js_message *me
     }
 }
 
+/* A heartbeat's commit index is no more than this replica has confirmed, so it hides how much is missing. The
+ * goal is where the leader's log ended at the first one, unless that was cut; or a snapshot's index. */
+static void set_goal(struct rb_js_replica *r, const struct rb_raft_message *message)
+{
+    if (message->term >= r->term &&
+        ((message->kind == RB_RAFT_HEARTBEAT && (r->goal == 0 || message->index < r->goal)) ||
+         (message->kind == RB_RAFT_SNAPSHOT && r->goal != 0 && message->index > r->goal))) {
+        r->goal = message->index;
+    }
+}
+
 /* A message that is dropped here counts as lost on the way. */
 void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *message)
 {
@@ -291,6 +303,7 @@ void rb_js_replica_receive(struct rb_js_replica *r, struct rb_js_message *messag
     if (from_leader && raft->commit_index > r->told_commit) {
         r->told_commit = raft->commit_index;
     }
+    set_goal(r, raft);
     bool behind = group->last - r->tail.given > BEHIND_MAX || (group->no_space && group->log_busy);
     if (raft->entry_count == 0 || !behind) {
         step_message(r, message);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "js/meta/assignment.h"
 #include "js/request/request.h"
 #include "json/syntax.h"
 #include "proto/header.h"
@@ -151,7 +152,10 @@ struct rb_js_stream *rb_js_request_stream(struct rb_js_request *request)
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
     if (stream == NULL) {
-        answer_unknown(request, RB_JS_E_NO_STREAM);
+        /* The replica may have moved away while the request waited. */
+        const bool exists = rb_js_in_cluster(request->js) &&
+                            rb_js_assignment_find(request->account, request->name) != NULL;
+        answer_unknown(request, exists ? RB_JS_E_UNAVAILABLE : RB_JS_E_NO_STREAM);
         return NULL;
     }
     if (stream->phase == RB_JS_STREAM_OFFLINE) {

@@ -330,6 +330,46 @@ static void new_stream_avoids_servers_that_just_died(void **state)
     cluster_end(w);
 }
 
+static void only_a_replica_that_caught_up_tells_its_state(void **state)
+{
+    struct cluster_rig *w = cluster_serve(5);
+    cluster_expect(w, CREATE, STREAM(3), MADE);
+    cluster_run(w, 500);
+    const uint32_t empty = cluster_holder(w, false);
+    cluster_hold(w, empty);
+    cluster_expect(w, "s", "x", "\"seq\":1");
+    cluster_run(w, 500);
+    cluster_hold(w, servers_stream_leader(&w->servers, "S")->number);
+    cluster_run(w, 4000);
+    cluster_expect(w, "$JS.API.STREAM.INFO.S", "", "\"messages\":1,");
+    cluster_hold(w, w->asker.from->number);
+    server_start(&w->servers.server[empty]);
+    cluster_run(w, 8000);
+    cluster_expect(w, "$JS.API.STREAM.INFO.S", "", "10008");
+    cluster_expect(w, "$JS.API.STREAM.LIST", "", "\"streams\":[],\"missing\":[\"S\"]");
+    cluster_end(w);
+}
+
+static void consumers_in_memory_are_listed_when_all_are_back(void **state)
+{
+    struct cluster_rig *w = cluster_serve(3);
+    cluster_expect(w, CREATE, IN_MEMORY, MADE);
+    for (uint32_t i = 0; i < 300; i++) {
+        char subject[64], body[96];
+        (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.CREATE.S.C%u", i);
+        (void)snprintf(body, sizeof(body),
+                       "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C%u\"}}", i);
+        servers_publish(&w->servers, subject, "in.made", NULL, body);
+    }
+    cluster_run(w, 3000);
+    server_crash(servers_stream_leader(&w->servers, "S"), true);
+    while (servers_stream_leader(&w->servers, "S") == NULL) {
+        cluster_run(w, 1);
+    }
+    cluster_expect(w, "$JS.API.CONSUMER.NAMES.S", "", "\"total\":300,");
+    cluster_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -342,6 +382,8 @@ int main(void)
         cmocka_unit_test(meta_leader_ends),
         cmocka_unit_test(only_replica_ends_amid_a_change),
         cmocka_unit_test(only_replica_is_lost),
+        cmocka_unit_test(only_a_replica_that_caught_up_tells_its_state),
+        cmocka_unit_test(consumers_in_memory_are_listed_when_all_are_back),
         cmocka_unit_test(only_replica_in_memory_begins_anew),
         cmocka_unit_test(all_replicas_in_memory_are_lost),
         cmocka_unit_test(stream_that_never_began_is_not_lost),

@@ -898,10 +898,39 @@ static void bad_pieces(void **state)
     write_and_refuse(frame);
 }
 
+/* Heartbeats tell such a replica of no commit that it lacks. */
+static void no_direct_get_before_the_snapshot(void **state)
+{
+    struct world *w = *state;
+    servers_expect(
+        &w->asker, "$JS.API.STREAM.UPDATE.S", NULL,
+        "{\"name\":\"S\",\"subjects\":[\"s.*\"],\"num_replicas\":3,\"allow_direct\":true}",
+        "\"config\"");
+    servers_run_for(&w->all, 1000);
+    struct server *const away = follower(w);
+    stop(away);
+    publish(w, 1);
+    trim(w, false);
+    server_start(away);
+    while (replica(away) == NULL ||
+           rb_js_group_status(&replica(away)->group).told_commit_index == 0 ||
+           replica(away)->group.applied == 0) {
+        servers_run(&w->all);
+    }
+    server_hold_disk(away, UINT64_MAX);
+    servers_run_for(&w->all, 1000);
+    assert_false(came_as_snapshot(away));
+    assert_false(replica(away)->reads);
+    server_hold_disk(away, 0);
+    servers_run_for(&w->all, 5000);
+    assert_true(came_as_snapshot(away) && replica(away)->reads);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(was_away, begin, end),
+        cmocka_unit_test_setup_teardown(no_direct_get_before_the_snapshot, begin, end),
         cmocka_unit_test_setup_teardown(many_ids, begin, end),
         cmocka_unit_test_setup_teardown(sender_ends, begin, end),
         cmocka_unit_test_setup_teardown(links_break, begin, end),
