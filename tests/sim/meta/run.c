@@ -202,6 +202,7 @@ static void run_for(struct world *world, uint64_t ms, bool broken)
         }
         client_turn(world);
         user_turn(world);
+        lister_turn(world);
         servers_run(&world->servers);
     }
 }
@@ -216,22 +217,8 @@ static void draw_routes(struct world *world)
     servers->routes[0] = seed_chance(&world->seed, 500) ? 0 : (1u << servers->count) - 1;
 }
 
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_faults(struct world *world, uint64_t seed)
 {
-    struct world *world = calloc(1, sizeof(*world));
-    rb_assert(world != NULL);
-    seed_begin(&world->seed, seed, trace, failure, &world->servers.now_ns);
-    world->totals = totals;
-    world->busy = 50 + seed_below(&world->seed, 300);
-    world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;
-    world->servers.turned = check_turn;
-    world->servers.ctx = world;
-    world->servers.begin_max_ms = seed_chance(&world->seed, 500) ? 3000 : 0;
-    servers_begin(&world->servers, &world->seed, seed_chance(&world->seed, 700) ? 3 : 5);
-    if (seed_chance(&world->seed, 500)) {
-        draw_routes(world);
-    }
     world->alone = seed_chance(&world->seed, 500) ? 400 : 0;
     world->moves = seed % 4 == 3;
     world->damages = seed % 4 == 0;
@@ -250,6 +237,29 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     }
     if (!world->seed.failed) {
         check_end(world);
+    }
+}
+
+bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
+              char failure[256])
+{
+    struct world *world = calloc(1, sizeof(*world));
+    rb_assert(world != NULL);
+    seed_begin(&world->seed, seed, trace, failure, &world->servers.now_ns);
+    world->totals = totals;
+    world->busy = 50 + seed_below(&world->seed, 300);
+    world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;
+    world->servers.turned = check_turn;
+    world->servers.ctx = world;
+    world->servers.begin_max_ms = seed_chance(&world->seed, 500) ? 3000 : 0;
+    servers_begin(&world->servers, &world->seed, seed_chance(&world->seed, 700) ? 3 : 5);
+    if (seed_chance(&world->seed, 500)) {
+        draw_routes(world);
+    }
+    if (seed % 5 == 4) {
+        returns_run(world);
+    } else {
+        run_faults(world, seed);
     }
     bool good = !world->seed.failed;
     *ret_digest = world->seed.digest;

@@ -103,8 +103,8 @@ static void take_answer(struct world *world, uint32_t slot, uint32_t life, const
     }
 }
 
-static void take_ack(struct world *world, uint32_t slot, uint32_t life, uint32_t value,
-                     const char *body)
+static void take_ack(struct world *world, const struct server *server, uint32_t slot, uint32_t life,
+                     uint32_t value, const char *body)
 {
     struct user_stream *stream = &world->streams[slot];
     const char *seq = strstr(body, "\"seq\":");
@@ -114,13 +114,14 @@ static void take_ack(struct world *world, uint32_t slot, uint32_t life, uint32_t
     }
     if (life == stream->life && stream->state == USER_HAS && seq != NULL &&
         stream->acked_count < ACKED_MAX) {
-        struct user_ack ack = { strtoull(seq + 6, NULL, 10), value };
+        struct user_ack ack = { strtoull(seq + 6, NULL, 10), value, world->servers.now_ns };
         for (uint32_t i = 0; i < stream->acked_count; i++) {
             if (stream->acked[i].seq == ack.seq && stream->acked[i].value != value) {
                 seed_fail(&world->seed, "U%u acknowledges two messages as %llu", slot,
                           (unsigned long long)ack.seq);
             }
         }
+        lister_acked(stream, server, ack.seq);
         stream->acked[stream->acked_count++] = ack;
         world->totals->acked++;
     }
@@ -135,7 +136,9 @@ static void hear(struct world *world)
             if (sscanf(at->to, "in.r.%u.%u", &slot, &life) == 2) {
                 take_answer(world, slot, life, at->body);
             } else if (sscanf(at->to, "in.p.%u.%u.%u", &slot, &life, &value) == 3) {
-                take_ack(world, slot, life, value, at->body);
+                take_ack(world, &world->servers.server[i], slot, life, value, at->body);
+            } else {
+                lister_hear(world, &world->servers.server[i], at);
             }
         }
         js_rig_forget(rig);
@@ -225,6 +228,7 @@ static struct server *home_of(struct world *world, const char *name)
         const struct rb_js_assignment *assignment =
             rb_js_assignment_find(js_rig_js_account(&server->rig), rb_slice_text(name));
         if (assignment != NULL && assignment->doc->leaving.count == 0 &&
+            assignment->doc->dropping.count == 0 &&
             rb_js_is_among(&assignment->doc->members, rb_slice_text(server->name))) {
             return server;
         }

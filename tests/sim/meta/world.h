@@ -30,6 +30,7 @@ enum user_state { USER_NONE, USER_CREATES, USER_HAS, USER_DELETES };
 struct user_ack {
     uint64_t seq;
     uint32_t value;
+    uint64_t at_ns;
 };
 /** A stream that a client uses; "U0" is the first. */
 struct user_stream {
@@ -40,6 +41,7 @@ struct user_stream {
     uint32_t last_value;
     uint32_t acked_count;
     struct user_ack acked[ACKED_MAX];
+    uint64_t applied[SERVERS_RIG_MAX]; /* the last sequence that each server has acknowledged */
 };
 
 struct totals {
@@ -84,6 +86,16 @@ bool user_rests(struct world *world);
 void user_trace(struct world *world);
 /** After all has healed. */
 void user_check(struct world *world);
+
+/* lister.c */
+void lister_turn(struct world *world);
+void lister_hear(struct world *world, const struct server *server,
+                 const struct js_rig_message *message);
+/** Call before the acknowledgement is counted. */
+void lister_acked(struct user_stream *stream, const struct server *server, uint64_t seq);
+
+/* returns.c */
+void returns_run(struct world *world);
 
 /* check.c */
 /** After each turn of a server. */
