@@ -350,6 +350,14 @@ static void only_a_replica_that_caught_up_tells_its_state(void **state)
     cluster_end(w);
 }
 
+static void ask_once_it_leads(void *ctx, struct server *server)
+{
+    if (servers_stream_leader(server->all, "S") == server) {
+        server->all->turned = NULL;
+        js_rig_publish(&server->rig, "$JS.API.CONSUMER.NAMES.S", "in.names", NULL, "");
+    }
+}
+
 static void consumers_in_memory_are_listed_when_all_are_back(void **state)
 {
     struct cluster_rig *w = cluster_serve(3);
@@ -363,10 +371,9 @@ static void consumers_in_memory_are_listed_when_all_are_back(void **state)
     }
     cluster_run(w, 3000);
     server_crash(servers_stream_leader(&w->servers, "S"), true);
-    while (servers_stream_leader(&w->servers, "S") == NULL) {
-        cluster_run(w, 1);
-    }
-    cluster_expect(w, "$JS.API.CONSUMER.NAMES.S", "", "\"total\":300,");
+    w->servers.turned = ask_once_it_leads;
+    cluster_run(w, 5000);
+    assert_int_equal(heard(w, "in.names", "\"total\":300,"), 1);
     cluster_end(w);
 }
 
