@@ -22,6 +22,7 @@ struct rb_msgpin {
     struct rb_msgstore *store;
     struct rb_budget *budget;
     uint64_t seq, last_seq; /* the unread range */
+    uint64_t live_seq;      /* the index has no unread message below it */
     struct kept *heap;      /* the lowest sequence first */
     uint32_t count, cap;
     bool broken;
@@ -159,10 +160,15 @@ static enum rb_err take_kept(struct rb_msgpin *pin, struct rb_msgstore_wait *wai
 enum rb_err rb_msgpin_next(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
                            struct rb_message *ret_message)
 {
-    const uint64_t live = rb_msgstore_next(pin->store, pin->seq);
-    const bool removed = pin->count > 0 && (live == 0 || pin->heap[0].seq < live);
-    const uint64_t seq = removed ? pin->heap[0].seq : live;
-    if (seq == 0 || seq > pin->last_seq) {
+    const uint64_t kept_seq = pin->count > 0 ? pin->heap[0].seq : UINT64_MAX;
+    if (pin->live_seq <= kept_seq && pin->live_seq <= pin->last_seq) { /* once for each gap */
+        const uint64_t next =
+            rb_msgstore_next(pin->store, pin->live_seq > pin->seq ? pin->live_seq : pin->seq);
+        pin->live_seq = next == 0 ? UINT64_MAX : next;
+    }
+    const bool removed = kept_seq < pin->live_seq;
+    const uint64_t seq = removed ? kept_seq : pin->live_seq;
+    if (seq > pin->last_seq) {
         return RB_ERR_MISSING;
     }
     const enum rb_err err = removed ? take_kept(pin, wait, ret_message)

@@ -11,7 +11,7 @@
 #include "js/request/documents.h"
 #include "proto/s2.h"
 
-#define MESSAGES_PER_CALL 1024u
+#define MESSAGES_PER_CALL 512u
 #define CONSUMERS_PER_CALL 64u
 #define CONSUMER_BYTES_PER_CALL (128u << 10)
 
