@@ -90,6 +90,13 @@ def check_calls(libraries: list[Path], symbols: list[tuple[Path, str, str]]) -> 
             if kind == 'U' and symbol in owners and heights[owners[symbol]] > heights[source]]
 
 
+def check_js_accounts(js: Path, symbols: list[tuple[Path, str, str]]) -> list[str]:
+    """Subscriptions of JetStream that would stay behind when an edge binds their account anew."""
+    instead = {'rb_account_listen': 'rb_js_listen', 'rb_inbox_open': 'rb_js_inbox_open'}
+    return [f'{source} uses {symbol}: call {instead[symbol]} (js/js.h)' for source, symbol, _ in symbols
+            if symbol in instead and source.is_relative_to(js) and source != js / 'accounts.c']
+
+
 def main() -> None:
     """Checks the libraries that meson.build lists, which is from the bottom up."""
     root, build = (Path(word).resolve() for word in sys.argv[1:3])
@@ -97,7 +104,8 @@ def main() -> None:
     if not libraries:
         sys.exit(f'{root}/meson.build lists no library')
     faults = [fault for library in libraries for fault in check_includes(library)]
-    faults += check_calls(libraries, read_symbols(root, build))
+    symbols = read_symbols(root, build)
+    faults += check_calls(libraries, symbols) + check_js_accounts(root / 'src/js', symbols)
     print('\n'.join(faults) or f'{len(libraries)} libraries include and call only downwards')
     sys.exit(1 if faults else 0)
 

@@ -141,6 +141,13 @@ struct rb_core {
     struct rb_account **accounts; /* by rb_account_slot(); NULL: never used on this shard */
     uint32_t account_cap;
     struct rb_account_table *account_table; /* of the node */
+    struct rb_core_bindings {               /* account/bindings.h */
+        struct rb_bindings *list;           /* holds a count; NULL: empty */
+        uint32_t changes;
+        bool edge;      /* some configuration since the start had may_be_edge */
+        bool hub_names; /* JetStream names are a hub's */
+        bool wakes;     /* this shard has made a change, for which all need a turn */
+    } bindings;
     struct rb_interest_user interest;
     struct rb_withdrawal *withdrawals, *last_withdrawal; /* account/share.c */
     uint32_t withdrawal_count;

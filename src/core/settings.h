@@ -83,6 +83,7 @@ struct rb_core_settings {
     /* A JetStream that extends over leaf node links (server/config/config_extension.h). */
     uint32_t extension; /* a hash of the domain; 0: this server is no part of one */
     bool offers_extension;
+    bool may_be_edge; /* the same despite no_extend: its store may be from a hub's JetStream */
     /* For requests to an auth callout service. */
     const struct rb_server_keys *keys; /* the node's */
     const struct rb_slice *tags;

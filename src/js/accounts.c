@@ -8,11 +8,13 @@
  */
 #include <string.h>
 
+#include "core/account/bindings.h"
 #include "js/doc/short_hash.h"
 #include "proto/subject.h"
 #include "js/js.h"
 
 #define TIERS_BYTES (RB_JS_TIERS * sizeof(struct rb_js_limits))
+#define UNLIMITED { -1, -1, -1, -1, -1, -1, -1 } /* of a hub's account that is not bound here */
 
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account)
 {
@@ -27,6 +29,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     own->id = account->id;
     rb_list_init(&own->streams);
     rb_list_init(&own->sources);
+    rb_list_init(&own->subscriptions);
     rb_list_init(&own->requests.all);
     rb_list_init(&own->requests.transfers);
     rb_list_init(&own->requests.gathers);
@@ -64,6 +67,17 @@ static struct rb_js_account *acquire(struct rb_js *js, struct rb_account *accoun
     return own;
 }
 
+static void take_slot(struct rb_js_account *own)
+{
+    struct rb_js_account *const former = rb_js_account_of(own->js, own->account);
+    if (former != NULL) { /* of an account that had no streams */
+        former->gone = true;
+        former->enabled = former->answers = false;
+        list_reviewed(former);
+    }
+    own->js->by_id[rb_account_slot(own->id)] = own;
+}
+
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account)
 {
     struct rb_js_account *const former = rb_js_account_of(js, account);
@@ -72,7 +86,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
     }
     const uint32_t slot = rb_account_slot(account->id);
     struct rb_js_ledger *const ledger =
-        rb_js_ledger_hold(&js->homes->catalog, account->record->name);
+        rb_js_ledger_hold(&js->homes->catalog, rb_bindings_js_name(js->core, account->name));
     if (ledger == NULL) {
         return NULL;
     }
@@ -82,12 +96,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
         rb_js_ledger_release(ledger);
         return NULL;
     }
-    if (former != NULL) { /* of an account that had no streams */
-        former->gone = true;
-        former->enabled = former->answers = false;
-        list_reviewed(former);
-    }
-    js->by_id[slot] = own;
+    take_slot(own);
     own->ledger = ledger;
     own->is_home = rb_js_account_home(js->homes, ledger->name) == js->options.home;
     return own;
@@ -95,8 +104,7 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
 
 struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name)
 {
-    struct rb_account *account = rb_account_find(js->core, name);
-    account = account != NULL ? account : rb_account_named(js->core, name, RB_ACCOUNTS_MAX);
+    struct rb_account *account = rb_bindings_js_account(js->core, name);
     struct rb_js_account *own = account == NULL ? NULL : rb_js_account_of(js, account);
     if (account == NULL || (own != NULL && own->id == account->id)) {
         return own;
@@ -106,6 +114,51 @@ struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name
         rb_js_account_review(js, account);
     }
     return own;
+}
+
+bool rb_js_account_attach(struct rb_js_account *own, struct rb_account *account)
+{
+    struct rb_js *const js = own->js;
+    if (!RB_GROW_TO(js->budget, js->by_id, js->by_id_cap, 64, rb_account_slot(account->id))) {
+        return false;
+    }
+    own->account->hold_count -= own->hold_count;
+    account->hold_count += own->hold_count;
+    own->account = account;
+    own->id = account->id;
+    take_slot(own);
+    return true;
+}
+
+void rb_js_account_hold(struct rb_js_account *own)
+{
+    own->hold_count++;
+    (void)rb_account_hold(own->account);
+}
+
+void rb_js_account_release(struct rb_js_account *own)
+{
+    own->hold_count--;
+    rb_account_release(own->account);
+}
+
+enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
+                         struct rb_internal_sub *internal)
+{
+    const enum rb_err err = rb_account_listen(own->account, subject, internal);
+    if (err == RB_OK) {
+        rb_list_append(&own->subscriptions, &internal->of_owner);
+    }
+    return err;
+}
+
+bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
+                      void *ctx, const char *name)
+{
+    if (!rb_inbox_is_open(inbox) && rb_inbox_open(inbox, own->account, take, ctx, "%s", name)) {
+        rb_list_append(&own->subscriptions, &inbox->internal.of_owner);
+    }
+    return rb_inbox_is_open(inbox);
 }
 
 /* The account of the core is a name and nothing else: no client can be in it, even if the
@@ -194,12 +247,17 @@ void rb_js_account_review(struct rb_js *js, struct rb_account *account)
     if (!js->ready_to_serve || js->closing) {
         return;
     }
-    struct rb_js_limits limits[1 + RB_JS_TIERS];
+    const struct rb_slice name = rb_bindings_js_name(js->core, account->name);
+    if (name.len == 0) {
+        return; /* the core refuses its requests (core/deliver/extension.c) */
+    }
+    struct rb_js_limits limits[1 + RB_JS_TIERS] = { UNLIMITED };
     struct rb_js_account *own = rb_js_account_of(js, account);
-    const bool on = js->options.limits(js->options.ctx, account->id, limits);
+    const bool on = rb_is_unbound_name(account->name)
+                        ? own != NULL && own->id == account->id
+                        : js->options.limits(js->options.ctx, account->id, limits);
     const bool answers = on || (account->policy != NULL && !imports_api(account));
-    if (own == NULL &&
-        (!answers || rb_js_account_home(js->homes, account->name) != js->options.home)) {
+    if (own == NULL && (!answers || rb_js_account_home(js->homes, name) != js->options.home)) {
         return;
     }
     own = answers ? rb_js_account_need(js, account) : own;

@@ -21,6 +21,7 @@
 #include "core/account/account.h"
 #include "core/core.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/request.h"
 #include "js/ballast.h"
 #include "js/room.h"
 #include "js/doc/config.h"
@@ -373,6 +374,8 @@ struct rb_js_account {
     struct rb_account
         *account; /* streams and assignments hold it; without them its slot may go to another */
     uint32_t id;  /* of that account */
+    uint32_t hold_count;          /* on it */
+    struct rb_list subscriptions; /* in it: struct rb_internal_sub.of_owner */
     struct rb_js_limits limits;
     struct rb_js_limits *tiers;  /* [RB_JS_TIERS], allocated; NULL: `limits` hold for all streams */
     struct rb_js_ledger *ledger; /* held */
@@ -381,6 +384,7 @@ struct rb_js_account {
     bool answers;           /* its API is to be open, at least for errors */
     bool returns;           /* it was enabled since its API was last opened */
     bool gone;              /* another account has its slot */
+    bool moves;             /* home/rebind.c */
     bool is_home;           /* this home gets its requests */
     bool hidden;            /* has the meta group's stream (meta/meta.h), which no client sees */
     struct rb_list streams; /* struct rb_js_stream.link, by name */
@@ -416,8 +420,17 @@ static inline bool rb_js_leaves(const struct rb_js *js)
 struct rb_js_account *rb_js_account_of(struct rb_js *js, const struct rb_account *account);
 /** The account's JetStream state, created if there is none; NULL: memory refused. */
 struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *account);
-/** The same by name. */
+/** The same by its JetStream name (core/account/bindings.h), which its ledger has. */
 struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name);
+/** Makes it the state of another account of the core. False: memory refused. */
+bool rb_js_account_attach(struct rb_js_account *own, struct rb_account *account);
+/* JetStream holds an account of the core and subscribes in it only by these, so that it can move. */
+void rb_js_account_hold(struct rb_js_account *own);
+void rb_js_account_release(struct rb_js_account *own);
+RB_MUST_CHECK enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
+                                       struct rb_internal_sub *internal);
+bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
+                      void *ctx, const char *name);
 /** The owner of the meta group's stream, likewise. The core does not know it. */
 struct rb_js_account *rb_js_account_hidden(struct rb_js *js);
 /** Reads whether the account has JetStream, and its limits. Its API follows in this turn or the next. */

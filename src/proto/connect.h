@@ -58,7 +58,8 @@ struct rb_leaf_connect {
     int64_t proto;
     bool is_hub, isolate, jetstream;
     bool ringbus;        /* extra field: the sender is a ringbus server */
-    bool ringbus_system; /* extra field: it offers an extension, with its system account */
+    bool ringbus_system; /* extra field: its account is its system account */
+    bool translates;     /* extra field: it translates the names of accounts */
     uint32_t extension;  /* extra field: rb_core_settings.extension, if it offers one */
 };
 size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_connect *connect);

@@ -67,6 +67,8 @@ static const struct rb_doc_field info_fields[] = {
     RB_DOC_FIELD("ringbus_homes", U32, RB_DOC_OMIT, homes),
     RB_DOC_FIELD("ringbus_roster", STRINGS, RB_DOC_OMIT, roster),
     RB_DOC_FIELD("ringbus_extension", U32, RB_DOC_OMIT, extension),
+    RB_DOC_FIELD("ringbus_edge", BOOL, RB_DOC_OMIT, is_edge),
+    RB_DOC_FIELD("ringbus_js_account", STRING, RB_DOC_OMIT, js_account),
     RB_DOC_FIELD("ringbus_renews", BOOL, RB_DOC_OMIT, renews),
 };
 static const struct rb_doc_type info_type = RB_DOC_TYPE("Info", DOC, info_fields);

@@ -48,6 +48,8 @@ struct rb_info {
     /* Only ringbus sends the rest. */
     struct rb_slice ringbus_version;
     uint32_t extension; /* to a leaf node: as rb_core_settings.extension */
+    bool is_edge; /* likewise: the JetStream name of its account is `js_account`, if it has one */
+    struct rb_slice js_account;
     /** The latest version of frames that the server takes, and the number of its homes
      * (core/replication.h); 0: it takes none. */
     uint32_t lanes, homes;

@@ -127,4 +127,4 @@ def request(client, subject, body=b"", count=1):
     client.sub(inbox, inbox)
     client.pub(subject, body, inbox)
     expect(client.wait(lambda _: len(client.got.get(inbox, ())) >= count), "no answer to %s at %s" % (subject, client.node.name))
-    return client.got[inbox]
+    return client.got.setdefault(inbox, [])

@@ -71,12 +71,24 @@ static uint32_t view_of(const struct rb_leaf *leaf)
     return (leaf->end.spoke ? VIEW_SPOKE : 0) | (leaf->end.isolated ? VIEW_ISOLATED : 0);
 }
 
+static void send_line(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
+                      uint32_t weight)
+{
+    if (rb_conn_open(&leaf->link.conn) && rb_leaf_may_announce(leaf, subject)) {
+        rb_link_send_interest(&leaf->link, &(struct rb_link_line){ 0 }, subject, queue, weight);
+    }
+}
+
 static void send(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
                  uint32_t weight)
 {
     rb_steps_take(1);
-    if (rb_conn_open(&leaf->link.conn) && rb_leaf_may_announce(leaf, subject)) {
-        rb_link_send_interest(&leaf->link, &(struct rb_link_line){ 0 }, subject, queue, weight);
+    const struct rb_slice wide = rb_leaf_widen(leaf, subject, queue);
+    if (wide.len > 0 && weight > 0) {
+        send_line(leaf, wide, queue, weight);
+    }
+    if (!rb_slice_equal(wide, subject)) {
+        send_line(leaf, subject, queue, weight);
     }
 }
 

@@ -9,8 +9,8 @@
  *    a server with JetStream and no domain shows a domain that no other has, which keeps the
  *    nats-server's meta group as it is. It then asks, and refuses the connection if the answer is yes.
  * 4. Between ringbus servers such a link carries the tunnel (replication/replicator.h), and the edge
- *    joins its hub's meta group. Once it has, the subjects of streams cross the links that bind
- *    accounts of one name.
+ *    joins its hub's meta group. Once it has, the subjects of streams cross the links whose bindings
+ *    count (binding.c); for an edge that does not translate, those between accounts of one name.
  */
 #include "cluster/leaf/leaf_inside.h"
 
@@ -77,7 +77,8 @@ static bool extends(const struct rb_leaf *leaf, const struct rb_account *account
     return agreed && settings->extension != 0 &&
            (rb_account_is_system(account)
                 ? system
-                : !system && rb_slice_equal(account->name, leaf->remote_account));
+                : !system && (connect == NULL || connect->translates ||
+                              rb_slice_equal(account->name, leaf->remote_account)));
 }
 
 /* Invariants 2 and 3, for a link of the system account with equal domains. */
@@ -206,13 +207,21 @@ bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out
                                                 rb_slice_starts(subject, RB_S("$NRG."))));
 }
 
-bool rb_leaf_holds_back(const struct rb_leaf *leaf, struct rb_slice subject)
+bool rb_leaf_holds_back(struct rb_leaf *leaf, struct rb_slice subject)
 {
-    const struct rb_members *members = leaf->leafs->members;
-    if ((leaf->keeps & RB_LEAF_EXTENDS) == 0 || !leaf->link.dialled || members == NULL ||
-        !leaf->link.conn.core->options.info.jetstream || rb_members_is_joined(members)) {
+    if ((leaf->keeps & RB_LEAF_EXTENDS) == 0 || !leaf->link.dialled || subject.ptr[0] != '$') {
         return false;
     }
-    return is_of_stream(subject) || (rb_slice_starts(subject, RB_S(RB_TUNNEL_PREFIX)) &&
-                                     memmem(subject.ptr, subject.len, ".API.", 5) != NULL);
+    const struct rb_core *const core = leaf->link.conn.core;
+    const struct rb_members *const members = leaf->leafs->members;
+    const bool joined =
+        core->bindings.hub_names &&
+        (members == NULL || !core->options.info.jetstream || rb_members_is_joined(members));
+    rb_leaf_review_binding(leaf);
+    if (joined && leaf->shares_jetstream) {
+        return false;
+    }
+    return is_of_stream(subject) ||
+           (rb_slice_starts(subject, RB_S(RB_TUNNEL_PREFIX)) &&
+            (!leaf->shares_jetstream || memmem(subject.ptr, subject.len, ".API.", 5) != NULL));
 }

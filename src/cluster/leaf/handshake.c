@@ -81,6 +81,7 @@ static void send_info(struct rb_leaf *leaf, struct rb_info info, size_t extra_by
     info.compression =
         rb_codec_is_deflated(conn->codec) ? RB_S("") : rb_link_compression_offered(&leaf->link);
     info.extension = core->settings->extension;
+    rb_leaf_describe_binding(leaf, &info);
     info.info_on_connect = true;
     info.leafnode_urls.items = urls;
     info.leafnode_urls.count = list_urls(leaf->leafs, info.ip, urls);
@@ -169,24 +170,33 @@ static bool identify(struct rb_leaf *leaf, struct rb_slice server_id, struct rb_
 
 /* Joining the account */
 
+/* Leaves the shadows' origin in `text`. */
+struct rb_slice rb_leaf_origin_for(const struct rb_leaf *leaf, struct rb_slice remote_account,
+                                   char text[RB_LINK_TEXT_MAX])
+{
+    const struct rb_link *const link = &leaf->link;
+    char hash[RB_NODE_HASH_LEN + 1];
+    rb_node_hash(remote_account, hash);
+    if (link->peer_id[0] == '\0') {
+        (void)snprintf(text, RB_LINK_TEXT_MAX, "_%.*s/%llu",
+                       RB_S_ARG(link->conn.core->options.info.server_id),
+                       (unsigned long long)link->conn.cid);
+    } else {
+        (void)snprintf(text, RB_LINK_TEXT_MAX, "_%.*s/%s", ID_MAX, link->peer_id, hash);
+    }
+    return rb_slice_text(link->peer_cluster[0] != '\0' ? link->peer_cluster : text + 1);
+}
+
 /* Sets the origins (core/account/leaf_interest.h). False: no memory. */
 static bool name_origins(struct rb_leaf *leaf, struct rb_account *account)
 {
     struct rb_link *link = &leaf->link;
-    char text[RB_LINK_TEXT_MAX], hash[RB_NODE_HASH_LEN + 1];
-    rb_node_hash(leaf->remote_account, hash);
-    if (link->peer_id[0] == '\0') {
-        (void)snprintf(text, sizeof(text), "_%.*s/%llu",
-                       RB_S_ARG(account->core->options.info.server_id),
-                       (unsigned long long)link->conn.cid);
-    } else {
-        (void)snprintf(text, sizeof(text), "_%.*s/%s", ID_MAX, link->peer_id, hash);
-    }
+    char text[RB_LINK_TEXT_MAX];
+    const struct rb_slice origin = rb_leaf_origin_for(leaf, leaf->remote_account, text);
     if (!rb_slice_set(account->core->budget, &leaf->end.shadow_origin, rb_slice_text(text))) {
         return false;
     }
-    leaf->end.origin = rb_leaf_origin_hold(
-        account, rb_slice_text(link->peer_cluster[0] != '\0' ? link->peer_cluster : text + 1));
+    leaf->end.origin = rb_leaf_origin_hold(account, origin);
     link->conn.account = leaf->end.origin != NULL ? account : link->conn.account;
     return leaf->end.origin != NULL;
 }
@@ -230,6 +240,7 @@ void rb_leaf_leave(struct rb_leaf *leaf)
     struct rb_conn *conn = &leaf->link.conn;
     rb_leaf_end_announcing(leaf);
     rb_leaf_withdraw_link(leaf);
+    rb_leaf_withdraw_binding(leaf);
     (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
     rb_leaf_table_leave(leaf->leafs->table, &leaf->seat);
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
@@ -320,7 +331,8 @@ static void send_connect(struct rb_leaf *leaf)
         .isolate = remote->request_isolation,
         .jetstream = own->jetstream && !rb_account_is_system(account),
         .ringbus = true,
-        .ringbus_system = rb_account_is_system(account) && core->settings->offers_extension,
+        .ringbus_system = rb_account_is_system(account),
+        .translates = true,
         .extension = core->settings->offers_extension ? core->settings->extension : 0,
     };
     set_state(leaf, RB_LEAF_AWAITS_ACCOUNT);
@@ -347,6 +359,9 @@ static void join_dialled(struct rb_leaf *leaf)
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
         rb_remote_discover(leaf, info);
+        leaf->translates = rb_account_is_system(account);
+        leaf->remote_is_system = info->acc_is_sys;
+        rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
         rb_remote_connected(leaf);
         start(leaf);
     }
@@ -399,6 +414,9 @@ static void read_dialled_info(struct rb_leaf *leaf, struct rb_slice *input)
         join_dialled(leaf);
     } else {
         rb_remote_discover(leaf, info);
+        if (leaf->state == RB_LEAF_UP) {
+            rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
+        }
         drop_doc(leaf);
     }
 }
@@ -452,7 +470,7 @@ void rb_leaf_open(struct rb_link *link)
         rb_link_arm(link, rb_remote_options(leaf)->first_info_timeout_ns);
     } else {
         leaf->leafs = RB_CONTAINER(link->port, struct rb_leafs, port);
-        leaf->url_changes = leaf->leafs->url_changes;
+        leaf->info_changes = leaf->leafs->info_changes;
         set_state(leaf, RB_LEAF_AWAITS_CONNECT);
         rb_conn_make_nonce(&link->conn);
         rb_leaf_send_info(link);
@@ -529,6 +547,9 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
                              account->name)) {
         rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
     } else if (join(leaf, account, connect->domain, connect->remote_account)) {
+        leaf->translates =
+            rb_account_is_system(account) && !(connect->translates && connect->ringbus_system);
+        rb_leaf_tell_binding(leaf);
         answer_connect(leaf, account);
         start(leaf);
     }

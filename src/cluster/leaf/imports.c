@@ -15,6 +15,17 @@ static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_
     return false;
 }
 
+bool rb_leaf_post_notice(struct rb_leaf *leaf, struct rb_slice subject,
+                         struct rb_internal_sub *notice)
+{
+    *notice = (struct rb_internal_sub){ .take = take_nothing, .queue = RB_LEADING_QUEUE };
+    const bool posted = rb_account_listen(leaf->link.conn.account, subject, notice) == RB_OK;
+    if (!posted) {
+        rb_conn_want_end(&leaf->link.conn, RB_CLOSE_MEMORY, true);
+    }
+    return posted;
+}
+
 void rb_leaf_withdraw_link(struct rb_leaf *leaf)
 {
     if (leaf->tells_link) {
@@ -33,12 +44,6 @@ void rb_leaf_tell_link(struct rb_leaf *leaf)
     } else if (!leaf->tells_link) {
         rb_node_hash(rb_leaf_origin_name(leaf->end.origin), hash);
         (void)snprintf(subject, sizeof(subject), "_rb_hub_.%s", hash);
-        leaf->link_notice =
-            (struct rb_internal_sub){ .take = take_nothing, .queue = RB_LEADING_QUEUE };
-        leaf->tells_link =
-            rb_account_listen(conn->account, rb_slice_text(subject), &leaf->link_notice) == RB_OK;
-        if (!leaf->tells_link) {
-            rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
-        }
+        leaf->tells_link = rb_leaf_post_notice(leaf, rb_slice_text(subject), &leaf->link_notice);
     }
 }

@@ -78,6 +78,8 @@ static void take_error(struct rb_leaf *leaf, struct rb_slice text)
         leaf->pause_ns = LONG_PAUSE_S * RB_SECOND_NS;
     } else if (says(text, "minimum version")) {
         leaf->pause_ns = VERSION_PAUSE_NS;
+    } else if (leaf->state == RB_LEAF_AWAITS_ACCOUNT && says(text, "Authorization Violation")) {
+        rb_remote_refused(leaf);
     }
     if (leaf->state != RB_LEAF_UP || leaf->pause_ns != 0) {
         rb_conn_want_end(&link->conn, RB_CLOSE_PROTOCOL, false);

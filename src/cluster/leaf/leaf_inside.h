@@ -5,6 +5,7 @@
 #include "cluster/leaf/options.h"
 #include "cluster/link/dialer.h"
 #include "cluster/link/message.h"
+#include "core/account/bindings.h"
 #include "core/account/leaf_interest.h"
 #include "proto/connect.h"
 
@@ -57,7 +58,7 @@ struct rb_leaf {
     const struct rb_policy *policy;         /* by which it has logged in; holds a count */
     struct rb_perms *denied;                /* deny_imports and deny_exports; NULL: none */
     uint64_t pause_ns;                      /* before a remote is dialled again; 0: as always */
-    uint32_t reloads, url_changes;          /* of `leafs`, as far as they were applied */
+    uint32_t reloads, info_changes;         /* of `leafs`, as far as they were applied */
     struct rb_leaf_end end;
     struct rb_leaf_seat seat;
     /* announce.c */
@@ -68,6 +69,14 @@ struct rb_leaf {
     /* imports.c */
     struct rb_internal_sub link_notice;
     bool tells_link;
+    /* binding.c */
+    bool tells_binding;
+    bool translates;       /* this side does, for its system account */
+    bool remote_is_system; /* of a dialled connection, like the next three */
+    bool shares_jetstream; /* its binding counts in the hub's JetStream */
+    bool warned;
+    uint32_t binding_changes;
+    struct rb_internal_sub binding_notice;
 };
 
 struct rb_leafs {
@@ -83,7 +92,7 @@ struct rb_leafs {
     /* Looks at each connection after a change. */
     struct rb_chore review;
     struct rb_map_walk review_walk;
-    uint32_t reloads, url_changes;
+    uint32_t reloads, info_changes;
     uint64_t seen; /* the members' changes so far */
     size_t urls_len;
     char urls[RB_LEAF_URLS_BYTES]; /* of the cluster's other servers, a NUL behind each */
@@ -118,6 +127,9 @@ void rb_leaf_send_info(struct rb_link *link);
 void rb_leaf_read_info(struct rb_leaf *leaf, struct rb_slice json, struct rb_slice *input);
 void rb_leaf_read_connect(struct rb_leaf *leaf, struct rb_slice json);
 void rb_leaf_take_verdict(struct rb_link *link, const struct rb_verdict *verdict);
+/** Returns the origin of a connection of the same server with that account, perhaps in `text`. */
+struct rb_slice rb_leaf_origin_for(const struct rb_leaf *leaf, struct rb_slice remote_account,
+                                   char text[RB_LINK_TEXT_MAX]);
 /** Takes a connection that ends out of the tables. */
 void rb_leaf_leave(struct rb_leaf *leaf);
 
@@ -180,8 +192,44 @@ bool rb_leaf_take_probe(struct rb_leaf *leaf, const struct rb_route_op *op);
 /** True if `keeps` covers all that matches `subject`; `out`: on its way to the other side. */
 bool rb_leaf_keeps(const struct rb_leaf *leaf, struct rb_slice subject, bool out);
 
-/** True for a message that passes only while the edge has joined its hub's JetStream, which it has not. */
-bool rb_leaf_holds_back(const struct rb_leaf *leaf, struct rb_slice subject);
+/** True for a message that passes only while the link is part of its hub's JetStream, which it is not. */
+bool rb_leaf_holds_back(struct rb_leaf *leaf, struct rb_slice subject);
+
+/* binding.c - which accounts the links to another server have bound */
+
+/** Returns the binding of a remote that has not logged in. */
+struct rb_binding rb_leaf_awaited_binding(const struct rb_leaf_remote *remote);
+/** Returns that of a dialled connection that is up, by the hub's latest INFO. */
+struct rb_binding rb_leaf_binding(const struct rb_leaf *leaf, const struct rb_info *info);
+/** Brings `shares_jetstream` up to date. */
+void rb_leaf_review_binding(struct rb_leaf *leaf);
+/** Logs once if a dialled connection could share the hub's JetStream, and does not. */
+void rb_leaf_warn_of_binding(struct rb_leaf *leaf);
+/** Fills in the JetStream name of an accepted connection's account. */
+void rb_leaf_describe_binding(const struct rb_leaf *leaf, struct rb_info *info);
+/** Tells the cluster of a nats-server that has just logged in, if its account has the same name. */
+void rb_leaf_tell_binding(struct rb_leaf *leaf);
+void rb_leaf_withdraw_binding(struct rb_leaf *leaf);
+/** Returns the other side's name for a local account (`out`), or the reverse; empty: there is none. */
+struct rb_slice rb_leaf_bound_name(const struct rb_leaf *leaf, struct rb_slice name, bool out);
+/** True if a request to JetStream under that name may cross. */
+bool rb_leaf_passes_js_name(const struct rb_leaf *leaf, struct rb_slice js_name, bool out);
+
+/* translate.c - the names of accounts on a link of the system account */
+
+struct rb_leaf_translated {
+    struct rb_msg msg;
+    struct rb_buf *buf; /* NULL: the payload is the original's */
+    uint8_t subject[4096];
+};
+
+/** Gives the message as it is beyond the link. False: it does not cross. Release it in both cases. */
+bool rb_leaf_translate(struct rb_leaf *leaf, const struct rb_msg *msg, bool out,
+                       struct rb_leaf_translated *ret_translated);
+void rb_leaf_translated_release(const struct rb_leaf_translated *translated);
+/** Returns the subject that comes with this interest, and is never withdrawn; empty: none. */
+struct rb_slice rb_leaf_widen(const struct rb_leaf *leaf, struct rb_slice subject,
+                              struct rb_slice queue);
 
 /* announce.c - this side's interest */
 
@@ -194,6 +242,9 @@ void rb_leaf_catch_up(struct rb_leaf *leaf);
 void rb_leaf_announce_mappings(struct rb_leaf *leaf);
 
 /* imports.c */
+/** Subscribes `notice`, of which only routes tell. False: no memory, and the connection ends. */
+bool rb_leaf_post_notice(struct rb_leaf *leaf, struct rb_slice subject,
+                         struct rb_internal_sub *notice);
 /** Tells the cluster of a link to a hub, if the account has service imports. Call when those may have changed. */
 void rb_leaf_tell_link(struct rb_leaf *leaf);
 void rb_leaf_withdraw_link(struct rb_leaf *leaf);
@@ -222,3 +273,7 @@ const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool fo
 /** Replaces the URLs that the other side has told of. */
 void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info);
 void rb_remote_connected(const struct rb_leaf *leaf);
+/** Puts the binding of a dialled connection's remote in force. */
+void rb_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding);
+/** The hub has refused the login: ends the binding, but for that on which all others depend. */
+void rb_remote_refused(const struct rb_leaf *leaf);

@@ -90,8 +90,11 @@ static void review(struct rb_leafs *leafs, struct rb_leaf *leaf)
         leaf->reloads = leafs->reloads;
         apply_reload(leaf);
     }
-    if (leaf->url_changes != leafs->url_changes && accepted && rb_conn_open(&leaf->link.conn)) {
-        leaf->url_changes = leafs->url_changes;
+    if (!accepted) {
+        rb_leaf_warn_of_binding(leaf);
+    }
+    if (leaf->info_changes != leafs->info_changes && accepted && rb_conn_open(&leaf->link.conn)) {
+        leaf->info_changes = leafs->info_changes;
         rb_leaf_send_info(&leaf->link);
     }
 }
@@ -241,7 +244,7 @@ static void renew_urls(struct rb_leafs *leafs)
     if (!rb_slice_equal(rb_slice_of(urls, len), rb_slice_of(leafs->urls, leafs->urls_len))) {
         memcpy(leafs->urls, urls, len);
         leafs->urls_len = len;
-        leafs->url_changes++;
+        leafs->info_changes++;
         review_all(leafs);
     }
 }
@@ -266,6 +269,12 @@ void rb_leafs_changed(struct rb_leafs *leafs)
     leafs->users = NULL;
     leafs->reloads++;
     rb_remotes_configure(leafs);
+    review_all(leafs);
+}
+
+void rb_leafs_rebind(struct rb_leafs *leafs)
+{
+    leafs->info_changes++; /* INFO has the JetStream name */
     review_all(leafs);
 }
 

@@ -22,6 +22,8 @@ bool rb_leafs_due(const struct rb_leafs *leafs);
 void rb_leafs_turn(struct rb_leafs *leafs);
 /** Applies new core->settings. */
 void rb_leafs_changed(struct rb_leafs *leafs);
+/** Call at an edge when the shard has new bindings (core/account/bindings.h). */
+void rb_leafs_rebind(struct rb_leafs *leafs);
 
 /** Connections end; nothing is dialled any more. */
 void rb_leafs_stop(struct rb_leafs *leafs);

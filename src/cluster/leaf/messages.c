@@ -101,7 +101,7 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
     return true;
 }
 
-void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
+static void apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
 {
     struct rb_conn *conn = &leaf->link.conn;
     struct rb_sub *sub =
@@ -123,6 +123,17 @@ void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
     rb_conn_count_change(conn);
 }
 
+void rb_leaf_apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    const struct rb_slice wide = rb_leaf_widen(leaf, op->subject, op->queue);
+    if (wide.len > 0 && op->kind == RB_ROUTE_SUB) {
+        apply_interest(leaf, &(struct rb_route_op){ .kind = RB_ROUTE_SUB, .subject = wide });
+    }
+    if (!rb_slice_equal(wide, op->subject)) {
+        apply_interest(leaf, op);
+    }
+}
+
 /* Messages to the other side */
 
 static bool permits(struct rb_conn *conn, struct rb_slice subject, struct rb_slice queue)
@@ -132,8 +143,8 @@ static bool permits(struct rb_conn *conn, struct rb_slice subject, struct rb_sli
            !rb_leaf_holds_back(leaf, subject);
 }
 
-static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
-                     uint32_t queue_count)
+static bool write_msg(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
+                      uint32_t queue_count)
 {
     struct rb_leaf *leaf = rb_leaf_of(conn);
     const struct rb_link_line line = { .queues = queues, .queue_count = queue_count };
@@ -151,6 +162,30 @@ static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struc
         }
     }
     return rb_link_send_msg(&leaf->link, conn->account, &line, msg);
+}
+
+__attribute__((noinline)) static bool write_translated(struct rb_conn *conn,
+                                                       const struct rb_msg *msg,
+                                                       const struct rb_slice *queues,
+                                                       uint32_t queue_count)
+{
+    struct rb_leaf *const leaf = rb_leaf_of(conn);
+    if (rb_leaf_holds_back(leaf, msg->subject) ||
+        rb_leaf_may_send(leaf, msg->subject, RB_S("")) == RB_LEAF_WITHHELD) {
+        return false;
+    }
+    struct rb_leaf_translated translated;
+    const bool sent = rb_leaf_translate(leaf, msg, true, &translated) &&
+                      write_msg(conn, &translated.msg, queues, queue_count);
+    rb_leaf_translated_release(&translated);
+    return sent;
+}
+
+static bool send_msg(struct rb_conn *conn, const struct rb_msg *msg, const struct rb_slice *queues,
+                     uint32_t queue_count)
+{
+    return rb_leaf_of(conn)->translates ? write_translated(conn, msg, queues, queue_count)
+                                        : write_msg(conn, msg, queues, queue_count);
 }
 
 void rb_leafs_hook_messages(struct rb_core_leafs *hooks)
@@ -275,10 +310,9 @@ static bool check_msg(struct rb_leaf *leaf, const struct rb_route_op *op, struct
     return permit == RB_LEAF_PERMITTED && !rb_leaf_holds_back(leaf, op->subject) && fits(leaf, op);
 }
 
-void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
+static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_msg *msg)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    struct rb_msg msg;
     struct rb_way way = { .from = leaf->end.spoke ? RB_FROM_HUB : RB_FROM_LEAF,
                           .queues = op->queues,
                           .queue_count = op->queue_count,
@@ -288,24 +322,21 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
     if (leaf->tells_link) {
         way.link_subject = rb_sublist_subject(&leaf->link_notice.sub.ref);
     }
-    rb_link_read_msg(&leaf->link, conn->account, op, &msg);
-    msg.from = conn;
-    if (!check_msg(leaf, op, &msg) ||
-        (conn->account->mappings != NULL && !map_subject(conn, &msg, &way, mapped))) {
+    if (conn->account->mappings != NULL && !map_subject(conn, msg, &way, mapped)) {
         return;
     }
-    const bool denied = denies_letters(leaf, &msg, way.unmapped);
-    struct rb_buf *const marked = denied ? rb_letter_guard_mark(conn->core, &msg) : NULL;
+    const bool denied = denies_letters(leaf, msg, way.unmapped);
+    struct rb_buf *const marked = denied ? rb_letter_guard_mark(conn->core, msg) : NULL;
     if (denied && marked == NULL) {
         return;
     }
     uint8_t sender[RB_SENDER_MAX];
-    if (msg.subject.ptr[0] == '$' && msg.reply.len > 0 && rb_is_js_request(msg.subject) &&
+    if (msg->subject.ptr[0] == '$' && msg->reply.len > 0 && rb_is_js_request(msg->subject) &&
         !rb_account_is_system(conn->account)) {
-        msg.sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
+        msg->sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
     }
-    struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, &msg) : NULL;
-    rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, &msg, &way);
+    struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, msg) : NULL;
+    rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, msg, &way);
     if (buf != NULL) {
         rb_buf_release(buf);
     }
@@ -314,5 +345,30 @@ void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
     }
     if (conn->core->delivered >= RB_TURN_DELIVERIES) {
         conn->full_turn = conn->core->turn;
+    }
+}
+
+__attribute__((noinline)) static void
+deliver_translated(struct rb_leaf *leaf, const struct rb_route_op *op, const struct rb_msg *msg)
+{
+    struct rb_leaf_translated translated;
+    if (rb_leaf_translate(leaf, msg, false, &translated)) {
+        deliver(leaf, op, &translated.msg);
+    }
+    rb_leaf_translated_release(&translated);
+}
+
+void rb_leaf_deliver(struct rb_leaf *leaf, const struct rb_route_op *op)
+{
+    struct rb_msg msg;
+    rb_link_read_msg(&leaf->link, leaf->link.conn.account, op, &msg);
+    msg.from = &leaf->link.conn;
+    if (!check_msg(leaf, op, &msg)) {
+        return;
+    }
+    if (leaf->translates) {
+        deliver_translated(leaf, op, &msg);
+    } else {
+        deliver(leaf, op, &msg);
     }
 }

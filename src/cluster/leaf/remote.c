@@ -29,6 +29,7 @@ struct remote {
     bool by_address; /* the certificate must have the address, not a configured name */
     uint64_t logged[REASONS_MAX];
     uint32_t logged_count;
+    struct rb_binding binding;
 };
 
 static struct remote *remote_of(const struct rb_link_port *port)
@@ -104,6 +105,18 @@ static struct rb_link_options link_options(const struct rb_link_port *port)
         .ws_compression = options->ws_compression,
         .ws_no_masking = options->ws_no_masking
     };
+}
+
+void rb_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding)
+{
+    struct remote *const remote = remote_of(leaf->link.port);
+    const struct rb_binding *const old = &remote->binding;
+    if (remote->dialer != NULL && binding.key == remote->key &&
+        (binding.up != old->up || strcmp(binding.hub, old->hub) != 0 ||
+         strcmp(binding.js_name, old->js_name) != 0)) {
+        remote->binding = binding;
+        rb_bindings_set(remote->port.core, &binding);
+    }
 }
 
 /* Attempts */
@@ -196,6 +209,8 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     }
     remote->by_address = false;
     if (leaf->state == RB_LEAF_UP) {
+        remote->binding.up = false;
+        rb_bindings_set(remote->port.core, &remote->binding);
         rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
         rb_round_end(&remote->round);
         /* All leaf nodes of a hub lose it at the same time. */
@@ -224,6 +239,13 @@ void rb_remote_connected(const struct rb_leaf *leaf)
     struct remote *remote = remote_of(leaf->link.port);
     remote->round.failed_count = remote->logged_count = 0;
     rb_leaf_table_set_remote(remote->leafs->table, remote->key, NULL);
+}
+
+void rb_remote_refused(const struct rb_leaf *leaf)
+{
+    if (!remote_of(leaf->link.port)->binding.extends) {
+        rb_remote_bind(leaf, rb_leaf_awaited_binding(rb_remote_options(leaf)));
+    }
 }
 
 /* Discovered URLs */
@@ -300,6 +322,8 @@ static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
     remote->leafs = leafs;
     remote->key = key;
     remote->index = index;
+    remote->binding = rb_leaf_awaited_binding(&rb_leafs_options(leafs)->remotes[index]);
+    rb_bindings_set(core, &remote->binding);
     rb_list_init(&remote->item);
     rb_list_append(&leafs->remotes, &remote->item);
 
@@ -331,6 +355,9 @@ void rb_remotes_configure(struct rb_leafs *leafs)
             rb_dialer_end(remote->dialer);
             remote->dialer = NULL;
             rb_leaf_table_remove_remote(leafs->table, remote->key);
+            if (!leafs->stopping) {
+                rb_bindings_set(leafs->core, &(struct rb_binding){ .key = remote->key });
+            }
         }
     }
     for (uint32_t i = 0; i < options->remote_count && !leafs->stopping; i++) {

@@ -10,6 +10,7 @@
  */
 #include "core/account/account_inside.h"
 
+#include "core/account/bindings.h"
 #include "core/account/leaf_interest.h"
 #include "base/steps.h"
 #include "core/account/mapping.h"
@@ -130,7 +131,8 @@ struct rb_account *rb_account_named(struct rb_core *core, struct rb_slice name, 
     }
     struct rb_account *account = rb_account_get(core, id);
     rb_account_table_release(core->account_table, id);
-    if (account != NULL && !account->wanted && core->settings->policy->trust != NULL) {
+    if (account != NULL && !account->wanted && core->settings->policy->trust != NULL &&
+        !rb_is_unbound_name(name)) {
         account->wanted = core->hooks.want_account(core->hooks.ctx, name, 0);
     }
     return account;
@@ -363,6 +365,8 @@ void rb_accounts_deinit(struct rb_core *core)
     }
     rb_interest_user_deinit(&core->interest);
     rb_map_deinit(&core->account_names);
+    rb_bindings_release(core->bindings.list);
+    core->bindings.list = NULL;
     rb_free(core->budget, core->accounts, core->account_cap * sizeof(struct rb_account *));
     core->accounts = NULL;
     core->account_cap = 0;

@@ -168,6 +168,9 @@ void rb_account_unsubscribe(struct rb_account *account, struct rb_sub *sub);
 RB_MUST_CHECK enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
                                             struct rb_internal_sub *internal);
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal);
+/** Moves it to another account. RB_ERR_MEMORY: it is in neither, and rb_account_unlisten does nothing. */
+RB_MUST_CHECK enum rb_err rb_account_move_listener(struct rb_account *from, struct rb_account *to,
+                                                   struct rb_internal_sub *internal);
 
 /** Changes the weight of a leaf node's subscription, and of its shadows. */
 void rb_account_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight);

@@ -1,6 +1,7 @@
 /* records.c - see records.h. */
 #include "core/account/records.h"
 
+#include "core/account/bindings.h"
 #include "ringbus/check.h"
 
 #define GENERATIONS 32768u /* keeps ids away from RB_ACCOUNT_NONE */
@@ -44,6 +45,7 @@ void rb_account_table_deinit(struct rb_account_table *table)
                 RB_ACCOUNT_BLOCK * sizeof(struct rb_account_record));
     }
     rb_map_deinit(&table->names);
+    rb_bindings_release(table->bindings);
     (void)pthread_mutex_destroy(&table->lock);
 }
 

@@ -44,6 +44,9 @@ struct rb_account_table {
     struct rb_map names;
     _Atomic uint32_t slot_count;
     uint32_t search_at;
+    struct rb_bindings *bindings; /* bindings.h; holds a count */
+    _Atomic uint32_t binding_changes;
+    _Atomic bool own_jetstream;
     /* Of all accounts' interest, without the lock: */
     struct rb_interest_common interest;
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */

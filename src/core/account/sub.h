@@ -54,10 +54,12 @@ struct rb_internal_sub {
     struct rb_sub sub;
     rb_internal_take take;
     void *ctx;
-    struct rb_slice queue; /* group of which it is a member; empty: plain */
+    struct rb_slice queue;   /* group of which it is a member; empty: plain */
+    struct rb_list of_owner; /* in a list that its owner may keep; it leaves that when it ends */
     bool local; /* taken on the publishing shard only and not told to others: every shard has one */
     bool traces;  /* takes messages that are only traced, too */
     bool imports; /* stands in a struct rb_importer */
+    bool lost;    /* rb_account_move_listener has failed */
 };
 /** An internal subscription with `imports`: also receives the messages that the account imports. */
 struct rb_importer {

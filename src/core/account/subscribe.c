@@ -338,6 +338,8 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
                               struct rb_internal_sub *internal)
 {
     internal->sub = (struct rb_sub){ .flags = RB_SUB_INTERNAL };
+    internal->lost = false;
+    rb_list_init(&internal->of_owner);
     enum rb_err err =
         add_sub(account, subject, internal->local ? rb_queue_name(RB_QUEUE_LOCAL) : internal->queue,
                 &internal->sub);
@@ -380,6 +382,10 @@ static void forget(struct rb_core *core, const struct rb_internal_sub *internal)
 
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
 {
+    if (internal->lost) {
+        return;
+    }
+    rb_list_remove(&internal->of_owner);
     forget(account->core, internal);
     if (internal->imports) {
         drop_shadows(account, &internal->sub);
@@ -389,4 +395,17 @@ void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *int
     if (counts(account, internal)) {
         rb_counter_sub(&account->sub_count, 1);
     }
+}
+
+enum rb_err rb_account_move_listener(struct rb_account *from, struct rb_account *to,
+                                     struct rb_internal_sub *internal)
+{
+    struct rb_slice subject = { NULL, 0 };
+    const bool copied =
+        rb_slice_set(from->core->budget, &subject, rb_sublist_subject(&internal->sub.ref));
+    rb_account_unlisten(from, internal);
+    const enum rb_err err = copied ? rb_account_listen(to, subject, internal) : RB_ERR_MEMORY;
+    rb_slice_free(from->core->budget, &subject);
+    internal->lost = err != RB_OK;
+    return err;
 }

@@ -5,10 +5,12 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "core/account/bindings.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/request_info.h"
 #include "core/deliver/trace.h"
 #include "proto/header.h"
+#include "proto/reserved.h"
 
 #define API "$JS.API."
 #define SOURCE_HEADER RB_S("Ringbus-Request-Source") /* "_<cluster> <account>" */
@@ -49,12 +51,12 @@ struct rb_slice rb_extension_await(struct rb_account *account, struct rb_slice r
 }
 
 static bool send_request(struct rb_account *account, struct rb_account *system,
-                         struct rb_msg *request)
+                         struct rb_slice js_name, struct rb_msg *request)
 {
     struct rb_core *core = account->core;
     char source[SOURCE_MAX];
     const int len = snprintf(source, sizeof(source), "_%.*s %.*s",
-                             RB_S_ARG(core->options.info.cluster), RB_S_ARG(account->name));
+                             RB_S_ARG(core->options.info.cluster), RB_S_ARG(js_name));
     struct rb_buf *const named =
         len < SOURCE_MAX ? rb_trace_set_header(core, request, SOURCE_HEADER,
                                                rb_slice_of(source, (size_t)len), request)
@@ -62,21 +64,32 @@ static bool send_request(struct rb_account *account, struct rb_account *system,
     if (named == NULL) {
         return false;
     }
-    /* Other servers would send its trace to a subject of the system account. */
-    const bool traced = rb_trace_mentioned(rb_slice_of(request->payload.ptr, request->header_len));
-    struct rb_buf *const plain =
-        traced ? rb_trace_redirect(core, request, RB_TRACE_DISABLED, request) : NULL;
-    request->trace = NULL;
-    const bool sent =
-        (!traced || plain != NULL) && rb_service_request(account, &as, system, request);
-    if (plain != NULL) {
-        rb_buf_release(plain);
-    }
+    const bool sent = rb_service_request_untraced(account, &as, system, *request);
     rb_buf_release(named);
     return sent;
 }
 
-bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg)
+#define REFUSAL(code, text)                                                                        \
+    RB_S("{\"error\":{\"code\":503,\"err_code\":" #code ",\"description\":\"" text "\"}}")
+
+/* Answers for an account without a JetStream name. False: this server knows of no JetStream. */
+static bool refuse(struct rb_account *account, struct rb_slice reply)
+{
+    const struct rb_core *const core = account->core;
+    if (reply.len == 0 || rb_reserved_js(reply) ||
+        (!core->options.info.jetstream && rb_bindings_js_hub(core).len == 0)) {
+        return false;
+    }
+    const bool waits = rb_binding_is_awaited(core, account->name);
+    (void)rb_account_deliver(
+        account, reply, RB_S(""), RB_S(""), 0,
+        waits ? REFUSAL(10008, "JetStream system temporarily unavailable")
+              : REFUSAL(10039, "JetStream not enabled for account: it needs a leaf node "
+                               "remote to an account of the hub that no other remote binds"));
+    return true;
+}
+
+bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg, bool delivered)
 {
     struct rb_core *core = account->core;
     if (!rb_slice_starts(msg->subject, RB_S(API)) || rb_extension_is_direct(msg->subject) ||
@@ -87,6 +100,10 @@ bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg)
     if (account == system && rb_request_is_imported(system, msg)) {
         return false;
     }
+    const struct rb_slice js_name = rb_bindings_js_name(core, account->name);
+    if (js_name.len == 0) {
+        return !delivered && refuse(account, msg->reply);
+    }
     char prefix[RB_EXTENSION_SUBJECT_MAX], subject[SUBJECT_MAX];
     (void)rb_extension_subject(
         core, core->settings->offers_extension ? RB_EXTENSION_FROM_EDGES : RB_EXTENSION_FROM_HUB,
@@ -95,25 +112,34 @@ bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg)
     struct rb_msg request = *msg;
     request.subject = rb_slice_of(subject, (size_t)len);
     return system != NULL && len < SUBJECT_MAX && rb_account_wanted(system, request.subject) &&
-           send_request(account, system, &request);
+           send_request(account, system, js_name, &request);
+}
+
+struct rb_slice rb_extension_source(const struct rb_msg *msg, struct rb_slice *ret_cluster)
+{
+    struct rb_slice name =
+        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), SOURCE_HEADER);
+    struct rb_slice cluster;
+    if (name.len == 0 || !rb_slice_next_part(&name, ' ', &cluster) || cluster.len == 0) {
+        return RB_S("");
+    }
+    *ret_cluster = rb_slice_of(cluster.ptr + 1, cluster.len - 1);
+    return name;
 }
 
 bool rb_extension_take(struct rb_account *system, void *ctx, const struct rb_msg *msg)
 {
     struct rb_core *core = system->core;
     const uint8_t *const api = memmem(msg->subject.ptr, msg->subject.len, API, strlen(API));
-    struct rb_slice name =
-        rb_header_get(rb_slice_of(msg->payload.ptr, msg->header_len), SOURCE_HEADER);
     struct rb_slice cluster;
-    if (api == NULL || name.len == 0 || !rb_slice_next_part(&name, ' ', &cluster) ||
-        cluster.len == 0 ||
-        rb_extension_is_near(core, rb_slice_of(cluster.ptr + 1, cluster.len - 1))) {
+    const struct rb_slice js_name = rb_extension_source(msg, &cluster);
+    if (api == NULL || js_name.len == 0 || rb_extension_is_near(core, cluster)) {
         return false;
     }
-    struct rb_account *const account = rb_account_find(core, name);
+    struct rb_account *const account = rb_bindings_find_js_account(core, js_name);
     if (account == NULL) { /* in operator mode the next request finds it */
         return core->hooks.want_account != NULL &&
-               core->hooks.want_account(core->hooks.ctx, name, 0);
+               core->hooks.want_account(core->hooks.ctx, js_name, 0);
     }
     struct rb_msg request = *msg;
     request.subject = rb_slice_of(api, (size_t)(msg->subject.ptr + msg->subject.len - api));

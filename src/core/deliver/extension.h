@@ -1,8 +1,8 @@
 /* extension.h - requests to a JetStream that extends over leaf node links (docs/internals/leafnodes.md).
  *
  * Every server of a JetStream has to get every request. Routes and gateways carry it in its account. A
- * leaf node link may not exist for that account, or bind it to another one. So the server at which a
- * request enters also sends it through the system account, which carries the answer back.
+ * leaf node link may not exist for that account. So the server at which a request enters also sends it
+ * through the system account, under the account's JetStream name (core/account/bindings.h).
  */
 #pragma once
 
@@ -22,8 +22,13 @@ struct rb_slice rb_extension_subject(const struct rb_core *core, const char *nam
 bool rb_extension_is_near(const struct rb_core *core, struct rb_slice cluster);
 /** True for a subject below "$JS.API." that only the servers with the stream subscribe to. */
 bool rb_extension_is_direct(struct rb_slice subject);
-/** Sends a message that has entered the cluster here, if it is a request. True: some server wants it. */
-bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg);
+/**
+ * Sends a message that has entered the cluster here, if it is a request. If the account has no JetStream
+ * name, refuses one that was not `delivered` in it. True: some server wants it, or it is refused.
+ */
+bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg, bool delivered);
+/** Returns the JetStream name in a request that was sent so, and its cluster; empty: it is none. */
+struct rb_slice rb_extension_source(const struct rb_msg *msg, struct rb_slice *ret_cluster);
 /** Returns a subject of the system account on which an edge can answer to `reply`; empty: no memory. */
 struct rb_slice rb_extension_await(struct rb_account *account, struct rb_slice reply,
                                    char out[RB_SERVICE_REPLY_MAX]);

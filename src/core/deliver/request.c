@@ -46,6 +46,13 @@ void rb_inbox_close(struct rb_inbox *inbox)
     }
 }
 
+void rb_inbox_moved(const struct rb_internal_sub *internal, struct rb_account *to)
+{
+    if (internal->take == take_answer) {
+        ((struct rb_inbox *)internal->ctx)->account = to;
+    }
+}
+
 struct rb_slice rb_inbox_reply(const struct rb_inbox *inbox, struct rb_slice tag,
                                uint8_t out[RB_INBOX_REPLY_MAX])
 {

@@ -36,6 +36,8 @@ __attribute__((format(printf, 5, 6))) bool rb_inbox_open(struct rb_inbox *inbox,
                                                          const char *format, ...);
 /** Harmless when it is closed. */
 void rb_inbox_close(struct rb_inbox *inbox);
+/** Call for a subscription that moves to another account: if it is an inbox's, that follows. */
+void rb_inbox_moved(const struct rb_internal_sub *internal, struct rb_account *to);
 
 static inline bool rb_inbox_is_open(const struct rb_inbox *inbox)
 {

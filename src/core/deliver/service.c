@@ -160,6 +160,22 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     return delivered;
 }
 
+bool rb_service_request_untraced(struct rb_account *account,
+                                 const struct rb_service_import *service,
+                                 struct rb_account *exporter, struct rb_msg request)
+{
+    const bool traced = rb_trace_mentioned(rb_slice_of(request.payload.ptr, request.header_len));
+    struct rb_buf *const plain =
+        traced ? rb_trace_redirect(account->core, &request, RB_TRACE_DISABLED, &request) : NULL;
+    request.trace = NULL;
+    const bool sent =
+        (!traced || plain != NULL) && rb_service_request(account, service, exporter, &request);
+    if (plain != NULL) {
+        rb_buf_release(plain);
+    }
+    return sent;
+}
+
 /* Awaits the traces of other servers. They publish their part on the subject that the headers name,
  * in the exporter's account, and it returns like an answer. NULL: there are no others, or no
  * memory. */

@@ -14,6 +14,10 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
  */
 bool rb_service_request(struct rb_account *account, const struct rb_service_import *service,
                         struct rb_account *exporter, const struct rb_msg *request);
+/** The same without its trace, which other servers would send to a subject of the exporter. */
+bool rb_service_request_untraced(struct rb_account *account,
+                                 const struct rb_service_import *service,
+                                 struct rb_account *exporter, struct rb_msg request);
 #define RB_SERVICE_REPLY_MAX 24
 /**
  * Returns a subject of `exporter` whose first message goes to `reply` in `account`, as the answer to a

@@ -66,7 +66,7 @@ bool rb_deliver_on_way(struct rb_account *account, const struct rb_msg *msg, str
     }
     const bool delivered = rb_delivery_match_on_way(account, msg, way);
     return (msg->subject.ptr[0] == '$' && enters_here(account->core, way) &&
-            rb_extension_forward(account, msg)) ||
+            rb_extension_forward(account, msg, delivered)) ||
            delivered;
 }
 

@@ -162,7 +162,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
         show_to_system(request, msg);
     }
     if (!system && (endpoint->flags & RB_JS_OF_ACCOUNT) != 0 &&
-        !rb_slice_equal(request->rest, account->name)) {
+        !rb_slice_equal(request->rest, api->account->ledger->name)) {
         rb_js_request_free(request); /* about another account */
     } else if (rb_js_in_cluster(request->js) && !(system && is_of_accounts(path))) {
         rb_js_choose_responder(request);
@@ -217,8 +217,7 @@ static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix, s
         internal->queue = system && is_of_accounts(rb_slice_text(of_system[i % OF_SYSTEM]))
                               ? RB_REPLICA_QUEUE
                               : RB_S("");
-        enum rb_err err =
-            rb_account_listen(api->account->account, rb_slice_of(subject, (size_t)len), internal);
+        enum rb_err err = rb_js_listen(api->account, rb_slice_of(subject, (size_t)len), internal);
         if (err != RB_OK) {
             return err;
         }

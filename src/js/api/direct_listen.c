@@ -135,10 +135,10 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct, struct r
         internal->take = take;
         internal->ctx = direct;
         internal->queue = direct->stream->traits.mqtt ? RB_S("") : RB_REPLICA_QUEUE;
-        enum rb_err err = len >= (int)sizeof(subject)
-                              ? RB_ERR_INVALID
-                              : rb_account_listen(api->account->account,
-                                                  rb_slice_of(subject, (size_t)len), internal);
+        enum rb_err err =
+            len >= (int)sizeof(subject)
+                ? RB_ERR_INVALID
+                : rb_js_listen(api->account, rb_slice_of(subject, (size_t)len), internal);
         if (err != RB_OK) {
             return err;
         }

@@ -12,7 +12,7 @@ bool rb_js_transfer_open(struct rb_js_transfer *transfer, const struct rb_js_req
     transfer->internal.take = take;
     transfer->internal.ctx = transfer;
     if (account->requests.transfer_count >= RB_JS_TRANSFERS_MAX ||
-        rb_account_listen(account->account, subject, &transfer->internal) != RB_OK) {
+        rb_js_listen(account, subject, &transfer->internal) != RB_OK) {
         return false;
     }
     struct rb_writer out = rb_writer_over(text, request->name.len + request->client.len);

@@ -279,8 +279,7 @@ static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_intern
     }
     internal->take = rb_js_consumer_take_next;
     internal->ctx = consumer;
-    enum rb_err err =
-        rb_account_listen(stream->account->account, rb_slice_of(subject, (size_t)len), internal);
+    enum rb_err err = rb_js_listen(stream->account, rb_slice_of(subject, (size_t)len), internal);
     if (err != RB_OK) {
         internal->take = NULL;
     }

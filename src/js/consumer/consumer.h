@@ -184,6 +184,8 @@ void rb_js_consumer_ready(struct rb_js_consumer *consumer);
  * (rb_account_watch).
  */
 void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subject);
+/** Call before the account moves to another one of the core: its push consumers look anew. */
+void rb_js_watches_reset(struct rb_js_account *account);
 /**
  * Sorts the stream's consumers by name, since they are created in any order; call before listing
  * them.

@@ -156,8 +156,9 @@ static bool listen_for_answers(struct rb_js_consumer *consumer)
         return true;
     }
     rb_nuid(rb_js_consumer_js(consumer)->env, id);
-    return rb_inbox_open(inbox, consumer->stream->account->account, take_answer, consumer,
-                         "_INBOX.JS.%.*s.*", RB_NUID_LEN, id);
+    char name[RB_INBOX_NAME_MAX];
+    (void)snprintf(name, sizeof(name), "_INBOX.JS.%.*s.*", RB_NUID_LEN, id);
+    return rb_js_inbox_open(inbox, consumer->stream->account, take_answer, consumer, name);
 }
 
 void rb_js_dead_stop(struct rb_js_consumer *consumer)

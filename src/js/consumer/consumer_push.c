@@ -131,6 +131,21 @@ void rb_js_watches_interest(struct rb_js_account *account, struct rb_slice subje
     }
 }
 
+void rb_js_watches_reset(struct rb_js_account *account)
+{
+    for (uint32_t at = 0; account->watches.count > 0;) {
+        const struct rb_js_watch *const one = rb_map_next(&account->watches, &at);
+        at = one == NULL ? 0 : at - 1; /* a removal may move the others */
+        if (one != NULL) {
+            struct rb_js_consumer_inside *const in =
+                RB_CONTAINER(one->consumers.next, struct rb_js_consumer_inside, of_watch);
+            rb_js_consumer_unwatch(in->consumer);
+            in->look = true;
+            rb_js_consumer_ready(in->consumer);
+        }
+    }
+}
+
 void rb_js_consumer_look_for_interest(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;

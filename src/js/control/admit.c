@@ -234,7 +234,7 @@ static void free_ticket(struct ticket *ticket)
     rb_wheel_disarm(&js->wheel, &ticket->timed.timer);
     rb_list_remove(&ticket->link);
     rb_js_location_release(ticket->location);
-    rb_account_release(ticket->account->account);
+    rb_js_account_release(ticket->account);
     rb_free(js->budget, ticket, sizeof(*ticket));
 }
 
@@ -283,7 +283,7 @@ static struct ticket *add_ticket(struct rb_js_account *account)
     struct ticket *ticket = rb_alloc(js->budget, sizeof(*ticket));
     if (ticket != NULL) {
         ticket->account = account;
-        (void)rb_account_hold(account->account);
+        rb_js_account_hold(account);
         ticket->number = ++js->last_number;
         ticket->timed.fired = ticket_fired;
         rb_timer_init(&ticket->timed.timer, RB_JS_TIMER_API);

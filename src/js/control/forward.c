@@ -1,6 +1,6 @@
 /* forward.c - requests of the system account about a stream of another account. That account's home
  * gets the request, on the server that leads the meta group; the answer goes to the system account. */
-#include "core/account/account.h"
+#include "core/account/bindings.h"
 #include "js/control/control_inside.h"
 
 static void take(struct rb_js *js, struct rb_js_call *call)
@@ -17,7 +17,7 @@ static void take(struct rb_js *js, struct rb_js_call *call)
 void rb_js_control_forward(struct rb_js_request *request)
 {
     struct rb_js *js = request->js;
-    struct rb_account *account = rb_account_find(js->core, request->rest);
+    struct rb_account *account = rb_bindings_find_js_account(js->core, request->rest);
     struct rb_out out;
     if (account == NULL || rb_account_is_system(account)) {
         rb_js_answer_code(request, account == NULL ? RB_JS_E_NO_ACCOUNT : RB_JS_E_NO_STREAM, NULL);

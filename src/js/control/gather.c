@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "core/account/account.h"
+#include "core/account/bindings.h"
 #include "js/control/gather_inside.h"
 #include "js/meta/meta.h"
 
@@ -147,7 +148,7 @@ void rb_js_control_note(struct rb_js *js, struct rb_home_id from, struct rb_slic
     if (!rb_reader_ok(&in) || kind > STRANDED || js->closing || !js->ready_to_serve) {
         return;
     }
-    struct rb_account *account = rb_account_find(js->core, name);
+    struct rb_account *account = rb_bindings_find_js_account(js->core, name);
     struct rb_js_account *own = account == NULL ? NULL : rb_js_account_of(js, account);
     struct rb_slice payload = rb_slice_of(in.at, (size_t)(in.end - in.at));
     if (own != NULL && kind == ANSWER) {

@@ -25,6 +25,8 @@ uint64_t rb_js_due(struct rb_js *js);
 bool rb_js_accounts_changed(struct rb_js *js, uint32_t *at, uint32_t *steps);
 /** The same for one account; also for an account that is new on this shard. */
 void rb_js_account_changed(struct rb_js *js, struct rb_account *account);
+/** Call as soon as the shard has new bindings (core/account/bindings.h), and rb_js_accounts_changed later. */
+void rb_js_rebind(struct rb_js *js);
 /**
  * Tells push consumers that interest in a subject of this account began or ended somewhere on the
  * node.

@@ -97,7 +97,7 @@ static void join(struct rb_js_stream *stream, struct rb_js_handover *handover,
         struct rb_slice subject = i < subjects->count ? subjects->items[i] : rb_slice_text(acks);
         struct rb_internal_sub *internal = &handover->internals[handover->count];
         *internal = (struct rb_internal_sub){ .take = take, .ctx = stream, .queue = queue };
-        handover->count += rb_account_listen(stream->account->account, subject, internal) == RB_OK;
+        handover->count += rb_js_listen(stream->account, subject, internal) == RB_OK;
     }
 }
 

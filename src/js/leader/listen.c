@@ -9,7 +9,7 @@ static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_internal_su
     char subject[64 + RB_JS_NAME_MAX];
     (void)snprintf(subject, sizeof(subject), "%s%.*s.>", prefix, RB_S_ARG(stream->name));
     *internal = (struct rb_internal_sub){ .take = function, .ctx = stream };
-    return rb_account_listen(stream->account->account, rb_slice_text(subject), internal);
+    return rb_js_listen(stream->account, rb_slice_text(subject), internal);
 }
 
 static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *internal)
@@ -52,8 +52,8 @@ static enum rb_err listen_subjects(struct rb_js_stream *stream)
             .take = rb_js_ingest, .ctx = capture, .traces = true, .imports = true
         };
         capture->importer.internal = internal;
-        enum rb_err err = rb_account_listen(stream->account->account, subjects->items[i],
-                                            &capture->importer.internal);
+        enum rb_err err =
+            rb_js_listen(stream->account, subjects->items[i], &capture->importer.internal);
         if (err != RB_OK) {
             capture->importer.internal.take = NULL;
             return err;

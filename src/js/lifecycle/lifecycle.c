@@ -65,7 +65,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
     if (stream->config_arena != NULL) {
         rb_arena_destroy(stream->config_arena);
     }
-    rb_account_release(stream->account->account);
+    rb_js_account_release(stream->account);
     rb_free(js->budget, stream, sizeof(struct block) + stream->name.len);
 }
 
@@ -157,7 +157,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
                                      .in_memory = config->storage == RB_JS_MEMORY,
                                      .state = &block->state,
                                      .life = &block->life };
-    (void)rb_account_hold(account->account);
+    rb_js_account_hold(account);
     rb_list_init(&stream->link);
     rb_list_init(&stream->step_link);
     rb_js_work_init(&stream->work);

@@ -11,6 +11,7 @@
  * 4. A note may be lost. Streams without a record are told of in each round. */
 #include <string.h>
 
+#include "core/account/bindings.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
@@ -58,11 +59,13 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why)
 /* ---- the home that validates ---- */
 
 /* A stream of a nats-server cluster has more replicas. If there are too few servers now, replace.c adds them later. */
-static void add_members(const struct rb_js *js, struct rb_js_meta_record *doc,
+static void add_members(const struct rb_js_account *account, struct rb_js_meta_record *doc,
                         struct rb_slice items[RB_JS_MEMBERS_MAX])
 {
+    const struct rb_js *const js = account->js;
     const struct rb_js_servers *servers = rb_js_meta_servers(js);
     const struct rb_js_place place = { .config = &doc->config,
+                                       .account = account->ledger->name,
                                        .cluster =
                                            rb_js_cluster_of(servers, doc, js->settings->cluster),
                                        .keep = &doc->members,
@@ -89,7 +92,7 @@ static void propose(struct rb_js_account *account, struct rb_arena *arena,
         doc->preferred = name;
         doc->first = rb_js_first_members(arena, account->ledger->name, &doc->members, server, 1);
         struct rb_slice items[RB_JS_MEMBERS_MAX];
-        add_members(account->js, doc, items);
+        add_members(account, doc, items);
         if (doc->first.len > 0) {
             (void)!rb_js_meta_propose(account, doc, NULL);
         }
@@ -158,8 +161,22 @@ static void take_offer(struct rb_js *js, struct rb_js_call *call)
     }
 }
 
+/* A stream from before the cluster has the local name of its account, which a hub may use for another. */
+static bool check_account(struct rb_js_stream *stream)
+{
+    const struct rb_js_account *const account = stream->account;
+    const bool same = rb_slice_equal(account->account->name, account->ledger->name);
+    if (!same && !rb_binding_is_awaited(account->js->core, account->ledger->name)) {
+        rb_js_conflict(stream, "its account is not bound to one of the same name at the hub");
+    }
+    return same;
+}
+
 static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
+    if (!check_account(stream)) {
+        return;
+    }
     struct rb_js_call call = rb_js_call_to_account(stream->account, take_offer);
     struct rb_out config;
     rb_out_init(&config, meta->js->budget);

@@ -19,6 +19,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "core/account/bindings.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
@@ -489,6 +490,10 @@ static uint64_t carry_out(struct rb_js_duty *duty)
     }
     if (is_outgrown(duty, stream)) {
         return rejoin(duty, stream);
+    }
+    if (stream->unconfirmed && doc->members.count > 1 && doc->leaving.count == 0 &&
+        rb_is_unbound_name(stream->account->account->name)) {
+        return LEADER_NS; /* no client could reach it here, so another replica is to lead */
     }
     rb_js_listed_note(duty->assignment);
     rb_js_stream_confirm(stream);

@@ -169,7 +169,7 @@ static struct rb_js_assignment *make(struct rb_js_account *account,
         at = at->prev;
     }
     rb_list_append(at->next, &assignment->link); /* before the one that follows */
-    (void)rb_account_hold(account->account);
+    rb_js_account_hold(account);
     return assignment;
 }
 
@@ -220,7 +220,7 @@ void rb_js_assignment_free(struct rb_js_assignment *assignment)
         rb_js_claims_forget(account);
     }
     rb_js_location_release(assignment->location);
-    rb_account_release(account->account);
+    rb_js_account_release(account);
     rb_arena_destroy(assignment->arena);
     rb_free(account->js->budget, assignment, sizeof(*assignment));
 }

@@ -53,6 +53,7 @@ size_t rb_js_facts_write(const struct rb_js_facts *facts, uint8_t out[RB_JS_FACT
     put_text(&writer, server->cluster);
     rb_write_u8(&writer, (uint8_t)facts->stake);
     rb_write_u64(&writer, facts->left);
+    put_numbers(&writer, server->accounts, server->filter_words);
     rb_assert(writer.ok);
     return rb_writer_len(&writer);
 }
@@ -138,7 +139,9 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
         facts.stake = (enum rb_js_stake)rb_read_u8(&reader);
         facts.left = rb_read_u64(&reader);
     }
-    if (!rb_reader_ok(&reader)) {
+    if (!rb_reader_ok(&reader) ||
+        (reader.at != reader.end && /* those of 0.4.0 end here */
+         !get_numbers(&reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words))) {
         return RB_ERR_CORRUPT;
     }
     server->number = rb_js_server_number(rb_slice_text(server->name));

@@ -257,6 +257,10 @@ static void offer(struct rb_js_meta *meta, const struct rb_js_other *other)
         own->set_aside || is_too_old(meta, other)) {
         return; /* invariant 1 */
     }
+    if (meta->form->own.server.is_edge && meta->form->own_cluster != 0 &&
+        !rb_js_other_is_near(meta, other)) {
+        return; /* another edge would take its names of accounts for the hub's */
+    }
     rb_write_u8(&writer, RB_JS_META_OFFER);
     rb_write_u64(&writer, own->cluster);
     size_t len = rb_writer_len(&writer);
@@ -366,6 +370,9 @@ static void take_facts(struct rb_js_meta *meta, uint64_t node, struct rb_slice b
                 other->facts.rescues != facts.rescues || other->facts.stake != facts.stake ||
                 other->facts.server.raised != facts.server.raised ||
                 other->facts.server.lame_duck != facts.server.lame_duck ||
+                other->facts.server.filter_words != facts.server.filter_words ||
+                memcmp(other->facts.server.accounts, facts.server.accounts,
+                       sizeof(facts.server.accounts)) != 0 ||
                 strcmp(other->facts.server.tags, facts.server.tags) != 0;
     other->facts = facts;
     other->heard = true;
@@ -500,6 +507,7 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     form->due_ns = now_ns + PERIOD_NS;
     learn_own(meta);
     begin_cluster(meta);
+    rb_js_edge_tend(meta);
     rb_js_name_record(meta);
     form->own.cluster = meta->identity.cluster;
     if (now_ns >= form->told_ns + form->other_count * NEWS_NS || form->other_count < MANY) {

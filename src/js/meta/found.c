@@ -129,7 +129,8 @@ static bool is_closed(const struct rb_js_meta *meta, const struct circle *circle
 
 bool rb_js_found_at_edge(const struct rb_js_meta *meta, const struct rb_js_other *other)
 {
-    return other->facts.server.is_edge && other->facts.votes && !meta->form->own.server.is_edge;
+    return other->facts.server.is_edge && other->facts.votes &&
+           !(meta->form->own.server.is_edge && rb_js_other_is_near(meta, other));
 }
 
 static bool others_have_one(const struct rb_js_meta *meta, struct reason *reason)

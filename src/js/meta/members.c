@@ -113,7 +113,8 @@ bool rb_js_members_may_vote(const struct rb_js_meta *meta, uint64_t node)
 {
     const struct rb_js_other *other = rb_js_other_of(meta, node);
     return other != NULL && other->facts.server.number != 0 &&
-           (!other->facts.server.is_edge || meta->form->own.server.is_edge);
+           (!other->facts.server.is_edge ||
+            (meta->form->own.server.is_edge && rb_js_other_is_near(meta, other)));
 }
 
 static bool may_vote(const struct rb_js_franchise *franchise, uint64_t node)

@@ -18,6 +18,7 @@
 struct rb_js_feed;
 
 #define RB_JS_TAGS_MAX 1024
+#define RB_JS_FILTER_WORDS 32u
 /** The version of a cluster from which on release 0.2.0 cannot take part (version.c). */
 #define RB_JS_VERSION 2u
 
@@ -50,7 +51,13 @@ struct rb_js_server {
         known_version; /* the highest version of a cluster that it knows; 0: it has not said so */
     bool raised;       /* it has that version, for good: version.c */
     uint64_t incarnations[RB_SHARDS_MAX];
+    uint32_t filter_words;                 /* of `accounts`; 0: it serves all */
+    uint64_t accounts[RB_JS_FILTER_WORDS]; /* edge.c */
 };
+/** False for an edge that has bound no account to that one. */
+bool rb_js_server_serves(const struct rb_js_server *server, struct rb_slice account);
+/** Tells the other servers soon which accounts this one serves. */
+void rb_js_meta_rebound(struct rb_js *js);
 
 /** The servers of the cluster, this one first. */
 struct rb_js_servers {

@@ -318,6 +318,7 @@ struct rb_js_other {
 };
 
 struct rb_js_meta_form {
+    uint64_t own_cluster;     /* edge.c: the cluster's number, once it is known to be no hub's */
     uint64_t due_ns, told_ns; /* of the next facts, and of the last */
     uint64_t begun_ns;
     uint64_t waits_ns; /* when the log says next why there is no cluster yet */
@@ -623,3 +624,10 @@ size_t rb_js_record_subject(struct rb_slice account, struct rb_slice stream,
 /** The names in such a subject, decoded into `out`. False: it is none. */
 bool rb_js_record_names(struct rb_slice subject, uint8_t out[RB_JS_RECORD_SUBJECT_MAX],
                         struct rb_slice *ret_account, struct rb_slice *ret_stream);
+
+/* ---- edge.c: home 0 ---- */
+
+/** True if no leaf node link lies between the two servers. */
+bool rb_js_other_is_near(const struct rb_js_meta *meta, const struct rb_js_other *other);
+/** Tells the core whose JetStream this is, and puts the accounts into this server's facts. */
+void rb_js_edge_tend(struct rb_js_meta *meta);

@@ -1,6 +1,6 @@
 /* place.c - chooses servers: first those that may have a replica, then the best of them.
  *
- * May: heard of, tags, room for max_bytes, max_ha_assets. Best: online and no lame duck, then
+ * May: heard of, tags, the account, room for max_bytes, max_ha_assets. Best: online and no lame duck, then
  * with all records of the meta group, then with few replicas of streams that have several (if this
  * one has), then with much free room (roughly), then with few streams. Servers that are equal in all that get
  * their turn by a hash with the stream's name, so that streams are spread. Of those with the same unique tag, only the best counts. */
@@ -21,7 +21,7 @@ struct candidate {
 
 /* Why servers were left out. */
 struct reasons {
-    bool excluded, offline, full, not_unique, other;
+    bool excluded, offline, full, not_unique, unbound, other;
     struct rb_slice missing[TAGS_MAX], unwanted[TAGS_MAX];
     uint32_t missing_count, unwanted_count;
 };
@@ -186,6 +186,10 @@ static void look_at(struct choice *c, const struct rb_js_server *server)
     if (names(place->without, server) || names(place->keep, server) || !tags_match(c, server)) {
         return;
     }
+    if (!rb_js_server_serves(server, place->account)) {
+        c->reasons->unbound = true;
+        return;
+    }
     uint64_t room = free_bytes(config, server);
     if (config->max_bytes > 0 && (uint64_t)config->max_bytes > room) {
         c->reasons->full = true;
@@ -277,9 +281,13 @@ static void explain(const struct reasons *reasons, bool nobody, struct rb_js_err
         bool given;
         const char *text;
     } parts[] = {
-        { reasons->offline, "peer offline" },      { reasons->excluded, "exclude tag set" },
-        { reasons->full, "insufficient storage" }, { reasons->not_unique, "server tag not unique" },
-        { reasons->other, "miscellaneous issue" }, { nobody, "jetstream not enabled in cluster" },
+        { reasons->offline, "peer offline" },
+        { reasons->excluded, "exclude tag set" },
+        { reasons->full, "insufficient storage" },
+        { reasons->not_unique, "server tag not unique" },
+        { reasons->other, "miscellaneous issue" },
+        { nobody, "jetstream not enabled in cluster" },
+        { reasons->unbound, "leaf node has no remote for the account" },
     };
     struct rb_out out;
     rb_out_init(&out, NULL);

@@ -13,6 +13,7 @@
  *    several, and of two rescues that knew nothing of each other one prevails. Numbers of unrelated clusters are
  *    that close once in 2^27 cases.
  * 4. Of two members each has all records. When one is back with an empty disk, the other goes on without a person.
+ * 5. An edge never founds the new cluster: the records have its hub's names of accounts (edge.c).
  *
  * A stream's group is rescued by a record (control/validate_rescue.c); its lost servers are set aside in the same way. */
 #include <stdio.h>
@@ -55,9 +56,10 @@ void rb_js_rescue_allow(struct rb_js_meta *meta, uint32_t quorum)
     meta->rescue.quorum = quorum;
     meta->rescue.until_ns = meta->js->now_ns + ALLOWED_NS;
     meta->form->due_ns = 0;
-    rb_log_wrn(meta->js->text_log,
-               "JetStream cluster: a rescue is allowed for five minutes, with at least %u servers",
-               quorum);
+    rb_log_wrn(
+        meta->js->text_log,
+        "JetStream cluster: a rescue is allowed for five minutes, with at least %u servers%s",
+        quorum, meta->js->core->bindings.hub_names ? ", one of them at the hub" : "");
 }
 
 /* The records about the servers come first in the log. Nothing is added to `dropping`: assignment.h. */
@@ -172,7 +174,7 @@ static bool founds(const struct rb_js_meta *meta)
 {
     const struct rb_js_meta_form *form = meta->form;
     uint32_t count = 1;
-    if (!form->own.rescues || form->own.log_index == 0 ||
+    if (!form->own.rescues || meta->js->core->bindings.hub_names || form->own.log_index == 0 ||
         form->own.log_index == RB_JS_LOG_UNKNOWN) {
         return false;
     }
@@ -181,7 +183,8 @@ static bool founds(const struct rb_js_meta *meta)
         if (facts == NULL || facts->log_index == 0) {
             continue;
         }
-        if (!facts->rescues || is_better(facts, &form->own)) {
+        const bool at_edge = facts->server.is_edge && !rb_js_other_is_near(meta, form->others[i]);
+        if (!facts->rescues || (!at_edge && is_better(facts, &form->own))) {
             return false;
         }
         count++;

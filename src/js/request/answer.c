@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "core/account/account.h"
+#include "core/account/bindings.h"
 #include "js/request/request.h"
 
 #define AUDIT_SUBJECT "$JS.EVENT.ADVISORY.API"
@@ -50,15 +51,17 @@ static void forward_answer(const struct rb_js_request *request, struct rb_slice 
                            struct rb_slice answer)
 {
     const struct rb_account *system = rb_account_system(request->js->core);
+    const struct rb_slice name =
+        system == NULL ? RB_S("") : rb_bindings_js_name(system->core, system->name);
     struct rb_out out;
     rb_out_init(&out, request->js->budget);
     rb_out_put(&out, request->reply);
     rb_out_put(&out, headers);
     rb_out_put(&out, answer);
-    if (system != NULL && request->reply.len > 0 && !out.failed) {
+    if (name.len > 0 && request->reply.len > 0 && !out.failed) {
         const struct rb_js_call call = { .take = take_answer,
-                                         .to = rb_js_account_home(request->js->homes, system->name),
-                                         .account_name = system->name,
+                                         .to = rb_js_account_home(request->js->homes, name),
+                                         .account_name = name,
                                          .number = (uint64_t)headers.len << 32 | request->reply.len,
                                          .body = rb_out_slice(&out) };
         (void)rb_js_call_send(request->js, &call); /* else the client's request times out */

@@ -39,9 +39,8 @@ bool rb_js_source_listen_messages(struct rb_js_source *source)
     source->messages.internal = (struct rb_internal_sub){
         .take = rb_js_source_take, .ctx = source, .imports = source->config->external != NULL
     };
-    source->hears_messages =
-        rb_account_listen(source->stream->account->account, deliver_subject(source),
-                          &source->messages.internal) == RB_OK;
+    source->hears_messages = rb_js_listen(source->stream->account, deliver_subject(source),
+                                          &source->messages.internal) == RB_OK;
     return source->hears_messages;
 }
 
@@ -68,6 +67,6 @@ bool rb_js_source_listen(struct rb_js_source *source, uint32_t form)
         random_token(js, source->token);
     }
     (void)rb_js_source_reply(source, form, reply);
-    return rb_inbox_open(&source->answers[form], source->stream->account->account,
-                         rb_js_source_take_answer, source, "%s", reply);
+    return rb_js_inbox_open(&source->answers[form], source->stream->account,
+                            rb_js_source_take_answer, source, reply);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "auth/nkey.h"
+#include "core/account/bindings.h"
 #include "proto/node_hash.h"
 #include "proto/subject.h"
 #include "proto/transform.h"
@@ -41,6 +42,8 @@ static void declare(struct rb_load *load, const struct rb_conf_entry *place, str
 {
     if (rb_slice_equal(name, RB_S(GLOBAL))) {
         rb_load_error(load, place, "\"" GLOBAL "\" is a Reserved Account");
+    } else if (rb_is_unbound_name(name)) {
+        rb_load_error(load, place, "an account's name cannot begin with \"" RB_UNBOUND_PREFIX "\"");
     } else if (name.len == 0 || memchr(name.ptr, 0, name.len) != NULL) {
         rb_load_error(load, place, "an account needs a name");
     } else {

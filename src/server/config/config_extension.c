@@ -49,9 +49,14 @@ bool rb_config_accepts_extension(const struct rb_config *config)
                 : jetstream->domain[0] != '\0' || jetstream->extension_hint == RB_HINT_WILL_EXTEND);
 }
 
-bool rb_config_offers_extension(const struct rb_config *config)
+bool rb_config_may_be_edge(const struct rb_config *config)
 {
     return rb_config_accepts_extension(config) && rb_config_dials_with_system_account(config);
+}
+
+bool rb_config_offers_extension(const struct rb_config *config)
+{
+    return rb_config_may_be_edge(config) && config->jetstream.extension_hint != RB_HINT_NO_EXTEND;
 }
 
 bool rb_config_settle_extension(struct rb_config *config)

@@ -9,6 +9,8 @@ bool rb_config_accepts_extension(const struct rb_config *config);
 /** True if it dials a hub with its system account, and lets consensus pass. */
 bool rb_config_dials_with_system_account(const struct rb_config *config);
 /** True if both hold. */
+bool rb_config_may_be_edge(const struct rb_config *config);
+/** The same, unless it has the hint no_extend. */
 bool rb_config_offers_extension(const struct rb_config *config);
 /**
  * Makes a single server that is to extend its hub's JetStream a cluster without routes, under its own

@@ -637,6 +637,16 @@ void rb_jetstream_part_account(struct rb_jetstream_part *part, struct rb_account
     }
 }
 
+void rb_jetstream_part_rebind(struct rb_jetstream_part *part)
+{
+    for (uint32_t i = 0; i < part->count; i++) {
+        if (part->homes[i].js != NULL) {
+            rb_js_rebind(part->homes[i].js);
+        }
+    }
+    rb_jetstream_part_changed(part);
+}
+
 void rb_jetstream_part_changed(struct rb_jetstream_part *part)
 {
     part->changed = true;

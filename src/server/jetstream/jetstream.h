@@ -168,6 +168,8 @@ bool rb_jetstream_part_turn(struct rb_jetstream_part *part);
 uint64_t rb_jetstream_part_due(struct rb_jetstream_part *part);
 /** Notes that accounts, limits or settings changed: homes read them with the next turn. */
 void rb_jetstream_part_changed(struct rb_jetstream_part *part);
+/** Call at an edge as soon as the shard has new bindings (core/account/bindings.h). */
+void rb_jetstream_part_rebind(struct rb_jetstream_part *part);
 /** Notes that one account changed: its home reads the change at once. */
 void rb_jetstream_part_account(struct rb_jetstream_part *part, struct rb_account *account);
 void rb_jetstream_part_interest(struct rb_jetstream_part *part, struct rb_account *account,

@@ -174,8 +174,7 @@ enum rb_err rb_jetstream_meet(struct rb_jetstream *jetstream)
         return RB_OK;
     }
     jetstream->settings.cluster = rb_slice_text(config->lists->cluster->name);
-    jetstream->awaits_hub =
-        rb_config_offers_extension(config) && config->jetstream.extension_hint != RB_HINT_NO_EXTEND;
+    jetstream->awaits_hub = rb_config_offers_extension(config);
     jetstream->settings.unique_tag = rb_slice_text(config->jetstream.unique_tag);
     struct rb_js_feed_options options = { .server_name = jetstream->options.server_name,
                                           .founders = founders,

@@ -242,6 +242,7 @@ static enum rb_err set_links(struct rb_core_settings *settings, const struct rb_
                               ? (uint32_t)rb_slice_hash(rb_slice_text(config->jetstream.domain)) | 1
                               : 0;
     settings->offers_extension = rb_config_offers_extension(config);
+    settings->may_be_edge = rb_config_may_be_edge(config);
     if (lists->leaf != NULL) {
         const struct rb_leaf_options *leaf = settings->leaf = &lists->leaf->options;
         if (leaf->listens && !leaf->no_advertise) {

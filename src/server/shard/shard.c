@@ -35,6 +35,7 @@
 #include "cluster/leaf/leafs.h"
 #include "cluster/members/gateway_table.h"
 #include "core/account/account.h"
+#include "core/account/bindings.h"
 #include "core/client/client.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
@@ -304,6 +305,29 @@ static void see_stopping(struct rb_shard *shard)
     }
 }
 
+static void follow_bindings(struct rb_shard *shard)
+{
+    if (!rb_bindings_refresh(&shard->core)) {
+        return;
+    }
+    if (shard->core.bindings.edge && shard->jetstream != NULL) {
+        rb_jetstream_part_rebind(shard->jetstream);
+    }
+    if (shard->core.bindings.edge && shard->leafs != NULL) {
+        rb_leafs_rebind(shard->leafs);
+    }
+    shard->system->rebound(shard->events);
+}
+
+static void spread_bindings(struct rb_shard *shard)
+{
+    const struct rb_node_shared *const shared = shard->options.shared;
+    for (uint32_t i = 0; shard->core.bindings.wakes && i < shard->count; i++) {
+        shared->wake(shared->wake_ctx, i);
+    }
+    shard->core.bindings.wakes = false;
+}
+
 /* `working_ns`: without the wait for events. */
 static void end_turn(struct rb_shard *shard, uint64_t working_ns)
 {
@@ -347,6 +371,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     if (shard->leafs != NULL && rb_leafs_due(shard->leafs)) {
         rb_leafs_turn(shard->leafs);
     }
+    follow_bindings(shard);
     bool worked = rb_shard_take_mail(shard);
     if (worked) {
         rb_laps_take(&core->laps, core->env, "messages of other shards");
@@ -365,6 +390,8 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
         core->on_timer[timer->kind](core, timer);
         worked = true;
     }
+    follow_bindings(
+        shard); /* no stream may deliver over a new link by the binding of the old one */
     if (shard->jetstream != NULL && !core->mail_tight) {
         rb_laps_take(&core->laps, core->env, "clients' operations");
         if (rb_jetstream_part_turn(shard->jetstream)) {
@@ -385,6 +412,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     rb_shard_publish_mail(shard); /* invariant 2: epoll and pipes send at once */
     rb_conn_effects(core);
     rb_shard_publish_mail(shard); /* interest withdrawn by ended connections */
+    spread_bindings(shard);
     rb_budget_settle(core->budget, core->now_ns);
     if (worked) {
         uint64_t now_ns = rb_laps_take(&core->laps, core->env, "clients' operations and output");
@@ -574,6 +602,7 @@ enum rb_err rb_shard_create(const struct rb_shard_options *options, struct rb_sh
         free(shard);
         return err;
     }
+    (void)rb_bindings_refresh(core);
     atomic_store(&options->shared->stats[shard->index], &core->stats);
     atomic_fetch_add(&options->shared->mqtts, shard->mqtt != NULL);
     /* The server's own subscriptions are known before a client connects. */

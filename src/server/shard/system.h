@@ -50,6 +50,8 @@ struct rb_system_hooks {
     void (*account_down)(struct rb_account *account);
     /** Other servers joined or left the cluster. */
     void (*peers)(struct rb_events *events);
+    /** Remotes have bound other accounts (core/account/bindings.h). */
+    void (*rebound)(struct rb_events *events);
     /**
      * Publishes a finished message trace. Without a system account there are no traces, as in
      * nats-server.

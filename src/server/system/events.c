@@ -458,6 +458,7 @@ const struct rb_system_hooks rb_system_account = {
     .serve_account = serve_account,
     .account_down = rb_events_stop_serving,
     .peers = rb_far_conns_peers,
+    .rebound = rb_far_conns_account,
     .traced = traced,
     .announce = announce,
     .advise = advise,

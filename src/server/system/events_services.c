@@ -202,7 +202,8 @@ static bool ask_all(struct rb_service *service, struct rb_account *account,
     struct rb_events *events = service->events;
     struct rb_account *system = rb_account_system(events->core);
     char subject[SUBJECT_MAX];
-    if (!service->own || service->kind == RB_REQUEST_USER || events->core->cluster.live == 0) {
+    if (!service->own || service->kind == RB_REQUEST_USER || events->core->cluster.live == 0 ||
+        rb_slice_equal(account->name, RB_S("PING"))) { /* that token means all accounts */
         return false;
     }
     int len =
@@ -210,10 +211,9 @@ static bool ask_all(struct rb_service *service, struct rb_account *account,
                  service->kind == RB_REQUEST_STATZ ? "STATZ" : "CONNZ");
     struct rb_msg request = *msg;
     request.subject = rb_slice_of(subject, len < 0 ? 0 : (size_t)len);
-    request.trace = NULL;
     return len > 0 && len < SUBJECT_MAX && rb_subject_valid(request.subject) &&
            !rb_subject_has_wildcard(request.subject) &&
-           rb_service_request(account, &as, system, &request);
+           rb_service_request_untraced(account, &as, system, request);
 }
 
 static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)

@@ -13,6 +13,8 @@
  *    gateway or a leaf node, is known until its SHUTDOWN, or until it has been silent for SILENT_NS.
  * 6. In operator mode a server loads each account that its cluster reports, so that the number is
  *    right at the first login here. Foreign servers are asked when an account is loaded.
+ * 7. A leaf node link translates the account in a report. When its binding changes, the next report
+ *    takes the number away from the account for which it has counted.
  */
 #include "server/system/events_inside.h"
 
@@ -34,6 +36,7 @@
 
 struct far_count {
     uint32_t conns, leafnodes;
+    uint64_t source; /* a hash of the account's name on that server */
 };
 
 struct far_server {
@@ -189,9 +192,28 @@ static void shed_all(struct rb_events *events)
     }
 }
 
-static void take_count(struct rb_events *events, struct far_server *server, struct rb_slice name,
-                       int64_t conns, int64_t leafnodes)
+struct report {
+    struct rb_slice id, cluster, account;
+    struct rb_slice source; /* the sender's name for the account; empty: the same */
+    int64_t conns, leafnodes;
+};
+
+/* Invariant 7. */
+static void drop_source(struct rb_events *events, struct far_server *server, uint64_t source)
 {
+    for (uint32_t slot = 0; slot < server->cap; slot++) {
+        if (server->counts[slot].source == source) {
+            set_count(events->core->accounts[slot], &server->counts[slot], (struct far_count){ 0 });
+        }
+    }
+}
+
+static void take_count(struct rb_events *events, struct far_server *server,
+                       const struct report *report)
+{
+    const struct rb_slice name = report->account;
+    const int64_t conns = report->conns, leafnodes = report->leafnodes;
+    const uint64_t source = rb_slice_hash(report->source.len > 0 ? report->source : name) | 1;
     struct rb_core *core = events->core;
     struct rb_account *account = name.len == 0 ? NULL : rb_account_find(core, name);
     if (account == NULL && core->settings->policy->trust != NULL && server->until_ns == 0 &&
@@ -201,11 +223,15 @@ static void take_count(struct rb_events *events, struct far_server *server, stru
     struct far_count *count = account == NULL || server->lame_duck
                                   ? NULL
                                   : count_of(server, rb_account_slot(account->id));
+    if (server->until_ns != 0 &&
+        (count == NULL ? report->source.len > 0 : count->source != source)) {
+        drop_source(events, server, source);
+    }
     if (count == NULL || conns < 0 || conns > CONNS_MAX || leafnodes < 0 || leafnodes > CONNS_MAX) {
         return;
     }
     bool more = conns > count->conns;
-    set_count(account, count, (struct far_count){ (uint32_t)conns, (uint32_t)leafnodes });
+    set_count(account, count, (struct far_count){ (uint32_t)conns, (uint32_t)leafnodes, source });
     if (more && rb_account_excess(account) > 0) {
         shed_all(events);
     }
@@ -216,11 +242,6 @@ static bool is_of_other_server(const struct rb_msg *msg)
     return msg->origin.kind != RB_ORIGIN_SERVER && msg->origin.kind != RB_ORIGIN_CLIENT;
 }
 
-struct report {
-    struct rb_slice id, cluster, account;
-    int64_t conns, leafnodes;
-};
-
 #define DOC struct report
 static const struct rb_doc_field server_fields[] = {
     RB_DOC_FIELD("id", STRING, 0, id),
@@ -228,9 +249,8 @@ static const struct rb_doc_field server_fields[] = {
 };
 static const struct rb_doc_type server_type = RB_DOC_TYPE("ServerInfo", DOC, server_fields);
 static const struct rb_doc_field report_fields[] = {
-    { "server", RB_DOC_INLINE, .type = &server_type },
-    RB_DOC_FIELD("acc", STRING, 0, account),
-    RB_DOC_FIELD("conns", INT, 0, conns),
+    { "server", RB_DOC_INLINE, .type = &server_type }, RB_DOC_FIELD("acc", STRING, 0, account),
+    RB_DOC_FIELD("ringbus_acc", STRING, 0, source),    RB_DOC_FIELD("conns", INT, 0, conns),
     RB_DOC_FIELD("leafnodes", INT, 0, leafnodes),
 };
 static const struct rb_doc_type report_type = RB_DOC_TYPE("AccountNumConns", DOC, report_fields);
@@ -251,7 +271,7 @@ static bool take_report(struct rb_account *account, void *ctx, const struct rb_m
             (own.text[0] == 0 || !rb_slice_equal(report.cluster, rb_slice_text(own.text)));
         struct far_server *sender = need_server(events, report.id, foreign);
         if (sender != NULL) {
-            take_count(events, sender, report.account, report.conns, report.leafnodes);
+            take_count(events, sender, &report);
         }
     }
     rb_arena_destroy(texts);

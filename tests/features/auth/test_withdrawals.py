@@ -13,12 +13,13 @@ import subprocess
 
 import pytest
 
-from harness import leaves, peers, timing
+from harness import bindings, leaves, peers, timing
 from harness.callout import Password
 from harness.checks import expect
 from harness.listeners import HASH, OF_SERVERS, OF_USERS, Proof, Site
 from harness.marks import each
-from harness.operators import comes_to_reach
+from harness.operators import Client, comes_to_reach
+from harness.superclusters import settle
 from harness.tokens import JETSTREAM, Key, now, scope
 
 pytestmark = pytest.mark.paired
@@ -535,3 +536,120 @@ def check_discovered(binary, certs, kind, old, order, staged):
 @each("row", {"first login, seed last": ("", (1, 2, 0), False), "another login": ("old", (1, 0, 2), False), "staged login, seed first": ("", (0, 2, 1), True)})
 def test_discovered(binary, certs, kind, row):
     check_discovered(binary, certs, kind, *row)
+
+
+# Accounts that a leaf node link binds
+
+class Bound(leaves.Site):
+    """An edge and its hub. `ends` are the two servers with clients, between which all links of that kind lie."""
+
+    def start(self, binary, kind, naming, **options):
+        self.kind, self.options = kind, options
+        port, other = self.ports[:2]
+        self.texts = [leaves.block(port), ""]
+        if kind == "WebSocket":
+            self.texts[0] = leaves.block(other) + 'websocket { listen: "127.0.0.1:%d", no_tls: true }\n' % port
+        beside = [None, None]
+        if kind == "routes":
+            for side, ports in enumerate((self.ports[2:4], self.ports[4:6])):
+                self.texts[side] += leaves.cluster("c%d" % side, ports, 0)
+                beside[side] = leaves.cluster("c%d" % side, ports, 1) + leaves.block(other) * (side == 0)
+        elif kind == "gateway":
+            gateway = 'gateway { name: g%d, listen: "127.0.0.1:%d", gateways: [{ name: g0, url: "nats://127.0.0.1:%d" }] }\n'
+            self.texts[0] += gateway % (0, self.ports[2], self.ports[2])
+            beside[0] = gateway % (1, self.ports[3], self.ports[2])
+        self.hub = self.node(binary, "hub", self.hub_text(naming), "")
+        logins = {local: "for" + local for local in naming} | {"ADMIN": "SYS"}
+        if kind == "chain":
+            turned = {"A": "C", "B": "A", "ADMIN": "ROOT"}
+            self.node(binary, "middle", leaves.block(other, bindings.remotes(port, {turned[local]: user for local, user in logins.items()})), bindings.accounts("ROOT"))
+            port, logins = other, {local: turned[local] for local in logins}
+        dials = leaves.block(remotes=bindings.remotes(port, logins, "ws" if kind == "WebSocket" else "nats", "hub: true" * (kind == "dialled by the hub")))
+        edge = self.node(binary, "edge", self.texts[1] + dials, bindings.accounts("ADMIN", **options))
+        if beside[1]:
+            self.node(binary, "edge1", beside[1] + dials, bindings.accounts("ADMIN", **options))
+        self.ends = self.node(binary, "hub1", beside[0], bindings.accounts(**options)) if beside[0] else self.hub, edge
+        self.admins = [self.client(node, user) for node, user in zip(self.ends, ("SYS", "ADMIN"))]
+
+    def try_login(self, node, user):
+        return self.enter_context(Client(node, user))
+
+    def hub_text(self, naming):
+        return bindings.accounts(logins={"for" + local: remote for local, remote in naming.items()}, **self.options) + self.texts[0]
+
+    def pairs(self, naming):
+        """Returns the sides and names of bound accounts in both directions, once their links are up."""
+        for local, remote in naming.items():
+            with self.client(self.ends[0], remote) as far, self.client(self.ends[1], local) as near:
+                settle([far, near])
+        settle(self.admins)
+        return {(1, local, remote) for local, remote in naming.items()} | {(0, remote, local) for local, remote in naming.items()}
+
+
+def check_bound(site, naming):
+    """Events, requests to an export and lists of connections pass between bound accounts, and no others."""
+    pairs, tag = site.pairs(naming), "r%d" % next(_numbers)
+    places = list(itertools.product((0, 1), bindings.NAMES))
+    watchers = {(side, name): site.client(site.ends[side], name) for side, name in places}
+    for (_, name), client in watchers.items():
+        client.sub(tag, "$SYS.ACCOUNT.%s.CONNECT" % name)
+        client.flush()
+    for admin in site.admins:
+        admin.sub(tag, "help.*")
+    settle(site.admins)
+    for side, name in places:
+        client = site.client(site.ends[side], name, name="%s %d %s" % (tag, side, name))
+        client.pub("help", b"%d %s" % (side, name.encode()), "answer")
+        client.flush()
+    settle(site.admins)
+
+    def strangers(side, clients):
+        return {client["name"][-1] for client in clients if client.get("name", "").startswith("%s %d" % (tag, 1 - side))}
+    for (side, name), watcher in watchers.items():
+        bound = {other for at, own, other in pairs if (at, own) == (side, name)}
+        timing.until(lambda: strangers(side, [event["client"] for event in bindings.documents(watcher, tag)]) >= bound)
+        clients = [event["client"] for event in bindings.documents(watcher, tag)]
+        expect(strangers(side, clients) == bound and {client["acc"] for client in clients} == {name}, "events of %s at %d: %s" % (name, side, clients))
+        asked = {body[-1]: body for subject, _, body in site.admins[side].got[tag] if subject == "help." + name and body[-3] != str(side)}
+        expect(asked.keys() == bound and all('"acc":"%s"' % name in body for body in asked.values()), "requests of %s at %d: %s" % (name, side, asked))
+        if site.kind == "routes":  # a single server asks no others
+            def listed(answer):
+                return strangers(side, answer["data"].get("connections") or ())
+            answers = bindings.comes_to_answer(watcher, "$SYS.REQ.ACCOUNT.PING.CONNZ", lambda answer: listed(answer) == bound)
+            expect(all(listed(answer) <= bound for answer in answers), "connections of %s at %d" % (name, side))
+
+
+LINKS = pytest.mark.parametrize("kind", ["TCP", "WebSocket", "dialled by the hub", "routes", "gateway", "chain"])
+
+
+@LINKS
+@each("naming", bindings.NAMINGS)
+def test_bindings(binary, kind, naming):
+    """Then the hub gives the login of the edge's account A to another account."""
+    with Bound(6) as site:
+        site.start(binary, kind, naming)
+        check_bound(site, naming)
+        site.hub.rewrite(site.hub_text(naming | {"A": "C"}))
+        check_bound(site, naming | {"A": "C"})
+
+
+@LINKS
+def test_bound_limits(binary, kind):
+    """The edge's clients fill the account to which they are bound, and only while they are."""
+    def admits(name):
+        with site.try_login(site.ends[0], Password(name)) as client:
+            return client.admitted
+
+    def fill():
+        """The edge closes clients while it counts one of the hub."""
+        clients[:] = [client for client in clients if client.answers()]
+        if len(clients) < 5:
+            clients.append(site.try_login(site.ends[1], Password("A")))
+    with Bound(6) as site:
+        site.start(binary, kind, {"A": "B"}, limits={"max_connections": 5})
+        site.pairs({"A": "B"})
+        clients = []
+        for full, free in ("BC", "CB"):
+            site.hub.rewrite(site.hub_text({"A": full}))
+            expect(timing.until(lambda: fill() or (len(clients) == 5 and not admits(full))), full + " has room")
+            expect(admits("A") and timing.until(lambda: admits(free)), "another account is full")

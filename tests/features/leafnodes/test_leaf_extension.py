@@ -25,12 +25,12 @@ def start_hub(site, binary):
     return nodes
 
 
-def remotes(port, accounts=("A", "SYS")):
-    return block(remotes=[remote(url(port, "%s:%s" % (name.lower(), name.lower())), account=name) for name in accounts])
+def remotes(port):
+    return block(remotes=[remote(url(port, "%s:%s" % (name.lower(), name.lower())), account=name) for name in ("A", "SYS")])
 
 
-def start_edge(site, binary, port, accounts=("A", "SYS"), text=""):
-    return site.node(binary, "edge", jetstream(site, "extension_hint: will_extend") + remotes(port, accounts) + text, ACCOUNTS)
+def start_edge(site, binary, port, text=""):
+    return site.node(binary, "edge", jetstream(site, "extension_hint: will_extend") + remotes(port) + text, ACCOUNTS)
 
 
 def test_single_edge(binary):
@@ -41,6 +41,7 @@ def test_single_edge(binary):
         wait_meta([*hubs, edge])
         expect(edge.page("/jsz")["meta_cluster"]["quorum_needed"] == 2 and hubs[0].page("/jsz")["meta_cluster"]["cluster_size"] == 3, "members")
         apis = far, near = Api(site, hubs[1]), Api(site, edge)
+        near.create("first", placement={"cluster": "edge"})  # the hub has heard of the account's link
         for api, other, name in ((far, near, "hub"), (near, far, "edge")):
             expect(api.create(name, subjects=["$KV.%s.>" % name], allow_direct=True)["cluster"]["name"] == name, "the place of " + name)
             other.until("CONSUMER.CREATE.%s.C" % name, {"stream_name": name, "config": {"durable_name": "C"}})
@@ -62,12 +63,12 @@ def test_single_edge(binary):
         far.holds("hub", 102)
 
 
-def test_system_account_alone(binary):
-    """Requests need no link of their account, also from a server without JetStream."""
+def test_server_without_jetstream(binary):
+    """Its requests reach hub and edge."""
     with Site(3) as site:
         hubs = start_hub(site, binary)
-        edge = start_edge(site, binary, site.ports[HUB], ["SYS"])
-        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB], ["SYS"]), ACCOUNTS)
+        edge = start_edge(site, binary, site.ports[HUB])
+        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB]), ACCOUNTS)
         wait_meta([*hubs, edge])
         apis = [Api(site, node) for node in (hubs[1], edge, bare)]
         settle([site.client(node, "sys") for node in (*hubs, edge, bare)])
@@ -85,7 +86,7 @@ def test_requests_stay_in_their_account(binary):
                                                   SYS { exports: [{ service: "$JS.API.>" }], users""")
     with Site(3) as site:
         hubs = start_hub(site, binary)
-        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB], ["SYS"]), accounts)
+        bare = site.node(binary, "bare", "jetstream { enabled: false, domain: all }\n" + remotes(site.ports[HUB]), accounts)
         settle([site.client(node, "sys") for node in (*hubs, bare)])
         owner, intruder = Api(site, bare), site.client(bare, "b")
         owner.create("S")
@@ -103,15 +104,15 @@ def test_requests_stay_in_their_account(binary):
 def test_edge_with_its_own(binary, has_stream):
     """An edge cluster that began without its hub joins it, unless it has streams: then each side answers its own clients."""
     with Site(5) as site:
-        hubs, line = start_hub(site, binary), site.enter_context(Relay(site.ports[HUB]))
-        line.cut()
-        edges = [site.node(binary, "edge%d" % at, jetstream(site, "extension_hint: no_extend") + cluster("edge", site.ports[EDGE_ROUTES], at) +
-                           remotes(line.port), ACCOUNTS) for at in range(2)]
+        hubs = start_hub(site, binary)
+        texts = [jetstream(site, "") + cluster("edge", site.ports[EDGE_ROUTES], at) for at in range(2)]
+        edges = [site.node(binary, "edge%d" % at, texts[at], ACCOUNTS) for at in range(2)]
         wait_meta(edges)
         apis = far, near = Api(site, hubs[0]), Api(site, edges[0])
         if has_stream:
             near.create("E", subjects=["$KV.b.>"])
-        line.mend()
+        for edge, text in zip(edges, texts, strict=True):
+            edge.rewrite(ACCOUNTS + text + remotes(site.ports[HUB]))
         if has_stream:
             edges[0].wait_log("the two stay apart")
         else:
@@ -121,6 +122,18 @@ def test_edge_with_its_own(binary, has_stream):
         expect(near.ask("$KV.b.key", 1)["stream"] == ("E" if has_stream else "H"), "the put")
         expect([near.ask("STREAM.NAMES")["streams"], far.ask("STREAM.NAMES")["streams"]] == [["E" if has_stream else "H"], ["H"]], "names")
         expect_once(apis)
+
+
+def test_no_extend(binary):
+    with Site(5) as site:
+        hubs = start_hub(site, binary)
+        Api(site, hubs[0]).create("H")
+        edges = [site.node(binary, "edge%d" % at, jetstream(site, "extension_hint: no_extend") + cluster("edge", site.ports[EDGE_ROUTES], at) +
+                           remotes(site.ports[HUB]), ACCOUNTS) for at in range(2)]
+        settle([site.client(node, "sys") for node in hubs + edges])
+        expect(not any("Extending" in node.log() for node in site.nodes), "a link extends")
+        wait_meta(edges)
+        expect(not Api(site, edges[0]).until("STREAM.NAMES")["streams"], "the hub's streams")
 
 
 def test_waits_for_hub(binary):
