@@ -9,10 +9,8 @@
 #include "cluster/leaf/leaf_inside.h"
 
 #include "core/account/share.h"
-#include "proto/node_hash.h"
 
 #define NOTICE_PREFIX "_rb_bound_."
-#define SUBJECT_MAX 32
 
 static struct rb_slice origin_of(const struct rb_leaf *leaf)
 {
@@ -95,25 +93,16 @@ void rb_leaf_describe_binding(const struct rb_leaf *leaf, struct rb_info *info)
     }
 }
 
-static struct rb_slice subject_of(const struct rb_leaf *leaf, const char *prefix,
-                                  struct rb_slice name, char out[SUBJECT_MAX])
-{
-    char server[RB_NODE_HASH_LEN + 1], account[RB_NODE_HASH_LEN + 1];
-    rb_node_hash(rb_slice_text(leaf->link.peer_id), server);
-    rb_node_hash(name, account);
-    (void)snprintf(out, SUBJECT_MAX, "%s%s%s", prefix, server, account);
-    return rb_slice_text(out);
-}
-
 void rb_leaf_tell_binding(struct rb_leaf *leaf)
 {
     struct rb_conn *const conn = &leaf->link.conn;
-    char subject[SUBJECT_MAX];
+    char subject[RB_LINK_SUBJECT_MAX];
     if (leaf->connect->server_id.len > 0 && !leaf->connect->ringbus &&
         rb_slice_equal(conn->account->name, leaf->remote_account)) {
-        leaf->tells_binding =
-            rb_leaf_post_notice(leaf, subject_of(leaf, NOTICE_PREFIX, conn->account->name, subject),
-                                &leaf->binding_notice);
+        leaf->tells_binding = rb_leaf_post_notice(
+            leaf,
+            rb_binding_subject(NOTICE_PREFIX, leaf->link.peer_id, conn->account->name, subject),
+            &leaf->binding_notice);
     }
 }
 
@@ -140,11 +129,13 @@ static bool is_bound_alike(const struct rb_leaf *leaf, struct rb_slice name)
     if (account == NULL) {
         return false;
     }
-    char subject[SUBJECT_MAX], origin[RB_LINK_TEXT_MAX];
-    struct rb_interest_key key = { .subject = subject_of(leaf, NOTICE_PREFIX, name, subject),
+    char subject[RB_LINK_SUBJECT_MAX], origin[RB_LINK_TEXT_MAX];
+    struct rb_interest_key key = { .subject = rb_binding_subject(NOTICE_PREFIX, leaf->link.peer_id,
+                                                                 name, subject),
                                    .queue = RB_LEADING_QUEUE };
     bool found = has(account, &key);
-    key = (struct rb_interest_key){ .subject = subject_of(leaf, RB_LEAF_LOOP_PREFIX, name, subject),
+    key = (struct rb_interest_key){ .subject = rb_binding_subject(
+                                        RB_LEAF_LOOP_PREFIX, leaf->link.peer_id, name, subject),
                                     .origin = rb_leaf_origin_for(leaf, name, origin),
                                     .kind = RB_OF_LEAFS };
     for (size_t i = 0; i < sizeof(flags) && !found; i++) {

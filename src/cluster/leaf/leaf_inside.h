@@ -11,7 +11,6 @@
 
 #define RB_LEAF_HEADERS_ROOM (64u << 10) /* beyond max_payload: servers add headers on the way */
 
-#define RB_LEAF_LOOP_PREFIX "$LDS."
 #define RB_LEAF_LOOP_SUBJECT_LEN (5 + 16)
 #define RB_LEAF_PROTO 3 /* accounts, and traces of messages */
 #define RB_LEAF_URLS_BYTES 8192

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "auth/nkey.h"
+#include "proto/node_hash.h"
 
 struct rb_bindings {
     _Atomic uint32_t ref_count;
@@ -162,6 +163,16 @@ bool rb_binding_is_global(const struct rb_core *core, struct rb_slice hub, struc
                  is(one->local, name) == is(one->remote, name);
     }
     return global;
+}
+
+struct rb_slice rb_binding_subject(const char *prefix, const char *server_id, struct rb_slice name,
+                                   char out[RB_LINK_SUBJECT_MAX])
+{
+    char server[RB_NODE_HASH_LEN + 1], account[RB_NODE_HASH_LEN + 1];
+    rb_node_hash(rb_slice_text(server_id), server);
+    rb_node_hash(name, account);
+    (void)snprintf(out, RB_LINK_SUBJECT_MAX, "%s%s%s", prefix, server, account);
+    return rb_slice_text(out);
 }
 
 struct rb_slice rb_unbound_name(struct rb_slice name, char out[RB_UNBOUND_NAME_MAX])

@@ -18,6 +18,8 @@
 #define RB_UNBOUND_PREFIX "$LEAF:"
 #define RB_BINDING_TEXT_MAX 256
 #define RB_UNBOUND_NAME_MAX 1024
+#define RB_LEAF_LOOP_PREFIX "$LDS."
+#define RB_LINK_SUBJECT_MAX 32
 
 struct rb_binding {
     uint64_t key; /* of the remote */
@@ -49,6 +51,9 @@ const struct rb_binding *rb_binding_find(const struct rb_core *core, struct rb_s
                                          struct rb_slice name, bool local);
 /** True for a key that needs no binding (invariant 1). */
 bool rb_binding_is_global(const struct rb_core *core, struct rb_slice hub, struct rb_slice name);
+/** Returns a subject for one account of one server; with RB_LEAF_LOOP_PREFIX, that which its links announce. */
+struct rb_slice rb_binding_subject(const char *prefix, const char *server_id, struct rb_slice name,
+                                   char out[RB_LINK_SUBJECT_MAX]);
 /** Returns the name with RB_UNBOUND_PREFIX; empty: it is too long. */
 struct rb_slice rb_unbound_name(struct rb_slice name, char out[RB_UNBOUND_NAME_MAX]);
 

@@ -17,7 +17,7 @@ static bool choose_in(struct rb_js_validation *v, struct rb_slice cluster, bool 
 {
     const struct rb_js *js = v->request->js;
     struct rb_js_place place = { .config = v->config,
-                                 .account = v->request->account->ledger->name,
+                                 .account = v->request->account,
                                  .cluster = cluster,
                                  .or_elsewhere = or_elsewhere,
                                  .keep = keep,
@@ -62,7 +62,7 @@ static void keep_suitable(struct rb_js_validation *v, struct rb_doc_strings *kee
     const struct rb_doc_strings *members = &v->assignment->doc->members;
     struct rb_js_stream_config one = *v->config;
     struct rb_js_place place = { .config = &one,
-                                 .account = v->request->account->ledger->name,
+                                 .account = v->request->account,
                                  .cluster =
                                      rb_js_cluster_of(&v->servers, v->assignment->doc, RB_S("")) };
     struct rb_js_error ignored;

@@ -11,6 +11,7 @@
 #include "js/home/home.h"
 #include "js/home/home_inside.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/meta/assign.h"
 #include "js/meta/meta.h"
 
 /* False: memory was refused for some. */
@@ -63,6 +64,14 @@ static void move(struct rb_js_account *own)
     rb_js_account_review(js, to);
 }
 
+/* Their duties note the new binding (meta/listed.c). */
+static void review_streams(struct rb_js_account *own)
+{
+    RB_LIST_EACH (struct rb_js_stream, stream, &own->streams, link) {
+        rb_js_assign_review(stream);
+    }
+}
+
 void rb_js_rebind(struct rb_js *js)
 {
     char text[RB_UNBOUND_NAME_MAX];
@@ -77,6 +86,9 @@ void rb_js_rebind(struct rb_js *js)
     RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
         if (own->moves) {
             move(own);
+        }
+        if (own->moves || rb_is_unbound_name(own->account->name)) {
+            review_streams(own);
         }
     }
     (void)rb_js_accounts_turn(js);

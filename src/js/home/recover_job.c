@@ -254,6 +254,10 @@ static void make_stream(struct rb_js_recovery *job, struct rb_slice body)
             rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         } else if (replica.len == 0 && rb_js_replica_known(js->log, job->info.id)) {
             end_offline(job, "damaged: its record does not name its other replicas");
+        } else if (!js->core->bindings.edge && !js->homes->options.inspects &&
+                   rb_js_has_state(js->log, job->info.id, RB_JS_STATE_HUB_NAME, 0)) {
+            end_offline(job, "it belongs to the hub's account of that name: link the system "
+                             "account again, or export the store");
         } else if (js->homes->options.inspects && replica.len > 0) {
             job->stream->replicated = false; /* all entries count: the commit index is not stored */
             open_store(job);

@@ -65,7 +65,7 @@ static void add_members(const struct rb_js_account *account, struct rb_js_meta_r
     const struct rb_js *const js = account->js;
     const struct rb_js_servers *servers = rb_js_meta_servers(js);
     const struct rb_js_place place = { .config = &doc->config,
-                                       .account = account->ledger->name,
+                                       .account = account,
                                        .cluster =
                                            rb_js_cluster_of(servers, doc, js->settings->cluster),
                                        .keep = &doc->members,

@@ -4,6 +4,8 @@
  *    of the leaf node links shows that the group is this side's own.
  * 2. An edge tells the meta leader its accounts in a Bloom filter. A stream that it gets by a false
  *    match is one without a binding (home/rebind.c).
+ * 3. An edge of release 0.4.0 gives a stream to its account of the same name. It serves an account only
+ *    if a link joins those two, which its subject for loops shows.
  */
 #include "core/account/bindings.h"
 #include "core/deliver/extension.h"
@@ -45,11 +47,20 @@ static uint32_t bit_of(struct rb_slice account, uint32_t round)
     return (uint16_t)(rb_slice_hash(account) >> 16 * round) % (64u * RB_JS_FILTER_WORDS);
 }
 
-bool rb_js_server_serves(const struct rb_js_server *server, struct rb_slice account)
+bool rb_js_server_serves(const struct rb_js_server *server, const struct rb_js_account *account)
 {
+    if (server->is_edge && server->ignores_bindings) { /* invariant 3 */
+        const struct rb_core *const core = account->js->core;
+        char text[RB_LINK_SUBJECT_MAX];
+        const struct rb_slice subject =
+            rb_binding_subject(RB_LEAF_LOOP_PREFIX, server->id, account->ledger->name, text);
+        return core->settings->policy->trust != NULL ||
+               rb_extension_is_near(core, rb_slice_text(server->cluster)) ||
+               rb_account_has(account->account, subject, RB_S(""));
+    }
     bool found = true;
     for (uint32_t i = 0; server->filter_words > 0 && i < HASHES; i++) {
-        const uint32_t bit = bit_of(account, i);
+        const uint32_t bit = bit_of(account->ledger->name, i);
         found &= (server->accounts[bit / 64] >> bit % 64 & 1) != 0;
     }
     return found;

@@ -139,8 +139,9 @@ enum rb_err rb_js_facts_read(struct rb_slice body, struct rb_js_facts *ret_facts
         facts.stake = (enum rb_js_stake)rb_read_u8(&reader);
         facts.left = rb_read_u64(&reader);
     }
+    server->ignores_bindings = reader.at == reader.end; /* those of 0.4.0 end here */
     if (!rb_reader_ok(&reader) ||
-        (reader.at != reader.end && /* those of 0.4.0 end here */
+        (!server->ignores_bindings &&
          !get_numbers(&reader, server->accounts, RB_JS_FILTER_WORDS, &server->filter_words))) {
         return RB_ERR_CORRUPT;
     }

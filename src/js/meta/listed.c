@@ -8,7 +8,10 @@
  * 2. Release 0.2.0 noted nothing, and damage may destroy the note. Then the number of a replica's group
  *    tells the same, if the meta group has given it out.
  * 3. A rescue may lose records, and gives the cluster another number: earlier notes prove nothing.
- * 4. Neither does a record that is missing while some cannot be read here. */
+ * 4. Neither does a record that is missing while some cannot be read here.
+ * 5. At an edge the log also notes if the records' name for the account is not the local one. A server
+ *    that has left its hub would give the stream to the wrong account, so it keeps it offline. */
+#include "core/account/bindings.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/meta_inside.h"
@@ -35,6 +38,26 @@ static bool has_cluster(const struct rb_js_meta *meta)
            meta->identity.phase == RB_JS_IDENTITY_KNOWN;
 }
 
+/* Invariant 5. Without a binding of either account the note stays as it is. */
+static void note_name(const struct rb_js_stream *stream)
+{
+    struct rb_js *const js = stream->account->js;
+    const struct rb_slice name = stream->account->ledger->name,
+                          local = stream->account->account->name;
+    const uint64_t group = stream->group.options.id;
+    const bool differs = !rb_slice_equal(name, local);
+    if (!js->core->bindings.hub_names ||
+        (rb_is_unbound_name(local) && rb_bindings_js_name(js->core, name).len == 0) ||
+        differs == rb_js_has_state(js->log, group, RB_JS_STATE_HUB_NAME, 0)) {
+        return;
+    }
+    if (differs) {
+        rb_js_states_queue(js, group, RB_JS_STATE_HUB_NAME, 0, RB_S("h"));
+    } else { /* after an error the next round of adopt.c tries again */
+        (void)!rb_js_states_remove(js, group, RB_JS_STATE_HUB_NAME, 0);
+    }
+}
+
 void rb_js_listed_note(const struct rb_js_assignment *assignment)
 {
     struct rb_js *js = assignment->account->js;
@@ -45,10 +68,12 @@ void rb_js_listed_note(const struct rb_js_assignment *assignment)
     if (has_cluster(js->meta) && assignment->version != 0 && stream != NULL &&
         stream->created_ns == assignment->doc->created && stream->phase == RB_JS_STREAM_SERVING &&
         stream->group.options.log != NULL && stream->life->growth == NULL &&
-        rb_wal_group(js->log, stream->group.options.id, &info) &&
-        note_of(js->meta, stream) != NOTE_OF_THIS) {
-        rb_js_states_queue(js, stream->group.options.id, RB_JS_STATE_LISTED,
-                           js->meta->identity.cluster, RB_S("l"));
+        rb_wal_group(js->log, stream->group.options.id, &info)) {
+        note_name(stream);
+        if (note_of(js->meta, stream) != NOTE_OF_THIS) {
+            rb_js_states_queue(js, stream->group.options.id, RB_JS_STATE_LISTED,
+                               js->meta->identity.cluster, RB_S("l"));
+        }
     }
 }
 

@@ -51,11 +51,12 @@ struct rb_js_server {
         known_version; /* the highest version of a cluster that it knows; 0: it has not said so */
     bool raised;       /* it has that version, for good: version.c */
     uint64_t incarnations[RB_SHARDS_MAX];
+    bool ignores_bindings;                 /* its release is 0.4.0 or earlier */
     uint32_t filter_words;                 /* of `accounts`; 0: it serves all */
     uint64_t accounts[RB_JS_FILTER_WORDS]; /* edge.c */
 };
 /** False for an edge that has bound no account to that one. */
-bool rb_js_server_serves(const struct rb_js_server *server, struct rb_slice account);
+bool rb_js_server_serves(const struct rb_js_server *server, const struct rb_js_account *account);
 /** Tells the other servers soon which accounts this one serves. */
 void rb_js_meta_rebound(struct rb_js *js);
 

@@ -5,7 +5,7 @@
 
 struct rb_js_place {
     const struct rb_js_stream_config *config;
-    struct rb_slice account;
+    const struct rb_js_account *account;
     /** All replicas are in one cluster: that of the configuration's placement, else this one. */
     struct rb_slice cluster;
     bool or_elsewhere; /* if this one cannot have them, another may; nothing is kept then */

@@ -113,7 +113,7 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
     struct rb_slice others[RB_JS_SERVERS_MAX];
     struct rb_doc_strings without = { others, 0 };
     struct rb_js_place place = { .config = &wanted,
-                                 .account = round->assignment->doc->account,
+                                 .account = round->assignment->account,
                                  .cluster =
                                      rb_js_cluster_of(&round->meta->view.servers,
                                                       round->assignment->doc, settings->cluster),

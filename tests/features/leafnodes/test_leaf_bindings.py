@@ -210,6 +210,20 @@ def test_streams_from_before(binary, naming):
             expect_absent(Api(site, edge, user="B"))
 
 
+@each("naming", NAMINGS)
+def test_edge_leaves(binary, naming):
+    """Without its remotes, a server has the streams of those accounts only whose names were the hub's."""
+    with Extended(binary) as site:
+        site.start()
+        edge = site.edge(naming)
+        site.near(edge, "A", naming["A"]).create("E", subjects=["e"], placement=AT_EDGE)
+        edge.stop()
+        edge = site.node(binary, "edge", site.jetstream("edge", ""), EDGE_ACCOUNTS)
+        api = Api(site, edge, user=naming["A"])
+        same("error" in api.ask("STREAM.INFO.E"), naming["A"] != "A")
+        same("belongs to the hub's account" in edge.log(), naming["A"] != "A")
+
+
 def test_mqtt(binary):
     with Extended(binary) as site:
         site.start()
