@@ -335,7 +335,7 @@ static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct r
         !rb_account_is_system(conn->account)) {
         msg->sender = rb_slice_of(sender, rb_conn_client_info(conn, true, sender, sizeof(sender)));
     }
-    struct rb_buf *buf = op->header_len > 0 && op->reply.len > 0 ? bind_request(conn, msg) : NULL;
+    struct rb_buf *buf = op->header_len > 0 ? bind_request(conn, msg) : NULL;
     rb_deliver_inbound(conn, leaf->link.peer_name, conn->account, msg, &way);
     if (buf != NULL) {
         rb_buf_release(buf);

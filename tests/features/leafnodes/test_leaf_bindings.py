@@ -297,3 +297,13 @@ def test_edge_that_does_not_translate(binary):
             links[0].send("".join("LMSG $SYS.%s.%s.TEST _R_.a.b 0\r\n\r\n" % (kind, name) for name in NAMES).encode())
         admin.wait(lambda _: len(admin.got.get("events", ())) == len(NAMES))
         same([[subject.split(".")[-2] for subject, _, _ in admin.got[sid]] for sid in ("events", "requests")], [["A", "$LEAF:B", "$LEAF:C"], ["A"]])
+
+
+def test_sender_without_reply(binary):
+    with Site() as site:
+        client = site.client(site.node(binary, "hub", block(site.ports[0])))
+        client.sub("help", "help")
+        client.flush()
+        headers = b'NATS/1.0\r\nNats-Request-Info: {"acc":"B"}\r\n\r\n'
+        site.raw(site.ports[0], name="edge").send(b"HMSG help %d %d\r\n%s\r\n" % (len(headers), len(headers), headers))
+        expect(client.wait(lambda _: "help" in client.got) and '"acc":"A"' in client.got["help"][0][2], "another account's name")
