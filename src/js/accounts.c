@@ -67,13 +67,18 @@ static struct rb_js_account *acquire(struct rb_js *js, struct rb_account *accoun
     return own;
 }
 
+void rb_js_account_retire(struct rb_js_account *own)
+{
+    own->gone = true;
+    own->enabled = own->answers = false;
+    list_reviewed(own);
+}
+
 static void take_slot(struct rb_js_account *own)
 {
     struct rb_js_account *const former = rb_js_account_of(own->js, own->account);
     if (former != NULL) { /* of an account that had no streams */
-        former->gone = true;
-        former->enabled = former->answers = false;
-        list_reviewed(former);
+        rb_js_account_retire(former);
     }
     own->js->by_id[rb_account_slot(own->id)] = own;
 }

@@ -424,6 +424,8 @@ struct rb_js_account *rb_js_account_need(struct rb_js *js, struct rb_account *ac
 struct rb_js_account *rb_js_account_named(struct rb_js *js, struct rb_slice name);
 /** Makes it the state of another account of the core. False: memory refused. */
 bool rb_js_account_attach(struct rb_js_account *own, struct rb_account *account);
+/** Call for one without streams that has lost its place in `by_id`. */
+void rb_js_account_retire(struct rb_js_account *own);
 /* JetStream holds an account of the core and subscribes in it only by these, so that it can move. */
 void rb_js_account_hold(struct rb_js_account *own);
 void rb_js_account_release(struct rb_js_account *own);

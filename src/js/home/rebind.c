@@ -4,6 +4,7 @@
  *    can still read, move and delete them.
  * 2. When a binding changes, streams and consumers go on, and only their subscriptions move.
  * 3. Two accounts may change places, so all leave theirs before any takes its new one.
+ * 4. A state whose account the core has freed ends here, or it would return with its old binding.
  */
 #include "core/account/bindings.h"
 #include "core/deliver/request.h"
@@ -76,11 +77,16 @@ void rb_js_rebind(struct rb_js *js)
 {
     char text[RB_UNBOUND_NAME_MAX];
     RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {
-        own->moves = own->id == own->account->id && rb_js_account_of(js, own->account) == own &&
+        const bool placed = !own->hidden && js->by_id[rb_account_slot(own->id)] == own;
+        const bool freed = placed && own->id != own->account->id; /* invariant 4 */
+        own->moves = placed && !freed &&
                      !rb_slice_equal(own->account->name,
                                      rb_bindings_local_name(js->core, own->ledger->name, text));
-        if (own->moves) {
+        if (own->moves || freed) {
             js->by_id[rb_account_slot(own->id)] = NULL;
+        }
+        if (freed) {
+            rb_js_account_retire(own);
         }
     }
     RB_LIST_EACH (struct rb_js_account, own, &js->accounts, link) {

@@ -242,7 +242,7 @@ static struct rb_js_account *account_of(const struct rb_js *js, struct rb_slice 
 {
     for (struct rb_list *at = js->accounts.next; at != &js->accounts; at = at->next) {
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
-        if (!account->hidden && rb_slice_equal(account->ledger->name, name)) {
+        if (!account->hidden && !account->gone && rb_slice_equal(account->ledger->name, name)) {
             return account;
         }
     }
