@@ -253,6 +253,18 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
     return RB_OK;
 }
 
+enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
+                         struct rb_internal_sub *internal)
+{
+    return rb_account_listen(own->account, subject, internal);
+}
+
+bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
+                      void *ctx, const char *name)
+{
+    return rb_inbox_open(inbox, own->account, take, ctx, "%s", name);
+}
+
 void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
 {
     assert_int_equal(internal->sub.sid_len, 1);

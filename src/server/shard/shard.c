@@ -322,7 +322,8 @@ static void follow_bindings(struct rb_shard *shard)
 static void spread_bindings(struct rb_shard *shard)
 {
     const struct rb_node_shared *const shared = shard->options.shared;
-    for (uint32_t i = 0; shard->core.bindings.wakes && i < shard->count; i++) {
+    for (uint32_t i = 0; shard->core.bindings.wakes && shared->wake != NULL && i < shard->count;
+         i++) {
         shared->wake(shared->wake_ctx, i);
     }
     shard->core.bindings.wakes = false;

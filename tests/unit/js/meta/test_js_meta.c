@@ -266,7 +266,8 @@ static void facts(void **state)
         uint8_t *copy = malloc(i + 1); /* so that a sanitizer sees its end */
         memcpy(copy, bytes + 1, i);
         assert_int_equal(rb_js_facts_read(rb_slice_of(copy, i), &read),
-                         i == len - 20 || i == len - 16 || i == len - 12 || i == len - 9
+                         i == len - 22 || i == len - 18 || i == len - 14 || i == len - 11 ||
+                                 i == len - 2
                              ? RB_OK
                              : RB_ERR_CORRUPT); /* earlier ones end there */
         free(copy);
