@@ -391,8 +391,8 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
         core->on_timer[timer->kind](core, timer);
         worked = true;
     }
-    follow_bindings(
-        shard); /* no stream may deliver over a new link by the binding of the old one */
+    /* No stream may deliver over a new link by the binding of the old one. */
+    follow_bindings(shard);
     if (shard->jetstream != NULL && !core->mail_tight) {
         rb_laps_take(&core->laps, core->env, "clients' operations");
         if (rb_jetstream_part_turn(shard->jetstream)) {
