@@ -16,6 +16,13 @@ enum {
     /** Only for the queue groups sent along: plain subscribers have the message. */
     RB_MSG_QUEUES_ONLY = 4,
     RB_MSG_OF_SYSTEM = 8, /* its reply subject is one of the system account (deliver/extension.h) */
+    /* What the server at which it entered the cluster knew of its stream's leader (js/leader/handover.c): */
+    RB_MSG_REFUSED = 16, /* it has answered "no responders", so no stream may store the message */
+    RB_MSG_NEW_LEADER =
+        32, /* there is a new leader, which gets the message by its own queue group */
+    RB_MSG_CONTESTED = 64,  /* a replica on another server claims the lead */
+    RB_MSG_UNCHECKED = 128, /* nothing: a hub, a nats-server or a stream import has sent it */
+    RB_MSG_HANDOVER = RB_MSG_REFUSED | RB_MSG_NEW_LEADER | RB_MSG_CONTESTED | RB_MSG_UNCHECKED,
 };
 
 enum rb_origin_kind {

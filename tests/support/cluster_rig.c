@@ -157,7 +157,8 @@ uint32_t cluster_holder(struct cluster_rig *w, bool leads)
                          rb_js_stream_leads(js_rig_stream(&cluster_lead(w)->rig, "S"));
          i++) {
         cluster_expect(w, "$JS.API.STREAM.LEADER.STEPDOWN.S", "", "\"success\":true");
-        cluster_run(w, 1000);
+        cluster_run(
+            w, 1500); /* no route tells the former leader of the next, so it refuses for a second */
     }
     for (uint32_t i = 0; i < w->servers.count; i++) {
         struct server *server = &w->servers.server[i];

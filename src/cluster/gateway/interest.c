@@ -111,7 +111,7 @@ static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_d
     struct rb_gateway *gateway = rb_gateway_of(ctx);
     rb_steps_take(SUBJECT_STEPS);
     if (key->kind != RB_OF_GATEWAYS && (key->flags & RB_LEAF_SPOKE) == 0 &&
-        !rb_queue_is_about_leader(key->queue) && rb_conn_open(&gateway->link.conn)) {
+        !rb_queue_is_handover(key->queue) && rb_conn_open(&gateway->link.conn)) {
         write_interest(gateway, rb_replay_account(ctx), key->subject, key->queue, true);
     }
 }

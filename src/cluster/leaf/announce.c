@@ -389,7 +389,7 @@ void rb_leafs_announce(void *ctx, struct rb_account *account, const struct rb_in
 {
     struct rb_leaf_audience *audience =
         account->leaf_interest == NULL ? NULL : account->leaf_interest->conns;
-    if (audience != NULL && !rb_queue_is_about_leader(news->queue)) {
+    if (audience != NULL && !rb_queue_is_handover(news->queue)) {
         struct rb_interest_news plain = *news;
         plain.queue = rb_queue_is_internal(news->queue) ? RB_S("") : news->queue;
         announce(audience, &plain);
@@ -420,7 +420,7 @@ static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue
     const struct rb_leaf_replay *replay = ctx;
     struct rb_leaf *leaf = replay->leaf;
     rb_steps_take(SUBJECT_STEPS);
-    if (rb_queue_is_about_leader(queue) ||
+    if (rb_queue_is_handover(queue) ||
         (replay->part == PART_CLUSTER && leaf->end.spoke &&
          node_weight(leaf->audience->account->sublist, subject, queue) == 0) ||
         was_listed(replay, subject, queue)) {

@@ -173,6 +173,8 @@ enum rb_leaf_permit rb_leaf_may_receive(struct rb_leaf *leaf, struct rb_slice su
 
 static bool lets_out(struct rb_perms *perms, struct rb_slice subject, struct rb_slice queue)
 {
+    queue =
+        rb_queue_is_lead(queue) ? RB_S("") : queue; /* it stands for a stream's plain interest */
     enum rb_perms_sub verdict = rb_perms_subscribe(perms, subject, queue);
     return verdict == RB_SUB_ALLOWED ||
            (verdict == RB_SUB_FILTERED && rb_perms_deliver(perms, subject, queue));

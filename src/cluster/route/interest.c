@@ -91,8 +91,7 @@ static void replay_one(void *ctx, const struct rb_interest_key *key, struct rb_d
     struct rb_account *account = rb_replay_account(ctx);
     const bool revises = route->revises;
     rb_steps_take(SUBJECT_STEPS);
-    if (dests.shards != 0 && (key->flags & RB_LEAF_SPOKE) == 0 &&
-        rb_queue_kind(key->queue) != RB_QUEUE_LATE) {
+    if (dests.shards != 0 && (key->flags & RB_LEAF_SPOKE) == 0) {
         if (rb_routes_may_import(route->routes, key->subject)) {
             write_interest(route, account, key, weight_to_tell(route->routes, account, key));
         } else if (revises) {

@@ -58,6 +58,29 @@ static bool is_past(const struct rb_route *route, const struct rb_account *accou
                               account->id) != 0);
 }
 
+/* Sends a message with the flags of a change of leader, as the last of its queue groups (core/account/sub.h). */
+__attribute__((noinline)) static bool send_flagged(struct rb_route *route,
+                                                   struct rb_account *account,
+                                                   const struct rb_msg *msg,
+                                                   struct rb_link_line line)
+{
+    struct rb_slice queues[RB_MAIL_QUEUES_MAX];
+    uint32_t count = 0;
+    bool to_leader = false;
+    for (; count < line.queue_count && count < RB_MAIL_QUEUES_MAX - 1; count++) {
+        queues[count] = line.queues[count];
+        to_leader |= rb_queue_is_near_lead(queues[count]);
+    }
+    if ((msg->flags & RB_MSG_REFUSED) != 0) {
+        queues[count++] = RB_REFUSING_QUEUE;
+    } else if (!to_leader || (msg->flags & RB_MSG_CONTESTED) != 0) {
+        queues[count++] = RB_LEADING_QUEUE;
+    }
+    line.queues = queues;
+    line.queue_count = count;
+    return rb_link_send_msg(&route->link, account, &line, msg);
+}
+
 static bool send_msg(struct rb_route *route, struct rb_account *account, const struct rb_msg *msg,
                      const struct rb_link_line *given)
 {
@@ -65,10 +88,6 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
                                  .account = route->account != NULL ? RB_S("") : account->name,
                                  .queues = given->queues,
                                  .queue_count = given->queue_count };
-    if (line.queue_count > 0 && !route->peer.hands_over &&
-        rb_queue_is_handover(line.queues[line.queue_count - 1])) {
-        line.queue_count--; /* such a name comes last */
-    }
     struct rb_conn *conn = &route->link.conn;
     struct rb_core *core = conn->core;
     if (!rb_conn_open(conn) || is_past(route, account) ||
@@ -77,7 +96,9 @@ static bool send_msg(struct rb_route *route, struct rb_account *account, const s
          !rb_routes_may_send(route->routes, msg->subject))) {
         return false;
     }
-    return rb_link_send_msg(&route->link, account, &line, msg);
+    return (msg->flags & RB_MSG_HANDOVER) != 0 && route->peer.hands_over
+               ? send_flagged(route, account, msg, line)
+               : rb_link_send_msg(&route->link, account, &line, msg);
 }
 
 /* The core's hooks */
@@ -225,5 +246,13 @@ void rb_route_deliver(struct rb_route *route, const struct rb_route_op *op)
                           .hint = &route->link.conn.hint };
     rb_link_read_msg(&route->link, account, op, &msg);
     msg.origin.peer = route->id.ref.peer;
+    if (!route->peer.hands_over) {
+        msg.flags |= RB_MSG_UNCHECKED;
+    }
+    for (uint32_t i = 0; route->peer.hands_over && i < op->queue_count; i++) {
+        msg.flags |= rb_slice_equal(op->queues[i], RB_REFUSING_QUEUE)  ? RB_MSG_REFUSED
+                     : rb_slice_equal(op->queues[i], RB_LEADING_QUEUE) ? RB_MSG_CONTESTED
+                                                                       : 0;
+    }
     rb_deliver_inbound(&route->link.conn, route->link.peer_name, account, &msg, &way);
 }

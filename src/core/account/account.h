@@ -207,6 +207,8 @@ static inline int64_t rb_account_excess(const struct rb_account *account)
 
 /** True if any shard or other server has a subscriber for a message on `subject`. */
 bool rb_account_wanted(struct rb_account *account, struct rb_slice subject);
+/** The same for leaf nodes and other clusters only. */
+bool rb_account_wanted_beyond(struct rb_account *account, struct rb_slice subject);
 /** The same without queue groups and leaf nodes. */
 bool rb_account_wanted_plainly(struct rb_account *account, struct rb_slice subject);
 /**

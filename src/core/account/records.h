@@ -52,6 +52,7 @@ struct rb_account_table {
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */
     /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
     _Atomic uint64_t refuses_until_ns[RB_DESTS_MAX];
+    _Atomic bool leaves; /* this server gives its leads away because it is about to stop */
 };
 
 /** The index of an account in tables. */

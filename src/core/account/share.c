@@ -137,13 +137,17 @@ static bool has_receivers(const struct rb_match *match)
            (match->plain_count + match->group_count > 0 || rb_dests_any(match->remote));
 }
 
-bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
+bool rb_account_wanted_beyond(struct rb_account *account, struct rb_slice subject)
 {
     struct rb_match_hint hint = { 0 };
+    return has_receivers(rb_leaf_interest_match(account, subject)) ||
+           has_receivers(rb_account_match_gateways(account, subject, &hint));
+}
+
+bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
+{
     return has_receivers(rb_account_match(account, subject, NULL)) ||
-           has_receivers(rb_leaf_interest_match(account, subject)) ||
-           has_receivers(rb_account_match_gateways(account, subject, &hint)) ||
-           rb_replies_find(account, subject).len > 0;
+           rb_account_wanted_beyond(account, subject) || rb_replies_find(account, subject).len > 0;
 }
 
 static bool has_plain(const struct rb_match *match)
@@ -194,11 +198,10 @@ static uint64_t find_listeners(const struct rb_account *account, bool edge,
     const struct rb_interest_table *table = &account->record->interest;
     uint64_t routes = 0, gateways = 0;
     if (key->kind != RB_OF_GATEWAYS && (key->flags & RB_LEAF_SPOKE) == 0) {
-        if (core->cluster.listeners != NULL && notice->dest < RB_DEST_PEERS && (edge || !plain) &&
-            rb_queue_kind(key->queue) != RB_QUEUE_LATE) {
+        if (core->cluster.listeners != NULL && notice->dest < RB_DEST_PEERS && (edge || !plain)) {
             routes = core->cluster.listeners(core->cluster.ctx, account);
         }
-        if (core->gateways.listeners != NULL && edge && !rb_queue_is_about_leader(key->queue)) {
+        if (core->gateways.listeners != NULL && edge && !rb_queue_is_handover(key->queue)) {
             gateways = core->gateways.listeners(core->gateways.ctx);
         }
     }

@@ -79,17 +79,12 @@ enum rb_queue_kind {
      * a service import.
      */
     RB_QUEUE_IMPORT,
-    /**
-     * Internal subscriptions that draw no messages, since other servers are not told of them. They get what
-     * another server or shard has sent for interest that has ended meanwhile, and what plain subscribers get.
-     */
-    RB_QUEUE_LATE,
 };
 
 /** A blank, and the kind as a digit. */
 static inline struct rb_slice rb_queue_name(enum rb_queue_kind kind)
 {
-    static const char names[] = " 0 1 2 3 4";
+    static const char names[] = " 0 1 2 3";
     return rb_slice_of(names + 2 * (size_t)kind, 2);
 }
 
@@ -103,14 +98,18 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
 #define RB_REPLICA_QUEUE RB_S("_sys_")
 /**
  * Queue names for a change of a stream's leader (js/leader/handover.c). Their members get no messages.
- * The publisher's shard answers a request with 503 if RB_REFUSING_QUEUE has a member for it and
- * RB_LEADING_QUEUE has none. On its way to subscribers the request names the group that decided:
- * RB_QUEUE_LATE then does not get it, nor does a stream if it was refused. Routes carry the names, so
- * they have no blanks; clients may not use them.
+ * On a route a message names the first for RB_MSG_REFUSED, and the second for RB_MSG_CONTESTED. So the
+ * names have no blanks; clients may not use them, and they do not leave the cluster.
  */
 #define RB_REFUSING_QUEUE RB_S("_rb_refusing_")
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
+/**
+ * The queue group of one lead has this prefix and a random number; all kinds of link carry it. With the suffix,
+ * the former leader is in the same cluster, and the server at which a message enters that cluster names the group.
+ */
+#define RB_LEAD_QUEUE_PREFIX "_rb_lead_"
+#define RB_LEAD_QUEUE_NEAR "_"
 
 /** True for the server's own groups. To other servers their members are plain interest. */
 static inline bool rb_queue_is_internal(struct rb_slice queue)
@@ -123,7 +122,17 @@ static inline bool rb_queue_is_handover(struct rb_slice queue)
     return rb_slice_equal(queue, RB_REFUSING_QUEUE) || rb_slice_equal(queue, RB_LEADING_QUEUE);
 }
 
+static inline bool rb_queue_is_lead(struct rb_slice queue)
+{
+    return rb_slice_starts(queue, RB_S(RB_LEAD_QUEUE_PREFIX));
+}
+
+static inline bool rb_queue_is_near_lead(struct rb_slice queue)
+{
+    return rb_queue_is_lead(queue) && queue.ptr[queue.len - 1] == RB_LEAD_QUEUE_NEAR[0];
+}
+
 static inline bool rb_queue_is_about_leader(struct rb_slice queue)
 {
-    return rb_queue_kind(queue) == RB_QUEUE_LATE || rb_queue_is_handover(queue);
+    return rb_queue_is_handover(queue) || rb_queue_is_lead(queue);
 }

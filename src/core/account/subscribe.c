@@ -263,6 +263,8 @@ static enum rb_err add_shadow(struct rb_account *account, struct rb_slice subjec
 enum rb_err rb_account_make_shadows(struct rb_account *account, struct rb_slice subject,
                                     struct rb_slice queue, struct rb_sub *sub)
 {
+    queue.len -=
+        rb_queue_is_near_lead(queue); /* the exporter's account knows nothing else of that lead */
     for (uint32_t i = 0; i < account->imports.stream_count; i++) {
         const struct rb_stream_import *import = &account->imports.streams[i];
         if (rb_subject_overlap(subject, import->local)) {
@@ -347,7 +349,7 @@ enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subjec
         return err;
     }
     if (internal->imports) {
-        err = rb_account_make_shadows(account, subject, RB_S(""), &internal->sub);
+        err = rb_account_make_shadows(account, subject, internal->queue, &internal->sub);
         if (err != RB_OK) {
             remove_sub(account, &internal->sub);
             return err;

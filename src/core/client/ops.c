@@ -10,6 +10,7 @@
 #include "core/account/mapping.h"
 #include "core/account/perms.h"
 #include "core/deliver/letter_guard.h"
+#include "core/deliver/repeats.h"
 #include "core/deliver/service.h"
 #include "core/deliver/trace.h"
 #include "core/conn/wire_log.h"
@@ -102,6 +103,10 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
             rb_far_request_answered(conn->account, subject, msg.sender);
         }
     }
+    struct rb_buf *marked = NULL;
+    if (op->reply.len > 0 && !rb_repeats_begin(conn, &msg, &marked)) {
+        return;
+    }
     uint32_t shared_bytes = core->shared_bytes;
     bool delivered = conn->perms != NULL && rb_letter_guard_applies(subject)
                          ? rb_letter_guard_publish(conn->account, &msg)
@@ -113,7 +118,8 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
         (fans_out && core->shared_bytes >= TURN_SHARED_BYTES)) {
         conn->full_turn = core->turn;
     }
-    if (!delivered && op->reply.len > 0 && conn->no_responders) {
+    if (op->reply.len > 0 &&
+        rb_repeats_end(conn, &msg, marked, !delivered && conn->no_responders)) {
         rb_client_no_responders(conn, op->reply, subject);
     }
 }
@@ -245,7 +251,7 @@ static void do_publish(struct rb_conn *conn, const struct rb_op *op)
 enum rb_subscribed rb_client_subscribe(struct rb_conn *conn, const struct rb_op *op)
 {
     const struct rb_core_options *options = &conn->core->options;
-    if (rb_slice_equal(op->queue, RB_REPLICA_QUEUE) || rb_queue_is_handover(op->queue)) {
+    if (rb_slice_equal(op->queue, RB_REPLICA_QUEUE) || rb_queue_is_about_leader(op->queue)) {
         rb_conn_violation(conn, "Subscription to", op->subject, op->queue, "");
         return RB_SUBSCRIBE_DENIED;
     }

@@ -17,6 +17,7 @@
 
 #include "base/steps.h"
 #include "core/conn/codec.h"
+#include "core/conn/refusals.h"
 #include "core/conn/stall.h"
 #include "core/conn/visit.h"
 #include "ringbus/check.h"
@@ -81,6 +82,7 @@ static void free_conn(struct rb_conn *conn)
     rb_assert(conn->subs.count == 0 && !conn->sending && conn->held_head == NULL);
     rb_map_deinit(&conn->subs);
     rb_effect_cancel(&conn->effect);
+    rb_refusals_drop(conn);
     if (conn->kind->free != NULL) {
         conn->kind->free(conn);
     }

@@ -371,7 +371,7 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
             }
             continue;
         }
-        if (rb_queue_is_about_leader(group->queue)) {
+        if (rb_queue_is_handover(group->queue) || rb_queue_is_near_lead(group->queue)) {
             leader_moves = true;
             continue;
         }
@@ -393,13 +393,11 @@ INLINE bool deliver_groups_with(struct rb_delivery *d, const struct rb_match *ma
         }
         delivered |= served;
     }
-    if (leader_moves && msg->reply.len > 0 &&
-        (delivered || match->plain_count > 0 || rb_dests_any(match->remote) ||
-         (way != NULL && way->from == RB_FROM_GATEWAY))) {
-        struct rb_dests others = { .shards = plain, .peers = match->remote.peers };
-        rb_delivery_answer_for_leader(d, match, routed, rb_dests_both(others, routed->dests));
+    if (leader_moves) {
+        rb_delivery_choose_leader(d, match, routed);
+        delivered |= routed->dests.shards != 0;
     }
-    send_to_shards(d->core, d->account->id, msg, plain, routed, traced);
+    send_to_shards(d->core, d->account->id, d->msg, plain, routed, traced);
     if (way != NULL) {
         struct rb_served by_leafs;
         delivered |= leave_cluster(d, match->remote.peers, routed, &by_leafs);
@@ -571,16 +569,9 @@ INLINE void mail_in(struct rb_account *account, const struct rb_msg *msg,
         if (imports != NULL) {
             (void)deliver_imports(&d, imports, traced);
         }
-        const struct rb_match_group *late = find_group(match, rb_queue_name(RB_QUEUE_LATE));
-        if (rb_delivery_obey_handover(&d, queues, queue_count).len == 0 && late != NULL &&
-            !is_named(queues, queue_count, rb_queue_name(RB_QUEUE_LATE))) {
-            note_local(&d, late);
-        }
     }
     for (uint32_t i = 0; i < queue_count; i++) {
-        if (!rb_queue_is_handover(queues[i])) {
-            deliver_chosen(&d, match, queues[i], traced);
-        }
+        deliver_chosen(&d, match, queues[i], traced);
     }
     (void)end_delivery(&d);
 }
@@ -652,7 +643,9 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
         if (way->from == RB_FROM_HUB && rb_queue_kind(group->queue) == RB_QUEUE_LOCAL) {
             rb_delivery_note_from_hub(d, group);
         } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
-                   is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
+                   (is_for_group(way, group->queue) ||
+                    (way->unmapped.len > 0 && rb_queue_is_lead(group->queue))) &&
+                   choose_here(d, group, routed, traced)) {
             note_served(way->in_cluster, group);
         }
     }
@@ -688,7 +681,6 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
     for (uint32_t i = 0; i < match->plain_count; i++) {
         (void)give(&d, sub_of(match->plain[i]), traced);
     }
-    struct rb_slice handover = rb_delivery_obey_handover(&d, queues, queue_count);
     ROUTED(routed, QUEUES_FEW);
     uint64_t plain = match->remote.shards;
     for (uint32_t i = 0; i < match->group_count; i++) {
@@ -698,8 +690,6 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
         } else if (rb_queue_kind(group->queue) == RB_QUEUE_IMPORT) {
             (void)deliver_imports(&d, group, traced);
             plain |= shards_of(group);
-        } else if (rb_queue_kind(group->queue) == RB_QUEUE_LATE && handover.len == 0) {
-            (void)choose_here(&d, group, &routed, traced);
         }
     }
     if (way != NULL) {
@@ -712,10 +702,6 @@ INLINE bool take_routed(struct rb_account *account, const struct rb_msg *msg,
             !choose_here(&d, group, &routed, traced)) {
             give_up(&d, match, queues[i]);
         }
-    }
-    if (handover.len > 0) {
-        rb_delivery_name_to_all(
-            &d, &routed, (struct rb_dests){ .shards = plain | routed.dests.shards }, handover);
     }
     send_to_shards(account->core, account->id, msg, plain, &routed, traced);
     bool taken = end_delivery(&d);

@@ -203,15 +203,6 @@ void rb_delivery_pass_on(struct rb_delivery *d, const struct rb_match *match,
 
 /** Gives up on a queue group whose members have left. A request for a replica gets an answer. */
 void rb_delivery_drop_for(struct rb_delivery *d, struct rb_slice queue);
-/** Makes the message name a queue group on its way to each of `dests`. */
-void rb_delivery_name_to_all(struct rb_delivery *d, struct routed *routed, struct rb_dests dests,
-                             struct rb_slice queue);
-/**
- * Returns the name by which the sender says that the request gets its answer elsewhere; empty: it
- * does not say so. Call it when the plain subscriptions are noted.
- */
-struct rb_slice rb_delivery_obey_handover(struct rb_delivery *d, const struct rb_slice *queues,
-                                          uint32_t queue_count);
-/** Sees to the answer of a request that has receivers (`dests` among them) while the lead of its stream moves. */
-void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match *match,
-                                   struct routed *routed, struct rb_dests dests);
+/** Call for a message that enters the cluster and matches groups about a leader. It changes d->msg. */
+void rb_delivery_choose_leader(struct rb_delivery *d, const struct rb_match *match,
+                               struct routed *routed);

@@ -44,6 +44,7 @@ struct rb_delivery {
     struct rb_msg_variant variants[RB_DELIVERY_VARIANTS_MAX];
     struct rb_sub **internals; /* of internal subscriptions, or shadows of them */
     struct rb_sub *internals_small[RB_DELIVERY_INTERNALS_SMALL];
+    struct rb_msg flagged; /* `msg`, where the delivery has added flags */
 };
 
 /** Puts the payload into a counted block that receivers can refer to: `shared`. False: no memory. */

@@ -1,11 +1,14 @@
-/* handover.c - answers a request whose stream changes its leader, or has no replica left to answer
- * (RB_REFUSING_QUEUE in account/sub.h). */
+/* handover.c - the part of the server at which a message enters the cluster while its stream changes the leader
+ * (js/leader/handover.c has the rules). It refuses the message, or names the leader that is to store it, and says
+ * so in the flags of every copy. */
 #include "core/deliver/deliver_inside.h"
 
 static bool say_no_responders(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     const struct rb_slice status = RB_S("NATS/1.0 503\r\n\r\n");
-    return rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
+    (void)rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
+    account->core->refused_cid = msg->origin.cid;
+    return true;
 }
 
 static struct rb_internal_sub no_responders = { .take = say_no_responders };
@@ -19,47 +22,22 @@ void rb_delivery_drop_for(struct rb_delivery *d, struct rb_slice queue)
     }
 }
 
-void rb_delivery_name_to_all(struct rb_delivery *d, struct routed *routed, struct rb_dests dests,
-                             struct rb_slice queue)
+/* The shards and connected servers that have members of `group`, which may be NULL. */
+static struct rb_dests dests_of(const struct rb_core *core, const struct rb_match_group *group)
 {
-    for (uint64_t rest = dests.shards; rest != 0; rest &= rest - 1) {
-        route_group(d->account, d->msg, routed, (uint32_t)__builtin_ctzll(rest), queue, false);
+    struct rb_dests dests = { 0 };
+    if (group != NULL && group->sub_count > 0) {
+        dests = rb_dests_one(core->options.shard_index);
     }
-    for (uint64_t rest = dests.peers; rest != 0; rest &= rest - 1) {
-        route_group(d->account, d->msg, routed, RB_DEST_PEERS + (uint32_t)__builtin_ctzll(rest),
-                    queue, false);
+    for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
+        dests = rb_dests_both(dests, rb_dests_one(group->remotes[i].dest));
     }
+    dests.peers &= core->cluster.live;
+    return dests;
 }
 
-/* Keeps a request that was refused from the streams of this shard. */
-static void keep_from_streams(struct rb_delivery *d)
+static bool is_refusing(const struct rb_core *core, const struct rb_match_group *group)
 {
-    for (uint32_t i = 0; i < d->internal_count; i++) {
-        const struct rb_sub *sub = d->internals[i];
-        if ((sub->flags & RB_SUB_SHADOW) == 0 &&
-            RB_CONTAINER(sub, const struct rb_internal_sub, sub)->imports) {
-            d->internals[i] = NULL;
-        }
-    }
-}
-
-struct rb_slice rb_delivery_obey_handover(struct rb_delivery *d, const struct rb_slice *queues,
-                                          uint32_t queue_count)
-{
-    for (uint32_t i = 0; i < queue_count; i++) {
-        if (rb_queue_is_handover(queues[i])) {
-            if (rb_slice_equal(queues[i], RB_REFUSING_QUEUE)) {
-                keep_from_streams(d);
-            }
-            return queues[i];
-        }
-    }
-    return RB_S("");
-}
-
-static bool is_refusing(const struct rb_core *core, const struct rb_match *match)
-{
-    const struct rb_match_group *group = find_group(match, RB_REFUSING_QUEUE);
     bool found = group != NULL && group->sub_count > 0;
     for (uint32_t i = 0; group != NULL && i < group->remote_count; i++) {
         found |= core->now_ns <
@@ -68,25 +46,66 @@ static bool is_refusing(const struct rb_core *core, const struct rb_match *match
     return found;
 }
 
-void rb_delivery_answer_for_leader(struct rb_delivery *d, const struct rb_match *match,
-                                   struct routed *routed, struct rb_dests dests)
+/* True if the publisher understands the status, and this server would recognise its repeat (repeats.h). Behind a
+ * link, a service import gives each repeat another reply subject; and if this server stops, another one gets it. */
+static bool may_repeat(const struct rb_core *core, const struct rb_msg *msg)
 {
-    const struct rb_match_group *leading = find_group(match, RB_LEADING_QUEUE);
-    const struct rb_match_group *late = find_group(match, rb_queue_name(RB_QUEUE_LATE));
-    if (leading != NULL) {
-        for (uint32_t i = 0; i < leading->remote_count; i++) {
-            dests.shards &= ~rb_dests_one(leading->remotes[i].dest).shards;
-            dests.peers &= ~rb_dests_one(leading->remotes[i].dest).peers;
-        }
-        rb_delivery_name_to_all(d, routed, dests, RB_LEADING_QUEUE);
-    } else if (is_refusing(d->core, match)) {
-        keep_from_streams(d);
-        rb_delivery_name_to_all(d, routed, dests, RB_REFUSING_QUEUE);
-        rb_delivery_note_internal(d, &no_responders.sub);
-    } else if (late != NULL && late->sub_count > 0) {
-        note_local(d, late);
-    } else if (late != NULL) {
-        route_group(d->account, d->msg, routed, late->remotes[0].dest, rb_queue_name(RB_QUEUE_LATE),
-                    false);
+    switch ((enum rb_origin_kind)msg->origin.kind) {
+    case RB_ORIGIN_SERVER:
+        return true;
+    case RB_ORIGIN_CLIENT:
+        return msg->from == NULL || msg->from->no_responders;
+    default:
+        return !rb_slice_starts(msg->reply, RB_S("_R_.")) &&
+               !atomic_load(&core->account_table->leaves);
     }
+}
+
+/* Other accounts, leaf nodes and gateways are not told of a refusal, and a stream there might acknowledge the message. */
+static bool may_refuse(const struct rb_delivery *d, const struct rb_match *match)
+{
+    return d->msg->reply.len > 0 && may_repeat(d->core, d->msg) &&
+           find_group(match, rb_queue_name(RB_QUEUE_LOCAL)) == NULL &&
+           !rb_account_wanted_beyond(d->account, d->msg->subject);
+}
+
+/* Gives the message to the queue groups of those leads whose replicas are among `leaders`. */
+static void name_leads(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
+                       struct rb_dests leaders)
+{
+    for (uint32_t i = 0; i < match->group_count; i++) {
+        const struct rb_match_group *const group = &match->groups[i];
+        if (!rb_queue_is_near_lead(group->queue) ||
+            rb_dests_any(rb_dests_without(dests_of(d->core, group), leaders))) {
+            continue;
+        }
+        if (group->sub_count > 0) {
+            note_local(d, group);
+        } else {
+            route_group(d->account, d->msg, routed, group->remotes[0].dest, group->queue,
+                        d->msg->trace != NULL);
+        }
+    }
+}
+
+void rb_delivery_choose_leader(struct rb_delivery *d, const struct rb_match *match,
+                               struct routed *routed)
+{
+    const struct rb_match_group *const refusing = find_group(match, RB_REFUSING_QUEUE);
+    struct rb_dests leaders = dests_of(d->core, find_group(match, RB_LEADING_QUEUE));
+    d->flagged = *d->msg;
+    d->msg = &d->flagged;
+    if (rb_dests_any(leaders)) {
+        d->flagged.flags |= RB_MSG_NEW_LEADER;
+    } else if (is_refusing(d->core, refusing) && may_refuse(d, match)) {
+        d->flagged.flags |= RB_MSG_REFUSED;
+        rb_delivery_note_internal(d, &no_responders.sub);
+        return;
+    } else {
+        leaders = dests_of(d->core, refusing);
+    }
+    if (__builtin_popcountll(leaders.shards) + __builtin_popcountll(leaders.peers) > 1) {
+        d->flagged.flags |= RB_MSG_CONTESTED;
+    }
+    name_leads(d, match, routed, leaders);
 }

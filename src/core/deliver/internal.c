@@ -31,6 +31,7 @@ static bool run_imported(struct rb_shadow *shadow, const struct rb_msg *msg)
         mapped.trace = NULL;
     }
     mapped.subject = rb_slice_of(subject, len);
+    mapped.flags = (mapped.flags & (uint8_t)~RB_MSG_HANDOVER) | RB_MSG_UNCHECKED;
     bool taken = run_internal(shadow->into, shadow->of, &mapped);
     if (buf != NULL) {
         rb_buf_release(buf);

@@ -23,7 +23,8 @@ uint32_t rb_way_fit_line(const struct rb_account *account, const struct rb_msg *
 {
     uint64_t max = (uint64_t)account->core->options.max_control_line * RB_ROUTE_LINE_FACTOR;
     uint64_t bytes = RB_ROUTE_LINE_EXTRA + account->name.len + msg->subject.len + msg->reply.len +
-                     msg->shown.len + extra_bytes;
+                     msg->shown.len + extra_bytes +
+                     ((msg->flags & RB_MSG_HANDOVER) != 0 ? RB_REFUSING_QUEUE.len + 1 : 0);
     for (uint32_t i = 0; i < count; i++) {
         bytes += queues[i].len + 1;
         if (bytes > max) {

@@ -115,6 +115,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
             : rb_latency_begin(core, service, exporter, msg->from, msg->payload, msg->header_len);
     request.origin.no_echo = false;
     request.import_count++;
+    request.flags &= (uint8_t)~RB_MSG_HANDOVER; /* they concern the importer's streams */
     if (has_js_reply(msg)) {
         request.flags |= RB_MSG_JS_REPLY;
     }

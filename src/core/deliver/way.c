@@ -5,6 +5,7 @@
 #include "core/account/replies.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
+#include "core/deliver/repeats.h"
 
 #define ACK_DOTS 8 /* of an ack subject with a domain */
 
@@ -141,14 +142,25 @@ __attribute__((noinline, cold)) static void deliver_traced(struct rb_conn *conn,
 void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_account *account,
                         struct rb_msg *msg, struct rb_way *way)
 {
-    if (msg->reply.len > 0) {
+    const bool is_request = msg->reply.len > 0;
+    struct rb_buf *marked = NULL;
+    if (is_request) {
         read_reply(account, msg, way);
+        if (!rb_repeats_begin(conn, msg, &marked)) {
+            return;
+        }
+    }
+    if (way->from == RB_FROM_HUB) { /* it sends to each server of this cluster by itself */
+        msg->flags |= RB_MSG_UNCHECKED;
     }
     if (msg->header_len >= RB_TRACE_HEADER_MIN &&
         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) {
         deliver_traced(conn, name, account, msg, way);
     } else {
         deliver(account, msg, way);
+    }
+    if (is_request) {
+        (void)rb_repeats_end(conn, msg, marked, false);
     }
 }
 

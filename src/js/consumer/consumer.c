@@ -428,11 +428,16 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     rb_js_consumer_end_overheard(consumer, true);
     rb_js_consumer_take_config(consumer);
     if (in->flow != NULL) {
-        in->flow->compares =
-            consumer->config->direct || consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL;
+        in->flow->compares = rb_js_consumer_feeds_copy(consumer);
+        rb_js_consumer_await_last(consumer);
     }
     rb_js_consumer_want(consumer, js->now_ns);
     rb_js_consumer_ready(consumer);
+}
+
+bool rb_js_consumer_is_open(const struct rb_js_consumer *consumer)
+{
+    return consumer->inside->opened;
 }
 
 void rb_js_consumer_overhear(struct rb_js_consumer *consumer)

@@ -236,6 +236,12 @@ void rb_js_consumers_log_more(struct rb_js_stream *stream);
  * change of the leader, and before the server closes.
  */
 void rb_js_stream_log_all(struct rb_js_stream *stream);
+/** False on a follower, and until a new leader has opened it. */
+bool rb_js_consumer_is_open(const struct rb_js_consumer *consumer);
+/** Stops all deliveries before a planned change of the leader, or lets them go on. */
+void rb_js_consumers_rest(struct rb_js_stream *stream, bool rest);
+/** The token of the flow control request that a leader then sends behind its last delivery. */
+#define RB_JS_HANDOVER_TOKEN "_end"
 /** The store's callback for a message that it removes; `owner` is a struct rb_js_store_owner. */
 void rb_js_removed(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice subject);
 /** Tells consumers that a message was stored. */

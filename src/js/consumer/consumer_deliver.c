@@ -545,6 +545,7 @@ bool rb_js_consumer_could_run(const struct rb_js_consumer *consumer)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
     return in->opened && !in->paused && in->listing == NULL && !in->uncounted && !in->seeks &&
+           !consumer->stream->consumers_rest &&
            (rb_js_consumer_is_push(consumer) ? in->active : in->waiting > 0);
 }
 

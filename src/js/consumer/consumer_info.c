@@ -67,9 +67,14 @@ static const char *why_now(struct rb_js_consumer *consumer)
     if (in->wait.waiting) {
         return "waiting for a message from disk";
     }
+    if (consumer->stream->consumers_rest) {
+        return "waiting for the next leader";
+    }
     if (in->hold_ns > rb_js_consumer_js(consumer)->now_ns) {
         return consumer->config->rate_limit_bps > 0 ? "waiting for the rate limit"
-                                                    : "waiting as long as between the messages";
+               : consumer->config->replay_policy == RB_JS_REPLAY_ORIGINAL
+                   ? "waiting as long as between the messages"
+                   : "waiting for the client to confirm the former leader's deliveries";
     }
     return in->retry_ns != 0 ? "the log or the memory has no room" : "";
 }

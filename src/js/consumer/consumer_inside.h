@@ -197,9 +197,9 @@ struct rb_js_consumer_inside {
     uint64_t acked_through;
     /* sequence that rb_js_send is sending, 0: none. A client may ack it before that returns */
     uint64_t sending;
-    uint64_t active_ns;      /* last activity of a client, monotonic */
-    uint64_t sent_ns;        /* last message or heartbeat of a push consumer */
-    uint64_t hold_ns;        /* rate limit or replay: no delivery before this; 0: no wait */
+    uint64_t active_ns; /* last activity of a client, monotonic */
+    uint64_t sent_ns;   /* last message or heartbeat of a push consumer */
+    uint64_t hold_ns;   /* rate limit, replay or new leader: no delivery before this; 0: no wait */
     uint64_t replay_at_ns;   /* monotonic time of the last delivery */
     uint64_t replay_time_ns; /* stored time of the last message */
     uint64_t full_ns;        /* rate limit: when the bucket will be full again */
@@ -231,6 +231,11 @@ static inline bool rb_js_consumer_is_volatile(const struct rb_js_consumer *consu
     return consumer->config->mem_storage && !consumer->stream->replicated &&
            consumer->stream->config->retention == RB_JS_LIMITS && consumer->inside->order == NULL &&
            consumer->inside->dead_letter_stream.len == 0 && consumer->inside->letters == NULL;
+}
+/** True for the consumer of a mirror or source. */
+static inline bool rb_js_consumer_feeds_copy(const struct rb_js_consumer *consumer)
+{
+    return consumer->config->direct || consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL;
 }
 /** True if deliveries are logged with each turn, not just now and then. */
 static inline bool rb_js_consumer_logs(const struct rb_js_consumer *consumer)
@@ -598,6 +603,9 @@ void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes);
  * pending).
  */
 void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer);
+/** A leader that gives its lead away asks the client to confirm its last delivery, and the next one awaits that. */
+void rb_js_consumer_mark_last(struct rb_js_consumer *consumer);
+void rb_js_consumer_await_last(struct rb_js_consumer *consumer);
 /** Sends the heartbeat of a push consumer if due. Returns when to check again. */
 uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer);
 

@@ -489,7 +489,8 @@ uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns, due_ns = UINT64_MAX;
-    bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->hold_ns > now_ns;
+    bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->hold_ns > now_ns ||
+                    consumer->stream->consumers_rest;
     bool end = !delivers && some_due(in, now_ns);
     RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
         if (request->expires_ns != 0 && now_ns >= request->expires_ns) {

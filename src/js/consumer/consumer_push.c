@@ -6,11 +6,15 @@
  *
  * The consumer of a mirror or source may come from an old backup, and then numbers other messages as those that the
  * copy has. So under a new leader it `compares`: it delivers once a heartbeat with its position and epoch is answered.
+ *
+ * After a planned change, the next leader's deliveries take another way to the client, and could overtake the last ones
+ * of the former leader. So that one sends a last request behind them, and the next one waits for the reply.
  */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/number.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/epochs.h"
@@ -19,6 +23,7 @@
 
 #define WINDOW_MAX (32u << 20)
 #define WINDOW_MIN (WINDOW_MAX / 16)
+#define UNDER_WAY_NS (5 * RB_SECOND_NS) /* an older delivery counts as received */
 #define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + RB_JS_SCOPE_MAX + 32)
 
 /* A wildcard subscription that matches the deliver subject is not interest: a client that watches
@@ -186,26 +191,58 @@ static void random_token(struct rb_env *env, char out[4])
     }
 }
 
-static struct rb_slice flow_subject(const struct rb_js_consumer *consumer, char out[SUBJECT_BYTES])
+static struct rb_slice flow_subject(const struct rb_js_consumer *consumer, const char *token,
+                                    char out[SUBJECT_BYTES])
 {
     uint8_t scope[RB_JS_SCOPE_MAX];
     int scope_len = (int)rb_js_consumer_scope(consumer, scope);
-    int len = snprintf(out, SUBJECT_BYTES, "$JS.FC.%.*s%.*s.%.*s.%.4s", scope_len,
-                       (const char *)scope, RB_S_ARG(consumer->stream->name),
-                       RB_S_ARG(consumer->name), consumer->inside->flow->token);
+    int len =
+        snprintf(out, SUBJECT_BYTES, "$JS.FC.%.*s%.*s.%.*s.%.4s", scope_len, (const char *)scope,
+                 RB_S_ARG(consumer->stream->name), RB_S_ARG(consumer->name), token);
     rb_assert(len > 0 && len < SUBJECT_BYTES);
     return rb_slice_of(out, (size_t)len);
+}
+
+static void send_request(struct rb_js_consumer *consumer, const char *token)
+{
+    char subject[SUBJECT_BYTES];
+    rb_js_outbox_status(consumer, consumer->config->deliver_subject,
+                        flow_subject(consumer, token, subject), RB_S("100 FlowControl Request"),
+                        RB_S(""), false);
 }
 
 static void ask(struct rb_js_consumer *consumer)
 {
     struct rb_js_flow *flow = consumer->inside->flow;
-    char subject[SUBJECT_BYTES];
     random_token(rb_js_consumer_js(consumer)->env, flow->token);
     flow->asked = flow->sent > 0 ? flow->sent : 1;
-    rb_js_outbox_status(consumer, consumer->config->deliver_subject,
-                        flow_subject(consumer, subject), RB_S("100 FlowControl Request"), RB_S(""),
-                        false);
+    send_request(consumer, flow->token);
+}
+
+/* How much longer the last delivery to a client with flow control may be under way; negative when that time is over. */
+static int64_t under_way_ns(const struct rb_js_consumer *consumer)
+{
+    return consumer->inside->flow == NULL || rb_js_consumer_feeds_copy(consumer)
+               ? INT64_MIN
+               : consumer->delivered.last_ns + (int64_t)UNDER_WAY_NS -
+                     (int64_t)rb_js_consumer_js(consumer)->wall_ns;
+}
+
+void rb_js_consumer_mark_last(struct rb_js_consumer *consumer)
+{
+    /* The next leader's clock may be a second behind. */
+    if (consumer->inside->active && under_way_ns(consumer) > -(int64_t)RB_SECOND_NS) {
+        send_request(consumer, RB_JS_HANDOVER_TOKEN);
+    }
+}
+
+void rb_js_consumer_await_last(struct rb_js_consumer *consumer)
+{
+    const int64_t wait_ns = under_way_ns(consumer);
+    if (consumer->stream->given_ns != 0 && wait_ns > 0) {
+        consumer->inside->hold_ns =
+            consumer->stream->given_ns + rb_min((uint64_t)wait_ns, UNDER_WAY_NS);
+    }
 }
 
 void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes)
@@ -250,6 +287,10 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_flow *flow = in->flow;
+    if (flow != NULL && !in->doomed && rb_slice_equal(token, RB_S(RB_JS_HANDOVER_TOKEN))) {
+        in->hold_ns = 0;
+        rb_js_consumer_ready(consumer);
+    }
     if (flow == NULL || flow->asked == 0 || in->doomed ||
         !rb_slice_equal(token, rb_slice_of(flow->token, sizeof(flow->token)))) {
         return;
@@ -274,7 +315,7 @@ static void beat(struct rb_js_consumer *consumer)
                  (unsigned long long)consumer->delivered.consumer_seq,
                  (unsigned long long)consumer->delivered.stream_seq);
     if (in->flow != NULL && in->flow->asked != 0) {
-        struct rb_slice stalled = flow_subject(consumer, subject);
+        struct rb_slice stalled = flow_subject(consumer, in->flow->token, subject);
         len += snprintf(fields + len, sizeof(fields) - (size_t)len,
                         "Nats-Consumer-Stalled: %.*s\r\n", RB_S_ARG(stalled));
     }

@@ -123,6 +123,21 @@ void rb_js_stream_log_all(struct rb_js_stream *stream)
     }
 }
 
+void rb_js_consumers_rest(struct rb_js_stream *stream, bool rest)
+{
+    if (stream->consumers_rest == rest) {
+        return;
+    }
+    stream->consumers_rest = rest;
+    RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {
+        if (rest) {
+            rb_js_consumer_mark_last(consumer);
+        } else if (rb_js_stream_leads(stream) && rb_js_consumer_could_run(consumer)) {
+            rb_js_consumer_ready(consumer);
+        }
+    }
+}
+
 void rb_js_consumers_log_more(struct rb_js_stream *stream)
 {
     RB_LIST_EACH (struct rb_js_consumer, consumer, &stream->consumers, of_stream) {

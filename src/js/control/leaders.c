@@ -175,7 +175,6 @@ static bool read_next(struct rb_js_request *request, const struct rb_doc_strings
 void rb_js_control_give_lead(struct rb_js_request *request, struct rb_slice server)
 {
     struct rb_js_stream *stream = rb_js_stream_find(request->account, request->name);
-    rb_js_stream_log_all(stream);
     if (rb_js_replica_move(&stream->group, server.len == 0 ? 0 : rb_js_server_number(server)) ==
         RB_OK) {
         rb_js_answer_success(request);

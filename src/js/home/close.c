@@ -134,7 +134,8 @@ static bool lingers(struct rb_js *js)
 
 static void give_lead(struct rb_js_stream *stream, void *ctx)
 {
-    stream->account->js->close_waits |= rb_js_others_give_lead(stream);
+    stream->account->js->close_waits |=
+        rb_js_others_give_lead(stream) || rb_js_handover_waits(stream);
 }
 
 /* Goes through all streams in rounds, until no lead moves any more in any home, since

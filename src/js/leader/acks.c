@@ -35,7 +35,8 @@ static struct rb_js_consumer *addressed(struct rb_js_stream *stream, const struc
 static bool not_taken(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
     struct rb_out fields;
-    if (msg->from != NULL || msg->reply.len == 0 || stream->account->js->core->beyond_cluster) {
+    if (msg->from != NULL || msg->reply.len == 0 || stream->account->js->core->beyond_cluster ||
+        !rb_js_stream_leads(stream)) {
         return false;
     }
     rb_out_init(&fields, stream->account->js->budget);
@@ -67,7 +68,9 @@ bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg 
         return true; /* the ack was for this consumer, which ignores it */
     }
     struct rb_slice body = rb_msg_body(msg);
-    rb_js_consumer_ack(consumer, stream_seq, consumer_seq, delivered, msg->reply, body);
+    if (!rb_js_held_acks_add(consumer, msg, body.len == 0 || rb_slice_equal(body, RB_S("+ACK")))) {
+        rb_js_consumer_ack(consumer, stream_seq, consumer_seq, delivered, msg->reply, body);
+    }
     return true;
 }
 
@@ -81,6 +84,9 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
     if (consumer == NULL || !consumer->config->flow_control) {
         return not_taken(stream, msg);
     }
-    rb_js_consumer_flow(consumer, tokens[count - 1], msg->header_len, msg->payload);
+    if (!rb_slice_equal(tokens[count - 1], RB_S(RB_JS_HANDOVER_TOKEN)) ||
+        !rb_js_held_acks_add(consumer, msg, true)) {
+        rb_js_consumer_flow(consumer, tokens[count - 1], msg->header_len, msg->payload);
+    }
     return true;
 }

@@ -1,193 +1,321 @@
-/* handover.c - answers the messages that no leader stores while the lead of a stream moves.
+/* handover.c - who stores and who refuses a message while the lead of its stream moves (states: handover.h).
  *
- *   takes the lead --> LEADS --5 s--> (none)
- *   planned change --> WITHDRAWN --the transfer fails--> LEADS
- *                          `--loses the lead--> HANDED_OVER --1 s--> LATE
- *   loses the lead otherwise, or closes --> LATE --5 s--> (none)
+ * A message goes to each server with a subscriber, so both leaders may get it, at different times.
  *
- * Such messages get status 503, after which clients repeat them. A message that the next leader got
- * must not be refused.
- *
- * 1. Other shards and servers send messages here until they hear that this replica listens no more.
- *    RB_QUEUE_LATE takes them. One that this server got only for the stream was sent before the
- *    next leader was known. Of one that other subscribers drew here that is certain only while this
- *    replica knows of no next leader. Both need that all hear of the end of this leader's interest
- *    first. So before a planned change it ceases to listen a moment ahead.
- * 2. Until the next leader listens, a publisher's server answers "no responders", but only if the
- *    subject has no other subscribers. RB_REFUSING_QUEUE makes it do so in any case.
- * 3. A new leader joins RB_LEADING_QUEUE once it listens, which overrides the other two.
- * 4. Gateways carry none of these groups. So nothing is refused while the next leader may be in
- *    another cluster.
+ * 1. At most one leader stores it. A new leader joins a queue group with a name of its own, and at first takes only
+ *    messages that name that group. These were sent when no former leader could commit any more.
+ * 2. Only the server at which a message enters the cluster says "no responders": it tells all receivers not to store
+ *    the message, and keeps the repeat in order (core/deliver/repeats.h). A leader that withdraws asks for that by
+ *    RB_REFUSING_QUEUE, and the next one overrides it by RB_LEADING_QUEUE.
+ * 3. The stream's interest lasts through a planned change, so that no server beyond the cluster says "no responders".
+ * 4. A former leader refuses with an error, which clients do not repeat, and only if no other leader has the message.
+ *    The message's flags say so, provided that the next leader is in this cluster, and new. It is new if a majority
+ *    has confirmed this one's lead a moment ago.
+ * 5. Consumers deliver nothing once the leader has withdrawn, and the transfer waits until their state is applied.
  */
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "base/duration.h"
+#include "js/consumer/consumer.h"
 #include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
 
-#define LATE_NS UINT64_C(5000000000)
+#define NEW_NS (30 * RB_SECOND_NS)       /* longer than a message is under way */
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
-#define ACK_FORMS 2u
+#define FORWARD_NS UINT64_C(2000000)
 
-enum stage { LEADS, WITHDRAWN, HANDED_OVER, LATE };
+/* ---------------------------------------------------------------- messages */
 
-struct rb_js_handover {
-    struct rb_js_alarm alarm;
-    enum stage stage;
-    uint32_t count, cap;
-    struct rb_internal_sub internals[];
-};
-
-static size_t bytes_of(uint32_t cap)
+static bool is_near(const struct rb_js_stream *stream)
 {
-    return sizeof(struct rb_js_handover) + cap * sizeof(struct rb_internal_sub);
+    const struct rb_slice queue = rb_slice_text(stream->handover->queue);
+    return !stream->spans_clusters && (queue.len == 0 || rb_queue_is_near_lead(queue));
 }
 
-/* True if this server has subscribers, or the publisher's server knew of some. */
-static bool has_others(const struct rb_match *match, const struct rb_msg *msg)
+bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
 {
-    bool routed = rb_msg_is_routed(msg);
-    bool found = match->plain_count > 0 || match->remote.shards != 0 ||
-                 (!routed && match->remote.peers != 0);
-    for (uint32_t i = 0; i < match->group_count && !found; i++) {
-        const struct rb_match_group *group = &match->groups[i];
-        if (rb_queue_is_about_leader(group->queue)) {
-            continue;
-        }
-        found = group->sub_count > 0;
-        for (uint32_t k = 0; k < group->remote_count; k++) {
-            found |= !routed || group->remotes[k].dest < RB_DEST_PEERS;
-        }
+    const struct rb_js_handover *const handover = stream->handover;
+    return handover != NULL && handover->confirmed && !handover->doubts && is_near(stream) &&
+           stream->account->js->now_ns < handover->until_ns;
+}
+
+/* `rivals`: the flags which say that another replica claims the lead. */
+static bool take(struct rb_js_stream *stream, const struct rb_msg *msg, uint8_t rivals)
+{
+    struct rb_js_handover *const handover = stream->handover;
+    const bool doubtful = (msg->flags & (rivals | RB_MSG_UNCHECKED)) != 0;
+    if ((msg->flags & RB_MSG_REFUSED) != 0) {
+        return true;
     }
-    return found;
-}
-
-/* Invariant 1. */
-static bool take_late(struct rb_account *account, void *ctx, const struct rb_msg *msg)
-{
-    struct rb_js_stream *stream = ctx;
-    struct rb_js_group_status status = rb_js_group_status(&stream->group);
-    bool succeeded = (status.leader.node != 0 && status.leader.node != status.self.node) ||
-                     status.term > stream->led_term + 1;
-    bool listens =
-        stream->leader != NULL && stream->leader->capture_count > 0; /* again, after an update */
-    if (!listens && msg->reply.len > 0 &&
-        (!succeeded || !has_others(rb_account_match(account, msg->subject, NULL), msg))) {
-        rb_js_send_status(stream->account, msg->reply, RB_S(""), RB_S("503"), RB_S(""));
+    if (handover != NULL && handover->stage >= RB_JS_HANDOVER_HANDED_OVER) {
+        if (!doubtful) {
+            rb_js_stream_refuse(stream, msg->reply, RB_ERR_LEADER);
+        }
+        return true;
     }
-    return true;
+    if (handover != NULL && handover->stage == RB_JS_HANDOVER_WITHDRAWN && doubtful &&
+        msg->reply.len > 0) {
+        handover->doubts = true;
+    }
+    /* A deposed leader may not know it yet, and must not refuse for lack of room what the next one stores. */
+    stream->contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
+    const bool taken = rb_js_ingest(stream, msg);
+    stream->contested = false;
+    return taken;
 }
 
-/* Invariants 2 and 3: the membership is all that counts. */
+static bool take_named(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    return take(ctx, msg, RB_MSG_CONTESTED);
+}
+
+/* Invariant 1. A request that has come through the system account can name no group. */
+bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+{
+    struct rb_js_stream *const stream = ctx;
+    return (stream->handover != NULL && stream->handover->queue[0] != '\0' &&
+            (msg->flags & RB_MSG_OF_SYSTEM) == 0) ||
+           take(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);
+}
+
+/* Invariant 2: the membership is all that counts. */
 static bool take_nothing(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     return false;
 }
 
-/* Joins a queue group for the stream's subjects. Without memory the messages get no answer. */
-static void join(struct rb_js_stream *stream, struct rb_js_handover *handover,
-                 struct rb_slice queue, rb_internal_take take)
+/* ---------------------------------------------------------------- subscriptions */
+
+static bool join(struct rb_js_stream *stream, struct rb_slice subject, struct rb_internal_sub model)
 {
-    const struct rb_doc_strings *subjects = &stream->config->subjects;
-    uint32_t first = stream->config->no_ack ? subjects->count : 0;
-    uint32_t end = subjects->count + (handover->stage == WITHDRAWN ? 0 : ACK_FORMS);
-    for (uint32_t i = first; i < end; i++) {
-        char acks[32 + RB_JS_NAME_MAX];
-        (void)snprintf(acks, sizeof(acks), "$JS.ACK.%s%.*s.>", i == subjects->count ? "" : "*.*.",
-                       RB_S_ARG(stream->name));
-        struct rb_slice subject = i < subjects->count ? subjects->items[i] : rb_slice_text(acks);
-        struct rb_internal_sub *internal = &handover->internals[handover->count];
-        *internal = (struct rb_internal_sub){ .take = take, .ctx = stream, .queue = queue };
-        handover->count += rb_js_listen(stream->account, subject, internal) == RB_OK;
-    }
+    struct rb_js_handover *const handover = stream->handover;
+    struct rb_internal_sub *const internal = &handover->subs[handover->sub_count].internal;
+    *internal = model;
+    internal->ctx = stream;
+    const bool joined = rb_js_listen(stream->account, subject, internal) == RB_OK;
+    handover->sub_count += joined;
+    return joined;
 }
 
-/* False: memory was refused, and the stage before has ended. */
-static bool begin(struct rb_js_stream *stream, enum stage stage)
+static bool join_subjects(struct rb_js_stream *stream, struct rb_internal_sub model)
 {
-    struct rb_js *js = stream->account->js;
-    bool planned = stage == WITHDRAWN || stage == HANDED_OVER;
-    uint32_t cap = (stream->config->subjects.count + ACK_FORMS) * (planned ? 2 : 1);
-    struct rb_js_handover *handover = rb_alloc(js->budget, bytes_of(cap));
+    const struct rb_doc_strings *const subjects = &stream->config->subjects;
+    bool joined = true;
+    for (uint32_t i = 0; i < subjects->count && joined; i++) {
+        joined = join(stream, subjects->items[i], model);
+    }
+    return joined;
+}
+
+/* The lead's group comes first: a server that hears of the next one names it from then on. */
+static bool join_all(struct rb_js_stream *stream)
+{
+    const struct rb_js_handover *const handover = stream->handover;
+    const struct rb_internal_sub named = {
+        .take = take_named, .queue = rb_slice_text(handover->queue), .traces = true, .imports = true
+    };
+    const struct rb_internal_sub leading = { .take = take_nothing, .queue = RB_LEADING_QUEUE };
+    const struct rb_internal_sub refusing = { .take = take_nothing, .queue = RB_REFUSING_QUEUE };
+    const bool handed_over = handover->stage == RB_JS_HANDOVER_HANDED_OVER;
+    const bool is_new = named.queue.len > 0 && !handed_over;
+    bool joined = named.queue.len == 0 || join_subjects(stream, named);
+    /* A leader of release 0.2.0 would not override the refusals. */
+    if (handover->stage != RB_JS_HANDOVER_LEADS && !stream->config->no_ack &&
+        !stream->spans_clusters && !rb_js_replica_has_old_member(&stream->group)) {
+        joined &= join_subjects(stream, refusing);
+    } else if (is_new) {
+        joined &= join_subjects(stream, leading);
+    }
+    if (handed_over) { /* invariant 3 */
+        joined &= join_subjects(stream, (struct rb_internal_sub){ .take = rb_js_handover_take });
+    }
+    for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
+        char text[RB_JS_ACK_SUBJECT_MAX];
+        struct rb_internal_sub acks;
+        const struct rb_slice subject = rb_js_ack_form(stream, form, text, &acks);
+        if (handed_over) {
+            joined &= join(stream, subject, acks);
+        } else if (is_new && handover->stage == RB_JS_HANDOVER_LEADS) {
+            joined &= join(stream, subject, leading);
+        }
+    }
+    return joined;
+}
+
+static void leave(struct rb_js_stream *stream, struct rb_importer *subs, uint32_t count,
+                  uint32_t cap)
+{
+    while (count > 0) {
+        rb_account_unlisten(stream->account->account, &subs[--count].internal);
+    }
+    rb_free(stream->account->js->budget, subs, cap * sizeof(*subs));
+}
+
+/* Ends the former subscriptions last, so that other shards and servers see no gap. */
+bool rb_js_handover_listen(struct rb_js_stream *stream)
+{
+    struct rb_js_handover *const handover = stream->handover;
     if (handover == NULL) {
+        return true;
+    }
+    struct rb_importer *const former = handover->subs;
+    const uint32_t count = handover->sub_count, cap = handover->sub_cap;
+    const uint32_t wanted = 3 * stream->config->subjects.count + RB_JS_ACK_FORMS;
+    handover->subs = rb_alloc(stream->account->js->budget, wanted * sizeof(*handover->subs));
+    handover->sub_cap = handover->subs == NULL ? 0 : wanted;
+    handover->sub_count = 0;
+    const bool joined =
+        handover->subs != NULL && (handover->stage == RB_JS_HANDOVER_FORWARDS || join_all(stream));
+    leave(stream, former, count, cap);
+    if (!joined) {
         rb_js_handover_end(stream);
-        return false;
     }
-    handover->cap = cap;
-    handover->stage = stage;
-    if (stage == LEADS) {
-        join(stream, handover, RB_LEADING_QUEUE, take_nothing);
-    } else if (!stream->spans_clusters) {
-        join(stream, handover, rb_queue_name(RB_QUEUE_LATE), take_late);
-    }
-    if (planned && !stream->spans_clusters &&
-        !rb_js_replica_has_old_member(&stream->group)) { /* it lacks invariant 3 */
-        join(stream, handover, RB_REFUSING_QUEUE, take_nothing);
-    }
-    rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_STREAM);
-    handover->alarm.owner = stream;
-    rb_wheel_arm(&js->wheel, &handover->alarm.timer,
-                 js->now_ns + (planned ? TRANSFER_NS : LATE_NS));
-    rb_js_handover_end(stream); /* only now, so that other shards never see a gap */
-    stream->handover = handover;
-    return true;
+    return joined;
 }
 
-void rb_js_handover_lead(struct rb_js_stream *stream)
+/* ---------------------------------------------------------------- stages */
+
+static void take_confirmation(struct rb_js_read *read, enum rb_err err)
 {
-    stream->led_term = rb_js_group_status(&stream->group).term;
-    if (stream->replicated && stream->led_term > 1) {
-        (void)begin(stream, LEADS);
-    } else {
-        rb_js_handover_end(stream);
+    RB_CONTAINER(read, struct rb_js_handover, read)->confirmed = err == RB_OK;
+}
+
+/* NULL: memory was refused. */
+static struct rb_js_handover *need_handover(struct rb_js_stream *stream)
+{
+    struct rb_budget *const budget = stream->account->js->budget;
+    struct rb_js_handover *handover = stream->handover;
+    if (handover == NULL && (handover = rb_alloc(budget, sizeof(*handover))) != NULL) {
+        rb_timer_init(&handover->alarm.timer, RB_JS_TIMER_STREAM);
+        handover->alarm.owner = stream;
+        rb_list_init(&handover->read.link);
+        handover->read.done = take_confirmation;
+        rb_out_init(&handover->acks, budget);
+        stream->handover = handover;
+    }
+    return handover;
+}
+
+static void set_stage(struct rb_js_stream *stream, enum rb_js_handover_stage stage,
+                      uint64_t until_ns)
+{
+    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js *const js = stream->account->js;
+    if (rb_js_leaves(js)) {
+        atomic_store(&js->core->account_table->leaves, true);
+    }
+    handover->stage = stage;
+    handover->until_ns = until_ns;
+    if (stage == RB_JS_HANDOVER_LEADS) {
+        rb_list_remove(&handover->read.link);
+        handover->confirmed = handover->doubts = false;
+    }
+    rb_wheel_arm(&js->wheel, &handover->alarm.timer, js->now_ns);
+}
+
+enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
+{
+    const struct rb_js *const js = stream->account->js;
+    const bool succeeds = stream->replicated && !stream->account->hidden &&
+                          rb_js_group_status(&stream->group).term > 1;
+    struct rb_js_handover *const handover = succeeds ? need_handover(stream) : stream->handover;
+    if (handover == NULL) {
+        return succeeds ? RB_ERR_MEMORY : RB_OK;
+    }
+    if (succeeds) {
+        (void)snprintf(handover->queue, sizeof(handover->queue),
+                       RB_LEAD_QUEUE_PREFIX "%012" PRIx64 "%s", rb_env_random(js->env) >> 16,
+                       stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
+        handover->queue_until_ns = js->now_ns + NEW_NS;
+    }
+    set_stage(stream, RB_JS_HANDOVER_LEADS, handover->queue_until_ns);
+    return RB_OK;
+}
+
+enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream)
+{
+    if (stream->consumers_rest) {
+        return RB_ERR_BUSY;
+    }
+    rb_js_stream_log_all(stream);
+    struct rb_js_handover *const handover =
+        stream->leader != NULL && stream->leader->listening ? need_handover(stream) : NULL;
+    if (handover == NULL) {
+        return RB_ERR_MISSING;
+    }
+    set_stage(stream, RB_JS_HANDOVER_WITHDRAWN, stream->account->js->now_ns + TRANSFER_NS);
+    handover->index = rb_js_group_newest(&stream->group);
+    handover->doubts = rb_js_group_read(&stream->group, &handover->read) != RB_OK;
+    rb_js_consumers_rest(stream, true);
+    (void)rb_js_handover_listen(stream);
+    return RB_OK;
+}
+
+bool rb_js_handover_is_ready(const struct rb_js_stream *stream)
+{
+    const struct rb_js_handover *const handover = stream->handover;
+    return handover == NULL || (handover->confirmed && stream->group.applied >= handover->index);
+}
+
+void rb_js_handover_transfer(struct rb_js_stream *stream)
+{
+    rb_js_stream_log_all(stream);
+    if (stream->handover != NULL && stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN) {
+        stream->handover->until_ns = stream->account->js->now_ns + TRANSFER_NS;
     }
 }
 
 void rb_js_handover_begin(struct rb_js_stream *stream)
 {
-    const struct rb_js *js = stream->account->js;
-    if (stream->leader != NULL && stream->leader->listening && js->peers != NULL && !js->closing) {
-        const struct rb_js_handover *handover = stream->handover;
-        (void)begin(stream, handover != NULL && handover->stage == WITHDRAWN ? HANDED_OVER : LATE);
+    const struct rb_js *const js = stream->account->js;
+    if (stream->leader == NULL || !stream->leader->listening || js->peers == NULL || js->closing) {
+        return;
     }
-}
-
-bool rb_js_handover_withdraw(struct rb_js_stream *stream)
-{
-    if (stream->leader == NULL || stream->leader->capture_count == 0 || !begin(stream, WITHDRAWN)) {
-        return false;
+    const bool alone = !stream->replicated || rb_js_replica_alone(&stream->group);
+    const bool planned = stream->handover != NULL &&
+                         stream->handover->stage == RB_JS_HANDOVER_WITHDRAWN &&
+                         js->now_ns < stream->handover->until_ns;
+    if ((alone || planned) && need_handover(stream) != NULL) {
+        stream->consumers_rest = false;
+        stream->handover->confirmed |= alone;
+        set_stage(stream, RB_JS_HANDOVER_HANDED_OVER, js->now_ns + TRANSFER_NS);
+        (void)rb_js_handover_listen(stream);
     }
-    rb_js_stream_unlisten_subjects(stream);
-    return true;
 }
 
 void rb_js_handover_timer(struct rb_js_stream *stream)
 {
-    enum stage stage = stream->handover->stage;
-    if (stage == WITHDRAWN && rb_js_stream_leads(stream) && stream->leader->listening) {
-        if (rb_js_stream_listen(stream) == RB_OK) {
-            (void)begin(stream, LEADS);
-        } else {
-            rb_js_handover_end(stream);
-            rb_js_stream_go_offline(stream, "memory budget spent: its subjects are not subscribed");
-        }
-    } else if (stage == HANDED_OVER) {
-        (void)begin(stream, LATE);
-    } else {
+    struct rb_js_handover *const handover = stream->handover;
+    struct rb_js *const js = stream->account->js;
+    const bool withdrawn = handover->stage == RB_JS_HANDOVER_WITHDRAWN;
+    const bool is_over = js->now_ns >= handover->until_ns;
+    if (is_over && (withdrawn || handover->stage == RB_JS_HANDOVER_HANDED_OVER)) {
+        set_stage(stream, withdrawn ? RB_JS_HANDOVER_LEADS : RB_JS_HANDOVER_FORWARDS,
+                  withdrawn ? handover->queue_until_ns : 0);
+        (void)rb_js_handover_listen(stream);
+    } else if (!withdrawn && rb_js_held_acks_forward(stream)) {
+        rb_wheel_arm(&js->wheel, &handover->alarm.timer, js->now_ns + FORWARD_NS);
+    } else if (is_over) {
         rb_js_handover_end(stream);
+    } else {
+        rb_js_consumers_rest(stream, withdrawn);
+        rb_wheel_arm(&js->wheel, &handover->alarm.timer, handover->until_ns);
     }
 }
 
 void rb_js_handover_end(struct rb_js_stream *stream)
 {
-    struct rb_js *js = stream->account->js;
-    struct rb_js_handover *handover = stream->handover;
+    struct rb_js *const js = stream->account->js;
+    struct rb_js_handover *const handover = stream->handover;
     if (handover == NULL) {
         return;
     }
-    for (uint32_t i = 0; i < handover->count; i++) {
-        rb_account_unlisten(stream->account->account, &handover->internals[i]);
-    }
-    rb_wheel_disarm(&js->wheel, &handover->alarm.timer);
-    rb_free(js->budget, handover, bytes_of(handover->cap));
     stream->handover = NULL;
+    rb_js_consumers_rest(stream, false);
+    leave(stream, handover->subs, handover->sub_count, handover->sub_cap);
+    rb_list_remove(&handover->read.link);
+    rb_out_deinit(&handover->acks);
+    rb_wheel_disarm(&js->wheel, &handover->alarm.timer);
+    rb_free(js->budget, handover, sizeof(*handover));
 }

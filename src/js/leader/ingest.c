@@ -6,6 +6,7 @@
  */
 #include <string.h>
 
+#include "core/deliver/repeats.h"
 #include "core/deliver/trace.h"
 #include "js/doc/msg_headers.h"
 #include "js/leader/leader_inside.h"
@@ -64,6 +65,12 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
     };
     if (!rb_js_has_limits(stream->account, stream->config->num_replicas)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_NO_LIMITS, NULL); /* a new JWT lacks its tier */
+        return;
+    }
+    if (headers != NULL && rb_js_headers_has(headers, RB_JS_H_EXPECTED_STREAM) &&
+        rb_slice_equal(headers->value[RB_JS_H_EXPECTED_STREAM], RB_OVERTAKEN_STREAM)) {
+        rb_js_stream_reject(stream, reply, RB_JS_E_STORE,
+                            "repeated publish is out of order: later messages have overtaken it");
         return;
     }
     bool fast = rb_is_batch_reply(reply);
@@ -203,9 +210,8 @@ struct rb_slice rb_js_stream_map(struct rb_js_stream *stream, struct rb_slice su
     return len > 0 ? rb_slice_of(out, len) : subject;
 }
 
-bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    struct rb_js_stream *stream = ((struct rb_js_capture *)ctx)->stream;
     struct rb_slice subject = msg->subject;
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
     if (subject.len > RB_MSGSTORE_SUBJECT_MAX || !stream->account->enabled ||

@@ -92,10 +92,14 @@ void rb_js_stream_ends_restore(struct rb_js_stream *stream);
 
 /* handover.c */
 
-/** Call when the stream that takes the lead listens. */
-void rb_js_handover_lead(struct rb_js_stream *stream);
+/** Call before the stream that takes the lead listens. RB_ERR_MEMORY. */
+RB_MUST_CHECK enum rb_err rb_js_handover_lead(struct rb_js_stream *stream);
+/* The three steps of a planned change, as struct rb_js_replica_hooks describes them. */
+RB_MUST_CHECK enum rb_err rb_js_handover_withdraw(struct rb_js_stream *stream);
+bool rb_js_handover_is_ready(const struct rb_js_stream *stream);
+void rb_js_handover_transfer(struct rb_js_stream *stream);
 /** Call while the stream that loses the lead, or closes, still listens. */
 void rb_js_handover_begin(struct rb_js_stream *stream);
-/** A leader ceases to listen for messages before it gives the lead away. False: it has none. */
-bool rb_js_handover_withdraw(struct rb_js_stream *stream);
+/** True if it has given the lead away, and has not heard that the next leader listens. */
+bool rb_js_handover_waits(const struct rb_js_stream *stream);
 void rb_js_handover_end(struct rb_js_stream *stream);

@@ -2,15 +2,14 @@
 #pragma once
 
 #include "js/leader/brake.h"
+#include "js/leader/handover.h"
 #include "js/leader/leader.h"
 #include "js/state/publish.h"
 #include "js/state/state.h"
 
-/** One subject that a stream captures. */
-struct rb_js_capture {
-    struct rb_importer importer;
-    struct rb_js_stream *stream;
-};
+/** The subjects of replies to flow control and of acks, each without and with a domain. */
+#define RB_JS_ACK_FORMS 4u
+#define RB_JS_ACK_SUBJECT_MAX (32 + RB_JS_NAME_MAX)
 
 /** A write that a leader has proposed as a plain message, and the letter that it had to follow. */
 struct rb_js_passed {
@@ -22,9 +21,9 @@ struct rb_js_passed {
 struct rb_js_leader {
     struct rb_js_stream *stream;
     /* listen.c */
-    struct rb_js_capture *captures;
+    struct rb_importer *captures; /* one for each subject */
     uint32_t capture_count;
-    struct rb_internal_sub acks[2], flows[2]; /* both forms of their subjects */
+    struct rb_internal_sub acks[RB_JS_ACK_FORMS];
     bool listening;
     struct rb_js_brake brake;
     bool owes_epoch;   /* it has not proposed stream->epoch */
@@ -45,24 +44,23 @@ struct rb_js_leader {
 };
 
 /* listen.c */
-/** Ends the subscriptions for messages only. */
-void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream);
+/** Returns one of those subjects, and a subscription with its handler. */
+struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
+                               char out[RB_JS_ACK_SUBJECT_MAX],
+                               struct rb_internal_sub *ret_internal);
 
 /* acks.c: handlers of subscriptions; `ctx` is the stream */
 bool rb_js_route_ack(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 
 /* ingest.c */
-/** The handler of a struct rb_js_capture, which is `ctx`. */
-bool rb_js_ingest(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/** Takes a message on one of the stream's subjects. False: the stream takes none now. */
+bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
 
 /* propose.c */
 /** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
 uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
                                  uint64_t account_bytes);
-
-/* handover.c */
-void rb_js_handover_timer(struct rb_js_stream *stream);
 
 /* puback.c */
 /** Sends a PubAck, also for a stream with no_ack. `batch.ptr` NULL: of a single message. */

@@ -3,13 +3,26 @@
 
 #include "js/leader/leader_inside.h"
 
-static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_internal_sub *internal,
-                              const char *prefix, rb_internal_take function)
+struct rb_slice rb_js_ack_form(const struct rb_js_stream *stream, uint32_t form,
+                               char out[RB_JS_ACK_SUBJECT_MAX],
+                               struct rb_internal_sub *ret_internal)
 {
-    char subject[64 + RB_JS_NAME_MAX];
-    (void)snprintf(subject, sizeof(subject), "%s%.*s.>", prefix, RB_S_ARG(stream->name));
-    *internal = (struct rb_internal_sub){ .take = function, .ctx = stream };
-    return rb_js_listen(stream->account, rb_slice_text(subject), internal);
+    const bool flow = form < RB_JS_ACK_FORMS / 2;
+    (void)snprintf(out, RB_JS_ACK_SUBJECT_MAX, "$JS.%s.%s%.*s.>", flow ? "FC" : "ACK",
+                   form % 2 == 0 ? "" : "*.*.", RB_S_ARG(stream->name));
+    *ret_internal = (struct rb_internal_sub){ .take = flow ? rb_js_route_flow : rb_js_route_ack };
+    return rb_slice_text(out);
+}
+
+static enum rb_err listen_one(struct rb_js_stream *stream, struct rb_slice subject,
+                              struct rb_internal_sub *internal)
+{
+    internal->ctx = stream;
+    const enum rb_err err = rb_js_listen(stream->account, subject, internal);
+    if (err != RB_OK) {
+        internal->take = NULL;
+    }
+    return err;
 }
 
 static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *internal)
@@ -20,84 +33,68 @@ static void unlisten_one(struct rb_js_stream *stream, struct rb_internal_sub *in
     }
 }
 
-void rb_js_stream_unlisten_subjects(struct rb_js_stream *stream)
+/* Ends the subscriptions for messages, and puts these in their place. */
+static void replace_captures(struct rb_js_stream *stream, struct rb_importer *captures,
+                             uint32_t count)
 {
     struct rb_js_leader *const leader = stream->leader;
     for (uint32_t i = 0; i < leader->capture_count; i++) {
-        unlisten_one(stream, &leader->captures[i].importer.internal);
+        unlisten_one(stream, &leader->captures[i].internal);
     }
     rb_free(stream->account->js->budget, leader->captures,
-            leader->capture_count * sizeof(struct rb_js_capture));
-    leader->captures = NULL;
-    leader->capture_count = 0;
+            leader->capture_count * sizeof(*captures));
+    leader->captures = captures;
+    leader->capture_count = count;
 }
 
+/* The former subscriptions end last, or other shards and servers would answer "no responders" during an update. */
 static enum rb_err listen_subjects(struct rb_js_stream *stream)
 {
-    struct rb_js_leader *const leader = stream->leader;
-    const struct rb_doc_strings *subjects = &stream->config->subjects;
-    if (subjects->count == 0) {
-        return RB_OK;
-    }
-    leader->captures =
-        rb_alloc(stream->account->js->budget, subjects->count * sizeof(struct rb_js_capture));
-    if (leader->captures == NULL) {
+    const struct rb_doc_strings *const subjects = &stream->config->subjects;
+    struct rb_importer *const captures =
+        subjects->count == 0
+            ? NULL
+            : rb_alloc(stream->account->js->budget, subjects->count * sizeof(*captures));
+    if (captures == NULL && subjects->count > 0) {
         return RB_ERR_MEMORY;
     }
-    leader->capture_count = subjects->count;
-    for (uint32_t i = 0; i < subjects->count; i++) {
-        struct rb_js_capture *capture = &leader->captures[i];
-        *capture = (struct rb_js_capture){ .stream = stream };
-        struct rb_internal_sub internal = {
-            .take = rb_js_ingest, .ctx = capture, .traces = true, .imports = true
-        };
-        capture->importer.internal = internal;
-        enum rb_err err =
-            rb_js_listen(stream->account, subjects->items[i], &capture->importer.internal);
-        if (err != RB_OK) {
-            capture->importer.internal.take = NULL;
-            return err;
-        }
+    enum rb_err err = RB_OK;
+    for (uint32_t i = 0; i < subjects->count && err == RB_OK; i++) {
+        captures[i].internal = (struct rb_internal_sub){ .take = rb_js_handover_take,
+                                                         .traces = true,
+                                                         .imports = true };
+        err = listen_one(stream, subjects->items[i], &captures[i].internal);
     }
-    return RB_OK;
+    replace_captures(stream, captures, subjects->count);
+    return err;
 }
 
 enum rb_err rb_js_stream_listen(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
-    rb_js_stream_unlisten_subjects(stream);
-    enum rb_err err = listen_subjects(stream);
-    if (err == RB_OK && !leader->listening) {
-        leader->listening = true;
-        static const struct {
-            const char *prefix;
-            rb_internal_take take;
-        } kinds[4] = { { "$JS.ACK.", rb_js_route_ack },
-                       { "$JS.ACK.*.*.", rb_js_route_ack },
-                       { "$JS.FC.", rb_js_route_flow },
-                       { "$JS.FC.*.*.", rb_js_route_flow } };
-        struct rb_internal_sub *internals[4] = { &leader->acks[0], &leader->acks[1],
-                                                 &leader->flows[0], &leader->flows[1] };
-        for (int i = 0; i < 4 && err == RB_OK; i++) {
-            err = listen_one(stream, internals[i], kinds[i].prefix, kinds[i].take);
-            if (err != RB_OK) {
-                internals[i]->take = NULL;
-            }
-        }
+    enum rb_err err = RB_OK;
+    for (uint32_t form = 0; !leader->listening && form < RB_JS_ACK_FORMS && err == RB_OK; form++) {
+        char text[RB_JS_ACK_SUBJECT_MAX];
+        const struct rb_slice subject = rb_js_ack_form(stream, form, text, &leader->acks[form]);
+        err = listen_one(stream, subject, &leader->acks[form]);
     }
-    return err;
+    leader->listening = true;
+    if (!rb_js_handover_listen(stream)) {
+        return RB_ERR_MEMORY;
+    }
+    return err == RB_OK ? listen_subjects(stream) : err;
 }
 
 void rb_js_stream_unlisten(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
-    rb_js_stream_unlisten_subjects(stream);
+    replace_captures(stream, NULL, 0);
     rb_js_brake_release(stream);
-    if (leader->listening) {
-        leader->listening = false;
-        for (int i = 0; i < 2; i++) {
-            unlisten_one(stream, &leader->acks[i]);
-            unlisten_one(stream, &leader->flows[i]);
-        }
+    leader->listening = false;
+    for (uint32_t form = 0; form < RB_JS_ACK_FORMS; form++) {
+        unlisten_one(stream, &leader->acks[form]);
+    }
+    if (stream->handover != NULL && stream->handover->stage < RB_JS_HANDOVER_HANDED_OVER) {
+        rb_js_handover_end(stream);
     }
 }

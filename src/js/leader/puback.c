@@ -9,6 +9,9 @@
 static void answer_error(struct rb_js_stream *stream, struct rb_slice reply, struct rb_slice header,
                          const struct rb_js_error *error)
 {
+    if (stream->contested) {
+        return;
+    }
     struct rb_out out;
     rb_out_init(&out, stream->account->js->budget);
     rb_out_put(&out, header);
@@ -110,9 +113,10 @@ void rb_js_stream_refuse(struct rb_js_stream *stream, struct rb_slice reply, enu
          * is unknown, so there is no answer */
         return;
     }
-    if (err ==
-        RB_ERR_LEADER) { /* it is not stored; clients repeat a publish only after this status */
-        rb_js_send_status(stream->account, reply, RB_S(""), RB_S("503"), RB_S(""));
+    if (err == RB_ERR_LEADER) {
+        if (rb_js_handover_is_sure(stream)) {
+            rb_js_stream_reject(stream, reply, RB_JS_E_UNAVAILABLE, NULL);
+        }
         return;
     }
     struct rb_js_error error;

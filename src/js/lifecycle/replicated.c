@@ -41,15 +41,19 @@ static void failed(void *owner, const char *why)
     rb_js_stream_go_offline(owner, why);
 }
 
-static bool withdraw(void *owner)
+static enum rb_err withdraw(void *owner)
 {
     return rb_js_handover_withdraw(owner);
 }
 
-/* Consumers without acks log their place only once a second. */
+static bool is_ready(const void *owner)
+{
+    return rb_js_handover_is_ready(owner);
+}
+
 static void hand_over(void *owner)
 {
-    rb_js_stream_log_all(owner);
+    rb_js_handover_transfer(owner);
 }
 
 static void leaderless(void *owner, const char *why)
@@ -126,7 +130,7 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
-        .hooks = { lead, want_snapshot, failed, withdraw, hand_over, leaderless, received,
+        .hooks = { lead, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless, received,
                    store_of },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));

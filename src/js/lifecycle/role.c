@@ -141,7 +141,8 @@ void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 
 static void lead(struct rb_js_stream *stream, uint32_t steps)
 {
-    if (rb_js_leader_acquire(stream) != RB_OK) {
+    if (rb_js_handover_lead(stream) != RB_OK || rb_js_leader_acquire(stream) != RB_OK) {
+        rb_js_handover_end(stream);
         rb_js_stream_go_offline(stream, "memory was refused for its leader");
         return;
     }
@@ -157,7 +158,6 @@ static void lead(struct rb_js_stream *stream, uint32_t steps)
         return;
     }
     warn_of_metadata(stream);
-    rb_js_handover_lead(stream);
     rb_js_sources_wake(stream->account, stream->name);
     rb_js_schedules_open(stream);
     change(stream, steps);

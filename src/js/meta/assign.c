@@ -495,6 +495,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         rb_is_unbound_name(stream->account->account->name)) {
         return LEADER_NS; /* no client could reach it here, so another replica is to lead */
     }
+    stream->spans_clusters = rb_js_spans_clusters(duty->js, doc);
     rb_js_listed_note(duty->assignment);
     rb_js_stream_confirm(stream);
     if (rb_js_assign_lost(duty->assignment, stream)) {

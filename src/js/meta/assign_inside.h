@@ -61,3 +61,5 @@ void rb_js_conflict(struct rb_js_stream *stream, const char *why);
 /* lead.c */
 /** The next step of a leader; returns when to look again, in ns, or one of the above. */
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream);
+/** True if a server of another cluster has a replica, or is to get one. */
+bool rb_js_spans_clusters(const struct rb_js *js, const struct rb_js_meta_record *doc);

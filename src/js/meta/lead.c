@@ -127,7 +127,7 @@ static uint64_t keep_consumers(struct rb_js_duty *duty, struct rb_js_stream *str
     return kept ? RB_JS_DUTY_DONE : 10 * LATER_NS;
 }
 
-static bool spans_clusters(const struct rb_js *js, const struct rb_js_meta_record *doc)
+bool rb_js_spans_clusters(const struct rb_js *js, const struct rb_js_meta_record *doc)
 {
     const struct rb_slice *name;
     bool spans = false;
@@ -142,7 +142,6 @@ static bool spans_clusters(const struct rb_js *js, const struct rb_js_meta_recor
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
-    stream->spans_clusters = spans_clusters(duty->js, doc);
     if (!duty->configured &&
         !rb_doc_equal(&rb_js_stream_config_type, &doc->config, stream->config)) {
         duty->configured = true;

@@ -36,10 +36,13 @@ struct rb_js_replica_hooks {
     /** The group cannot go on here and has stopped; `why` is for the log. */
     void (*failed)(void *owner, const char *why);
     /**
-     * The lead is to be given away. True: that waits for a quarter of a heartbeat's interval, in which others
-     * hear that the owner listens no more. The owner is not told when it fails. May be NULL.
+     * The lead is to be given away. RB_OK: that waits for a quarter of a heartbeat's interval, in which others
+     * hear of it, and for is_ready(). RB_ERR_MISSING: there is nothing to wait for. RB_ERR_BUSY: not now.
+     * The owner is not told when the transfer fails. May be NULL.
      */
-    bool (*withdraw)(void *owner);
+    enum rb_err (*withdraw)(void *owner);
+    /** False delays the transfer, unless the disk fails, by at most three quarters of an election's time. */
+    bool (*is_ready)(const void *owner);
     /** The lead is about to be given away: the last moment for commands. May be NULL. */
     void (*hand_over)(void *owner);
     /** No leader could be elected for ten election times; `why` is for the log. May be NULL. */

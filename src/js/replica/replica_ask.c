@@ -266,27 +266,37 @@ enum rb_err rb_js_replica_move(struct rb_js_group *group, uint64_t node)
     if (node == 0) {
         return RB_ERR_MISSING;
     }
-    if (r != NULL && replica_leads(r) && r->heir != 0) {
+    if (r != NULL && replica_leads(r) &&
+        (r->heir != 0 || (replica_runs(r) && rb_raft_status(r->raft).transfers))) {
         return RB_ERR_BUSY;
     }
-    if (!rb_js_group_find(group, node, &member) || !member.member.voter || !replica_leads(r) ||
-        node == r->self.node || rb_raft_status(r->raft).transfers || r->hooks.withdraw == NULL ||
-        !r->hooks.withdraw(group->options.owner)) {
-        return transfer(group, node);
+    const bool withdraws = rb_js_group_find(group, node, &member) && member.member.voter &&
+                           replica_leads(r) && node != r->self.node && r->hooks.withdraw != NULL;
+    const enum rb_err err = withdraws ? r->hooks.withdraw(group->options.owner) : RB_ERR_MISSING;
+    if (err != RB_OK) {
+        return err == RB_ERR_MISSING ? transfer(group, node) : err;
     }
     r->heir = node;
     r->heir_ns = r->peers->now_ns + r->peers->options.heartbeat_ns / 4;
+    r->heir_latest_ns = r->peers->now_ns + r->peers->options.election_ns * 3 / 4;
     group_want_turn(group);
     return RB_OK;
 }
 
 void rb_js_replica_pass_on(struct rb_js_replica *r)
 {
-    uint64_t heir = r->heir;
-    if (heir != 0 && (!replica_leads(r) || r->peers->now_ns >= r->heir_ns)) {
-        r->heir = 0;
-        (void)transfer(r->group, heir);
+    const struct rb_js_peers *const p = r->peers;
+    const uint64_t heir = r->heir;
+    if (heir == 0 || (replica_leads(r) && p->now_ns < r->heir_ns)) {
+        return;
     }
+    if (replica_leads(r) && p->now_ns < r->heir_latest_ns && p->disk.writes == RB_JS_DISK_WORKS &&
+        !r->group->no_space && !r->hooks.is_ready(r->group->options.owner)) {
+        r->heir_ns = p->now_ns + p->options.heartbeat_ns / 32;
+        return;
+    }
+    r->heir = 0;
+    (void)transfer(r->group, heir);
 }
 
 void rb_js_replica_campaign(struct rb_js_group *group)

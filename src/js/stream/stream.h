@@ -191,7 +191,8 @@ struct rb_js_stream {
     /* of struct rb_js_filter, plain: finds the consumers that match a message */
     struct rb_sublist *filters;
     struct rb_js_removals removals;
-    bool deaf; /* rb_js_stream_overhear() */
+    bool consumers_rest; /* rb_js_consumers_rest() */
+    bool deaf;           /* rb_js_stream_overhear() */
     /* consumer_meta_copy.c: the next consumer to restore, SIZE_MAX: all are; the command of the last one */
     size_t restore_at;
     uint64_t restore_index;
@@ -199,11 +200,11 @@ struct rb_js_stream {
     /* this replica's present or last lead */
     uint64_t led_since_ns; /* wall clock; for documents */
     uint64_t led_until_ns; /* monotonic: when it lost the lead last; 0: never */
-    uint64_t led_term;
-    uint64_t led_index;  /* the last entry that it had when it lost the lead */
+    uint64_t led_index;    /* the last entry that it had when it lost the lead */
     uint64_t given_ns;   /* monotonic: when the leader before gave it the lead; 0: it was elected */
     uint32_t epoch;      /* epochs.h: the id that it drew when it took the lead */
     bool spans_clusters; /* the stream is moving to or from another cluster */
+    bool contested;      /* another leader may store the message at hand, so it gets no error */
     enum rb_js_refill refill;
 
     /* direct gets */

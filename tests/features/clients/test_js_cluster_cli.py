@@ -4,6 +4,7 @@ The checks hold for nats-server, too: give it as --server. They share one cluste
 Those that wait for long belong to the part "long".
 """
 
+import concurrent.futures
 import itertools
 import json
 import pathlib
@@ -13,7 +14,7 @@ import re
 import pytest
 
 from harness import js_servers
-from harness.checks import expect
+from harness.checks import Failed, expect
 from harness.js_servers import Publisher, error_of, until
 
 pytestmark = pytest.mark.part("clients")
@@ -53,6 +54,28 @@ def test_stream_step_down(cluster):
         equal(cluster.settled("S", 3)[0], after[2], "leader")
         says(cluster.nats("stream", "cluster", "step-down", "S", "--preferred", after[2], code=1), "is already leader")
         says(cluster.nats("stream", "cluster", "step-down", "S", "--preferred", spare(cluster, after), code=1), "not known")
+
+
+def test_object_put_during_step_down(cluster, tmp_path):
+    """A put that reports success has stored the whole object."""
+    content, sent, got = random.Random(1).randbytes(20 << 20), tmp_path / "sent", tmp_path / "got"
+    sent.write_bytes(content)
+    cluster.nats("object", "add", "files", "--replicas", "3")
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        for name in cluster.names * 2:
+            cluster.settled("OBJ_files", 3)
+            cluster.done("STREAM.PURGE.OBJ_files")
+            put = pool.submit(cluster.nats, "object", "put", "files", str(sent), "--name", "one", "--force", "--no-progress", name=name)
+            while not put.done() and cluster.done("STREAM.INFO.OBJ_files")["state"]["messages"] == 0:
+                pass
+            cluster.done("STREAM.LEADER.STEPDOWN.OBJ_files")
+            try:
+                put.result()
+            except Failed as error:
+                says(str(error), "out of order|unavailable|no respon|timeout|deadline")
+                continue
+            until("the object", lambda: cluster.nats("object", "get", "files", "one", "--output", str(got), "--force", "--no-progress"), js_servers.LOST)
+            expect(got.read_bytes() == content, "the object differs")
 
 
 @pytest.mark.part("long")

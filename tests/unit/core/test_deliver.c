@@ -617,9 +617,9 @@ static void fan_outs_take_turns(void **state)
 
 /* What was sent to other servers. */
 struct far {
+    uint8_t flags;
     uint64_t peers[4];
     uint32_t queue_count[4];
-    struct rb_slice queue[4]; /* the first */
     const struct rb_buf *buf[4];
     uint32_t count;
 };
@@ -629,10 +629,10 @@ static bool send_far(void *ctx, uint64_t peers, struct rb_account *account,
                      const struct rb_slice *queues, uint32_t queue_count)
 {
     struct far *far = ctx;
+    far->flags = msg->flags;
     assert_true(far->count < 4);
     far->peers[far->count] = peers;
     far->queue_count[far->count] = queue_count;
-    far->queue[far->count] = queue_count > 0 ? queues[0] : RB_S("");
     far->buf[far->count++] = msg->buf;
     return true;
 }
@@ -676,17 +676,20 @@ static void peers_share(void **state)
     assert_ptr_equal(far.buf[0], far.buf[1]);
 }
 
-/* Peer 0 has a subscriber, and peer 1 has given a stream's lead away. */
+/* Peer 0 has a subscriber, and peer 1 gives a stream's lead away. */
 static void request_during_handover(void *shard, void *arg)
 {
     struct far *far = arg;
     struct rb_core *core = rb_shard_core(shard);
     struct rb_account *account = rb_account_find(core, RB_S("A"));
+    set_remote(account, RB_S("s"), RB_S(""), RB_DEST_PEERS, 1);
+    set_remote(account, RB_S("s"), RB_S("_rb_lead_1_"), RB_DEST_PEERS + 1, 1);
     set_remote(account, RB_S("s"), RB_REFUSING_QUEUE, RB_DEST_PEERS + 1, 1);
+    set_remote(account, RB_S("s"), RB_S("_rb_lead_2_"), RB_DEST_PEERS + 2, 1);
     for (uint32_t step = 0; step < 4; step++) {
-        uint64_t later_ns = step == 3 ? RB_REFUSING_NS : 0;
-        set_remote(account, RB_S("s"), RB_S(""), RB_DEST_PEERS, step > 0);
-        set_remote(account, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 2, step == 2);
+        uint64_t later_ns = step == 1 ? RB_REFUSING_NS : 0;
+        set_remote(account, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 2, step >= 2);
+        set_remote(account, RB_S("s"), RB_LEADING_QUEUE, RB_DEST_PEERS + 1, step == 3);
         core->cluster = (struct rb_core_cluster){ .live = 7, .msg = send_far, .ctx = &far[step] };
         core->now_ns += later_ns;
         (void)rb_account_publish(account, RB_S("s"), RB_S("inbox"), 0, RB_S(""));
@@ -703,16 +706,58 @@ static void refused_while_a_lead_moves(void **state)
     settle(f->pipes[0]);
     settle_shards(f);
     assert_int_equal(rb_node_ask(f->node, 0, request_during_handover, far, NULL, LIMIT_NS), RB_OK);
-    assert_int_equal(far[0].count, 0); /* there are no responders */
-    assert_true(far[1].count == 1 && far[1].peers[0] == 1 &&
-                rb_slice_equal(far[1].queue[0], RB_REFUSING_QUEUE));
+    assert_true(far[0].count == 1 && far[0].peers[0] == 1 && far[0].flags == RB_MSG_REFUSED);
     expect(f->pipes[0], "HMSG inbox 1 16 16\r\nNATS/1.0 503\r\n\r\n\r\n");
-    assert_true(far[2].count == 1 && rb_slice_equal(far[2].queue[0], RB_LEADING_QUEUE));
-    assert_true(far[3].count == 1 && far[3].queue_count[0] == 0); /* the former leader hangs */
+    assert_true(far[1].count == 2 && far[1].peers[1] == 2 &&
+                far[1].flags == 0); /* the leader hangs */
+    assert_true(far[2].count == 2 && far[2].peers[1] == 4 && far[2].queue_count[1] == 1 &&
+                far[2].flags == RB_MSG_NEW_LEADER);
+    assert_true(far[3].count == 3 && far[3].flags == (RB_MSG_NEW_LEADER | RB_MSG_CONTESTED));
+    say(f->pipes[0], "SUB s _rb_lead_2_ 2\r\n");
+    expect(
+        f->pipes[0],
+        "-ERR 'Permissions Violation for Subscription to \"s\" using queue \"_rb_lead_2_\"'\r\n");
     say(f->pipes[0], "SUB s _rb_refusing_ 2\r\n");
     expect(
         f->pipes[0],
         "-ERR 'Permissions Violation for Subscription to \"s\" using queue \"_rb_refusing_\"'\r\n");
+}
+
+static void pass_unmarked(struct rb_pipe *pipe, const char *reply, char body)
+{
+    char text[64];
+    (void)snprintf(text, sizeof(text), "PUB s %s 1\r\n%c\r\n", reply, body);
+    say(pipe, text);
+    (void)snprintf(text, sizeof(text), "MSG s 1 %s 1\r\n%c\r\n", reply, body);
+    expect(pipe, text);
+}
+
+static void pass_marked(struct rb_pipe *pipe, const char *reply, char body)
+{
+    char text[128];
+    (void)snprintf(text, sizeof(text), "PUB s %s 1\r\n%c\r\n", reply, body);
+    say(pipe, text);
+    (void)snprintf(
+        text, sizeof(text),
+        "HMSG s 1 %s 52 53\r\nNATS/1.0\r\nNats-Expected-Stream: none (overtaken)\r\n\r\n%c\r\n",
+        reply, body);
+    expect(pipe, text);
+}
+
+/* Only the repeat of a refused request is marked: behind a later one of its inbox, or with that one's body. */
+static void overtaken_repeat_is_marked(void **state)
+{
+    struct rb_pipe *pipe = ((struct fixture *)*state)->pipes[0];
+    say(pipe, "PUB s in.1 1\r\na\r\nPUB s in.2 1\r\nb\r\nPUB s in.3 1\r\nc\r\nPUB s in.4 1\r\nd\r\n"
+              "PUB t in.5 1\r\ne\r\nPUB s in.6 1\r\nf\r\nPUB s only 1\r\nx\r\nSUB s 1\r\n");
+    pass_unmarked(pipe, "only", 'y');
+    pass_unmarked(pipe, "in.1", 'a');
+    pass_marked(pipe, "in.2", 'f');
+    pass_unmarked(pipe, "in.3", 'c');
+    pass_unmarked(pipe, "in.6", 'f');
+    pass_marked(pipe, "in.4", 'd');
+    pass_unmarked(pipe, "in.4", 'd');
+    pass_unmarked(pipe, "in.5", 'e');
 }
 
 int main(void)
@@ -731,6 +776,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(fan_outs_take_turns, setup, teardown),
         cmocka_unit_test_setup_teardown(peers_share, setup, teardown),
         cmocka_unit_test_setup_teardown(refused_while_a_lead_moves, setup, teardown),
+        cmocka_unit_test_setup_teardown(overtaken_repeat_is_marked, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

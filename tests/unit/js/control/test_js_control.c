@@ -424,7 +424,8 @@ static void route_to(struct server *server, const char *subject, const char *rep
     (void)rb_deliver_routed(server->rig.account, &msg, NULL, 0, &hint);
 }
 
-/* Messages and acks reach the former leader only, at any moment of the change: each has one answer. */
+/* Messages and acks reach the former leader only, at any moment of the change: each has one answer, or is
+ * published again for the next leader. */
 static void late_messages_are_answered(void **state)
 {
     struct world *w = *state;
@@ -437,13 +438,16 @@ static void late_messages_are_answered(void **state)
         route_to(before, "$JS.ACK.S.c.1.1.1.1.0", "in.ack");
         run(w, 1);
     }
-    run(w, 1000);
+    js_rig_listen(&before->rig, "$JS.ACK.S.c.1.1.1.1.0");
+    run(w, 1500);
     assert_ptr_not_equal(leader_of(w, "S"), before);
     assert_int_equal(js_rig_heard(&before->rig, "in.pub"), 200);
-    assert_int_equal(js_rig_heard(&before->rig, "in.ack"), 200);
+    assert_int_equal(js_rig_heard(&before->rig, "in.ack") +
+                         js_rig_heard(&before->rig, "$JS.ACK.S.c.1.1.1.1.0"),
+                     200);
     struct rb_msgstore_state stored;
     rb_msgstore_state(js_rig_stream(&before->rig, "S")->store, &stored);
-    assert_int_equal(stored.messages + statuses(w, "in.pub", "503"), 201);
+    assert_int_equal(stored.messages + statuses(w, "in.pub", "\"err_code\":10008"), 201);
 }
 
 /* The heir does not take over, so the leader listens again. */

@@ -1,0 +1,173 @@
+/* refusals.c - see refusals.h. Requests and their publishers are entries of one table, by the hashes of their subjects. */
+#include "core/conn/refusals.h"
+
+#include "base/duration.h"
+#include "base/number.h"
+#include "ringbus/check.h"
+
+#define KEPT_NS (5 * RB_SECOND_NS) /* nats.go repeats after 250 ms */
+#define ENTRIES_MAX 8192u          /* and has at most 4,000 publishes in flight */
+
+struct entry {
+    struct rb_list link; /* in `by_age` */
+    uint64_t key, expires_ns;
+    /* Places count the requests of the connection. */
+    union {
+        struct { /* a request */
+            uint64_t place, subject_hash, body_hash;
+        };
+        struct { /* a publisher */
+            uint64_t last_sent, last_delivered;
+        };
+    };
+};
+
+struct rb_refusals {
+    struct rb_map entries;
+    struct rb_list by_age;
+    uint64_t last_place;
+};
+
+static uint64_t entry_hash(const void *item)
+{
+    return ((const struct entry *)item)->key;
+}
+
+static bool entry_equal(const void *item, struct rb_slice key)
+{
+    return memcmp(&((const struct entry *)item)->key, key.ptr, key.len) == 0;
+}
+
+/* The inbox keeps its dot, so that it differs from each reply subject. */
+static uint64_t publisher_key(const struct rb_msg *msg)
+{
+    struct rb_slice inbox = msg->reply;
+    while (inbox.len > 0 && inbox.ptr[inbox.len - 1] != '.') {
+        inbox.len--;
+    }
+    return rb_slice_hash(inbox);
+}
+
+/* Requests to the server are no publishes. */
+static bool has_order(const struct rb_msg *msg)
+{
+    return !rb_slice_starts(msg->subject, RB_S("$JS.")) &&
+           !rb_slice_starts(msg->subject, RB_S("$SYS."));
+}
+
+static struct entry *find(const struct rb_conn *conn, uint64_t key)
+{
+    return rb_map_find(&conn->refusals->entries, key, rb_slice_of(&key, sizeof(key)));
+}
+
+static void remove_entry(struct rb_conn *conn, struct entry *entry)
+{
+    const bool found = rb_map_remove(&conn->refusals->entries, entry->key, entry);
+    rb_assert(found);
+    rb_list_remove(&entry->link);
+    rb_free(conn->core->budget, entry, sizeof(*entry));
+}
+
+/* Removes the entries that have expired, and the oldest beyond `count_max`. */
+static void trim(struct rb_conn *conn, uint32_t count_max)
+{
+    struct rb_refusals *const refusals = conn->refusals;
+    RB_LIST_EACH_SAFE (struct entry, entry, &refusals->by_age, link) {
+        if (entry->expires_ns > conn->core->now_ns && refusals->entries.count <= count_max) {
+            return;
+        }
+        remove_entry(conn, entry);
+    }
+    rb_map_deinit(&refusals->entries);
+    rb_free(conn->core->budget, refusals, sizeof(*refusals));
+    conn->refusals = NULL;
+}
+
+/* Finds or adds an entry, and makes it the newest. NULL: memory was refused. */
+static struct entry *renew(struct rb_conn *conn, uint64_t key)
+{
+    struct entry *entry = find(conn, key);
+    if (entry != NULL) {
+        rb_list_remove(&entry->link);
+    } else {
+        entry = rb_alloc(conn->core->budget, sizeof(*entry));
+        if (entry == NULL) {
+            return NULL;
+        }
+        entry->key = key;
+        if (rb_map_insert(&conn->refusals->entries, key, entry) != RB_OK) {
+            rb_free(conn->core->budget, entry, sizeof(*entry));
+            return NULL;
+        }
+    }
+    entry->expires_ns = conn->core->now_ns + KEPT_NS;
+    rb_list_append(&conn->refusals->by_age, &entry->link);
+    return entry;
+}
+
+static bool repeats(const struct entry *request, const struct rb_msg *msg)
+{
+    return request != NULL && request->subject_hash == rb_slice_hash(msg->subject);
+}
+
+bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_msg *msg)
+{
+    const struct entry *const request = find(conn, rb_slice_hash(msg->reply));
+    const struct entry *const publisher = request == NULL ? NULL : find(conn, publisher_key(msg));
+    if (publisher == NULL || request->expires_ns <= conn->core->now_ns || !repeats(request, msg)) {
+        return false;
+    }
+    /* Another body alone may be the next request of a client that has only one reply subject. */
+    const bool has_successor =
+        publisher->last_sent > request->place || rb_slice_starts(msg->subject, RB_S("$O."));
+    return publisher->last_delivered > request->place ||
+           (has_successor && request->body_hash != rb_slice_hash(rb_msg_body(msg)));
+}
+
+bool rb_refusals_add(struct rb_conn *conn, const struct rb_msg *msg)
+{
+    if (!has_order(msg)) {
+        return true;
+    }
+    if (conn->refusals != NULL) {
+        trim(conn, ENTRIES_MAX);
+    }
+    if (conn->refusals == NULL) {
+        conn->refusals = rb_alloc(conn->core->budget, sizeof(*conn->refusals));
+        if (conn->refusals == NULL) {
+            return false;
+        }
+        rb_map_init(&conn->refusals->entries, conn->core->budget, 0, entry_equal, entry_hash);
+        rb_list_init(&conn->refusals->by_age);
+    }
+    struct entry *const request = renew(conn, rb_slice_hash(msg->reply));
+    struct entry *const publisher = request == NULL ? NULL : renew(conn, publisher_key(msg));
+    if (publisher != NULL && !repeats(request, msg)) {
+        request->subject_hash = rb_slice_hash(msg->subject);
+        request->body_hash = rb_slice_hash(rb_msg_body(msg));
+        request->place = publisher->last_sent = ++conn->refusals->last_place;
+    }
+    return publisher != NULL;
+}
+
+void rb_refusals_pass(struct rb_conn *conn, const struct rb_msg *msg)
+{
+    struct entry *const publisher = has_order(msg) ? find(conn, publisher_key(msg)) : NULL;
+    struct entry *const request = publisher == NULL ? NULL : find(conn, rb_slice_hash(msg->reply));
+    if (publisher != NULL) {
+        publisher->last_delivered = repeats(request, msg)
+                                        ? rb_max(publisher->last_delivered, request->place)
+                                        : ++conn->refusals->last_place;
+    }
+    if (request != NULL) {
+        remove_entry(conn, request);
+    }
+    trim(conn, ENTRIES_MAX);
+}
+
+void rb_refusals_drop(struct rb_conn *conn)
+{
+    if (conn->refusals != NULL) {
+        trim(conn, 0);
+    }
+}

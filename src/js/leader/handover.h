@@ -1,0 +1,54 @@
+/* handover.h - what a replica keeps around a change of its stream's leader; handover.c has the rules. */
+#pragma once
+
+#include "js/stream/stream.h"
+
+/*   takes the lead, but not as the first --> LEADS --30 s--> (none)
+ *   LEADS or (none) --planned change--> WITHDRAWN --the transfer fails--> as before
+ *                                           `--loses the lead--> HANDED_OVER --1 s--> FORWARDS --> (none)
+ *   the only voter closes --> HANDED_OVER
+ *   loses the lead otherwise --> (none)                                                                  */
+enum rb_js_handover_stage {
+    RB_JS_HANDOVER_LEADS,
+    RB_JS_HANDOVER_WITHDRAWN,
+    RB_JS_HANDOVER_HANDED_OVER,
+    RB_JS_HANDOVER_FORWARDS,
+};
+
+struct rb_js_handover {
+    struct rb_js_alarm alarm;
+    enum rb_js_handover_stage stage;
+    uint64_t until_ns; /* of the stage */
+    char queue[32];    /* the queue group of its lead; empty: it takes each message that arrives */
+    uint64_t queue_until_ns;
+    struct rb_js_read read; /* sets `confirmed` */
+    bool confirmed;         /* a majority has confirmed the lead since it withdrew */
+    bool doubts;    /* another leader may have any of the messages that it has not proposed */
+    uint64_t index; /* of the last command from before it withdrew */
+    struct rb_importer *subs;
+    uint32_t sub_count, sub_cap;
+    struct rb_out acks; /* held_acks.c */
+    size_t acks_offset; /* of the first that is not forwarded */
+};
+
+/**
+ * Subscribes anew, for the stream's present subjects. Call it before the leader subscribes to them.
+ * False: memory was refused, and the handover has ended.
+ */
+bool rb_js_handover_listen(struct rb_js_stream *stream);
+/** The handler of a plain subscription to the stream's subjects; `ctx` is the stream. */
+bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/** True if no other leader has the messages that this one could not propose. */
+bool rb_js_handover_is_sure(const struct rb_js_stream *stream);
+void rb_js_handover_timer(struct rb_js_stream *stream);
+
+/* held_acks.c */
+
+/**
+ * Keeps a message to a consumer for the next leader, if the lead moves; the caller is done with it then.
+ * `idempotent`: it does no harm if that leader gets it twice.
+ */
+bool rb_js_held_acks_add(const struct rb_js_consumer *consumer, const struct rb_msg *msg,
+                         bool idempotent);
+/** Publishes some of them again, if a leader listens. True: others remain. */
+bool rb_js_held_acks_forward(struct rb_js_stream *stream);
