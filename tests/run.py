@@ -173,6 +173,7 @@ def new_seeds():
     for name in ("streams", "system"):
         yield simulator(name, name + "_settings", "--seeds", "2000001..2000060")
     yield simulator("system", "system_mqtt", "--seeds", "3000000..3000059")
+    yield simulator("system", "system_uploads", "--seeds", "5000000..5000059")
     for name, (_, _, seeds) in SIMULATORS.items():
         yield simulator(name, name, "--seeds", seeds)
         if name != "accounts":  # a timed run of "node" has both kinds

@@ -93,7 +93,7 @@ static void take_delivery(struct world *w, uint32_t host, const struct reply *re
 static void take_answer(struct world *w, enum request kind, uint32_t index, uint32_t number,
                         const struct reply *reply)
 {
-    struct stream *stream = &w->streams[index];
+    struct stream *stream = &w->streams[kind == REQUEST_UPLOAD ? 0 : index];
     bool has_config = has(reply->body, "\"config\":"),
          success = has(reply->body, "\"success\":true");
     switch (kind) {
@@ -151,6 +151,9 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     case REQUEST_COPY:
         copies_answer(w, index, number, reply);
         break;
+    case REQUEST_UPLOAD:
+        uploads_answer(w, index, number, reply);
+        break;
     case REQUEST_ADMIN:
         break;
     }
@@ -160,6 +163,9 @@ void answers_take(struct world *w, uint32_t host, const struct reply *reply)
 {
     char kind;
     uint32_t index, number;
+    if (w->uploads != NULL && uploads_deliver(w, host, reply)) {
+        return;
+    }
     if (sscanf(reply->subject, "r.%*u.%c.%u.%u", &kind, &index, &number) == 3) {
         take_answer(w, (enum request)kind, index, number, reply);
     } else if (reply->subject[0] == 'k') {

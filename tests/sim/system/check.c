@@ -183,7 +183,7 @@ const char *check_unhealthy(struct world *w)
     const char *why = meta_unhealthy(w);
     why = why != NULL ? why : workload_unfinished(w);
     why = why != NULL || !w->settings.on ? why : jobs_unfinished(w);
-    why = why != NULL || w->edge.link == EDGE_NONE ? why : copies_unfinished(w);
+    why = why != NULL || !w->edge.copies ? why : copies_unfinished(w);
     why = why != NULL ? why : ledger_unsettled(w);
     why = why != NULL || w->devices == NULL ? why : devices_unfinished(w);
     for (uint32_t i = 0; i < w->stream_count && why == NULL; i++) {

@@ -141,7 +141,7 @@ bool clients_turn(struct world *w)
     if (w->settings.on) {
         jobs_watch(w);
     }
-    if (w->edge.link != EDGE_NONE) {
+    if (w->edge.copies) {
         copies_watch(w);
     }
     connect_to(w, ADMIN, 0);

@@ -16,7 +16,10 @@ void edge_plan(struct world *w, uint64_t seed_number)
 {
     if (seed_number / 1000000 == 4) {
         w->edge.link = seed_number % 3 == 0 ? EDGE_GATEWAY : EDGE_LEAF;
+        w->edge.copies = true;
         copies_begin(w);
+    } else if (seed_has_uploads(seed_number)) {
+        w->edge.link = EDGE_LEAF + seed_number % 3;
     }
 }
 
@@ -51,7 +54,12 @@ void edge_configure(const struct world *w, const struct server *server, char *co
         APPEND(config, cap, "leafnodes { remotes [{ account: %s, ", w->account);
         append_urls(w, config, cap, "user:secret@", LEAF_PORT);
         APPEND(config, cap, " }] }\n");
-    } else if (w->edge.link == EDGE_LEAF) {
+    } else if (w->edge.link == EDGE_HUB && !is_edge) {
+        APPEND(
+            config, cap,
+            "leafnodes { remotes [{ account: %s, url: \"nats://user:secret@10.0.0.%u:%u\" }] }\n",
+            w->account, w->server_count + 1, LEAF_PORT);
+    } else if (w->edge.link != EDGE_GATEWAY) {
         APPEND(config, cap, "leafnodes { listen: \"10.0.0.%u:%u\" }\n", host + 1, LEAF_PORT);
     } else {
         APPEND(config, cap,

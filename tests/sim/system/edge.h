@@ -15,7 +15,7 @@ struct world;
 struct server;
 struct reply;
 
-enum edge_link { EDGE_NONE, EDGE_LEAF, EDGE_GATEWAY };
+enum edge_link { EDGE_NONE, EDGE_LEAF, EDGE_GATEWAY, EDGE_HUB /* the cluster dials it */ };
 enum retention { RETENTION_LIMITS, RETENTION_INTEREST, RETENTION_QUEUE };
 
 /** The messages of one origin on their way to a mirror or a stream with sources. */
@@ -28,6 +28,7 @@ struct flow {
 
 struct edge {
     enum edge_link link;
+    bool copies; /* it has mirrors and sources */
     struct flow flows[EDGE_FLOW_COUNT];
     uint32_t worker;                    /* in the ledger */
     uint32_t made;                      /* a bit for each stream and consumer that is as wanted */

@@ -31,6 +31,47 @@ void ledger_acknowledge(struct world *w, uint32_t number)
     w->ledger.entries[number].acknowledged = true;
 }
 
+void ledger_refuse(struct world *w, uint32_t number)
+{
+    struct ledger_entry *entry = &w->ledger.entries[number];
+    w->totals->refused++;
+    for (uint32_t target = 0; target < w->ledger.target_count; target++) {
+        entry->targets[target].promise = PROMISE_NONE;
+        if (entry->targets[target].arrived) {
+            seed_fail(&w->seed, "message %u is refused, but has reached %s", number,
+                      w->ledger.names[target]);
+        }
+    }
+}
+
+void ledger_order(struct world *w, uint32_t number, uint32_t publisher)
+{
+    w->ledger.entries[number].publisher = publisher;
+}
+
+bool ledger_store(struct world *w, uint32_t number, uint32_t target, uint64_t seq)
+{
+    struct ledger *ledger = &w->ledger;
+    if (number < ledger->entry_count && ledger->entries[number].seq == seq) {
+        return false;
+    }
+    ledger_arrive(w, number, target);
+    if (w->seed.failed) {
+        return true;
+    }
+    struct ledger_entry *entry = &ledger->entries[number];
+    entry->seq = seq;
+    for (uint32_t i = 0; entry->publisher != 0 && i < ledger->entry_count; i++) {
+        const struct ledger_entry *other = &ledger->entries[i];
+        if (other->publisher == entry->publisher && other->seq != 0 &&
+            (i < number) != (other->seq < seq)) {
+            seed_fail(&w->seed, "%s has the messages %u and %u of one publisher in the wrong order",
+                      ledger->names[target], i, number);
+        }
+    }
+    return true;
+}
+
 void ledger_arrive(struct world *w, uint32_t number, uint32_t target)
 {
     struct ledger *ledger = &w->ledger;

@@ -4,6 +4,8 @@
  * 1. A message arrives only where it is expected, and no more often than promised.
  * 2. At a quiet point an acknowledged message has arrived at each of its targets, or its origin still has it and the
  *    status says why, or a limit or request that the model knows has removed it.
+ * 3. A message that its origin has refused arrives nowhere.
+ * 4. A stream stores the messages of one publisher in the order in which that first sent them.
  */
 #pragma once
 
@@ -24,6 +26,8 @@ enum promise {
 
 struct ledger_entry {
     bool acknowledged;
+    uint32_t publisher; /* 0: its order is not followed */
+    uint64_t seq;       /* of ledger_store(); 0: none */
     struct {
         uint8_t promise;
         uint8_t hosts; /* a bit for each, of ledger_arrive_at() */
@@ -46,6 +50,12 @@ uint32_t ledger_open(struct world *w);
 void ledger_expect(struct world *w, uint32_t number, uint32_t target, enum promise promise);
 /** The origin has acknowledged the message to its publisher. */
 void ledger_acknowledge(struct world *w, uint32_t number);
+/** Rule 3: the publisher was told for good that the message is not stored. */
+void ledger_refuse(struct world *w, uint32_t number);
+/** Rule 4 holds for the messages with this `publisher`, which is not 0. */
+void ledger_order(struct world *w, uint32_t number, uint32_t publisher);
+/** Rules 1 and 4: the stream `target` has the message at `seq`. False: that is known already. */
+bool ledger_store(struct world *w, uint32_t number, uint32_t target, uint64_t seq);
 /** Rule 1. `number` comes from a server, and may be anything. */
 void ledger_arrive(struct world *w, uint32_t number, uint32_t target);
 /**

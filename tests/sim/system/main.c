@@ -49,8 +49,10 @@ static void report(const void *totals)
     printf("settings: %" PRIu64 " deliveries in order, %" PRIu64 " dead letters, %" PRIu64
            " fresh direct gets, %" PRIu64 " refused\n",
            t->ordered, t->letters, t->fresh_gets, t->refused_gets);
-    printf("ledger: %" PRIu64 " acknowledged, %" PRIu64 " arrivals, %" PRIu64 " excused\n",
-           t->followed, t->arrivals, t->excused);
+    printf("ledger: %" PRIu64 " acknowledged, %" PRIu64 " arrivals, %" PRIu64 " excused, %" PRIu64
+           " refused\n",
+           t->followed, t->arrivals, t->excused, t->refused);
+    printf("uploads: %" PRIu64 " repeats, %" PRIu64 " listings\n", t->repeats, t->listings);
 }
 
 int main(int argc, char **argv)

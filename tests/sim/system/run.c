@@ -416,6 +416,14 @@ static void run(struct world *w, uint64_t number)
     servers_end(w);
 }
 
+static void run_uploads(struct world *w)
+{
+    if (heal(w)) {
+        uploads_scenario(w);
+    }
+    servers_end(w);
+}
+
 static void draw_plan(struct world *w)
 {
     struct seed *seed = &w->seed;
@@ -455,7 +463,11 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     if (w->edge.link != EDGE_NONE) {
         edge_begin(w);
     }
-    run(w, number);
+    if (seed_has_uploads(number)) {
+        run_uploads(w);
+    } else {
+        run(w, number);
+    }
     *ret_digest = w->seed.digest;
     if (w->seed.failed) {
         return false;

@@ -230,7 +230,7 @@ void workload_step(struct world *w)
         jobs_step(w);
         values_step(w);
     }
-    if (w->edge.link != EDGE_NONE) {
+    if (w->edge.copies) {
         copies_step(w);
     }
     if (w->load.creates && seed_chance(&w->seed, 8)) {

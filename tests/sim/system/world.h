@@ -47,8 +47,9 @@ struct totals {
     uint64_t created, grown, shrunk, deleted, lost;
     uint64_t acked, delivered, confirmed, read, compared;
     uint64_t ordered, letters, fresh_gets, refused_gets;
-    uint64_t followed, arrivals, excused; /* by the ledger */
-    uint64_t heal_ns;                     /* the longest time until a quiet point */
+    uint64_t followed, arrivals, excused, refused; /* by the ledger */
+    uint64_t repeats, listings;
+    uint64_t heal_ns; /* the longest time until a quiet point */
 };
 
 struct client {
@@ -178,6 +179,7 @@ struct world {
     struct ledger ledger;
     struct edge edge;
     struct devices *devices; /* NULL: the seed has no MQTT clients */
+    struct uploads *uploads; /* NULL: their scenario does not run */
     struct stream streams[STREAMS_MAX];
     uint32_t stream_count, pull_count;
     struct totals *totals;
@@ -246,10 +248,11 @@ enum request {
     REQUEST_PUBLISH = 'p',
     REQUEST_ACK = 'a',
     REQUEST_GET = 'g',
-    REQUEST_JOB = 'j',   /* of jobs.c */
-    REQUEST_VALUE = 'v', /* of values.c */
-    REQUEST_COPY = 'o',  /* of copies.c */
-    REQUEST_ADMIN = 'r', /* of the system account; any answer will do */
+    REQUEST_JOB = 'j',    /* of jobs.c */
+    REQUEST_VALUE = 'v',  /* of values.c */
+    REQUEST_COPY = 'o',   /* of copies.c */
+    REQUEST_UPLOAD = 'l', /* of uploads.c */
+    REQUEST_ADMIN = 'r',  /* of the system account; any answer will do */
 };
 void workload_step(struct world *w);
 /** A host with a connected client, if there is any. */
@@ -287,6 +290,17 @@ bool devices_turn(struct world *w);
 const char *devices_unfinished(const struct world *w);
 /** Begins at a quiet point; the caller heals the cluster. */
 void devices_scenario(struct world *w, uint64_t number);
+
+/* uploads.c and uploads_changes.c (uploads.h) */
+static inline bool seed_has_uploads(uint64_t number)
+{
+    return number / 1000000 == 5;
+}
+/** Begins and ends at a quiet point. */
+void uploads_scenario(struct world *w);
+void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
+/** False: the message is for another client. */
+bool uploads_deliver(struct world *w, uint32_t host, const struct reply *reply);
 
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */

@@ -1,0 +1,230 @@
+/* uploads_changes.c - the changes of leader that uploads go through (uploads.h). Each has listeners on some servers,
+ * which draw messages to both leaders, and often some links that are late. */
+#include <stdlib.h>
+
+#include "js/stream/stream.h"
+#include "ringbus/check.h"
+#include "storage/disk/sim.h"
+#include "uploads.h"
+
+#define CHANGE_COUNT 6u
+#define ACK_WAIT_NS (3 * SECOND)
+#define WHOLE_NS (40 * SECOND)
+
+enum change {
+    STEP_DOWN,
+    LAME_DUCK,
+    STOP,
+    SCALE,
+    PLANNED_COUNT,
+    SILENT_DISK = PLANNED_COUNT,
+    KILL,
+    POWER_LOSS,
+    PAUSE,
+    KIND_COUNT
+};
+
+static uint32_t leader_of(const struct world *w)
+{
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct rb_js_stream *stream = check_replica(w, i, UPLOADS_STREAM);
+        if (stream != NULL && rb_js_stream_leads(stream)) {
+            return i;
+        }
+    }
+    return NO_SERVER;
+}
+
+static uint32_t host_beside(struct world *w, uint32_t leader)
+{
+    return (leader + 1 + seed_below(&w->seed, w->server_count)) % (w->server_count + 1);
+}
+
+static void configure(struct world *w, const char *request, uint32_t replicas)
+{
+    uploads_ask(w, 0, request,
+                "{\"name\":\"" UPLOADS_STREAM "\",\"subjects\":[\"u.*\",\"b.*\"],"
+                "\"max_msg_size\":256,\"num_replicas\":%u}",
+                replicas);
+}
+
+/* About `count` messages in `ms`, from the clients of all servers and of the edge. */
+static void upload(struct world *w, uint32_t ms, uint32_t count)
+{
+    for (uint32_t i = 0; i < ms && !w->seed.failed; i++) {
+        const uint32_t host = seed_below(&w->seed, w->server_count + 1);
+        if (seed_below(&w->seed, ms) < count && w->servers[host].client.peer != NULL) {
+            uploads_send(w, host);
+        }
+        uploads_repeat(w);
+        servers_run(w, MS);
+    }
+}
+
+static const char *unfinished(struct world *w)
+{
+    uint32_t replicas = 0;
+    for (uint32_t i = 0; i < w->server_count; i++) {
+        const struct rb_js_stream *stream = check_replica(w, i, UPLOADS_STREAM);
+        struct rb_msgstore_state state = { 0 };
+        if (stream != NULL && stream->phase == RB_JS_STREAM_SERVING &&
+            rb_js_group_status(&stream->group).voter) {
+            rb_msgstore_state(stream->store, &state);
+        }
+        replicas +=
+            state.messages == w->uploads->stored_count + (uint64_t)LISTED_KEYS * LISTED_VALUES;
+    }
+    return leader_of(w) == NO_SERVER  ? "the uploads have no leader"
+           : replicas != 3            ? "the worker has not got what three replicas have"
+           : w->uploads->listing.runs ? "a listing does not end"
+                                      : check_unhealthy(w);
+}
+
+/* Also waits for the deliveries that a lost ack would repeat. */
+static void settle(struct world *w)
+{
+    const uint64_t begin_ns = w->now_ns;
+    faults_heal(w);
+    for (uint64_t whole_ns = begin_ns;
+         w->now_ns < whole_ns + ACK_WAIT_NS + SECOND && !w->seed.failed;) {
+        uploads_repeat(w);
+        servers_run(w, 50 * MS);
+        const char *why = unfinished(w);
+        whole_ns = why == NULL ? whole_ns : w->now_ns;
+        if (whole_ns > begin_ns + WHOLE_NS) {
+            seed_fail(&w->seed, "after a change of leader %s", why);
+        }
+    }
+}
+
+static void hold_disks(struct server *server, bool held)
+{
+    for (uint32_t i = 0; i < SHARDS_MAX; i++) {
+        rb_sim_disk_hold(server->node.disks[i], held);
+    }
+    server->turn_ns = 0;
+}
+
+static void set_lame_duck(struct server *server, bool lame_duck)
+{
+    for (uint32_t i = 0; i < server->node.shard_count; i++) {
+        rb_shard_core(server->node.shards[i])->lame_duck = lame_duck;
+    }
+    server->turn_ns = 0;
+}
+
+static void bring_about(struct world *w, enum change change, uint32_t leader)
+{
+    struct server *server = &w->servers[leader];
+    if (change == STEP_DOWN) {
+        uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM, "{}");
+    } else if (change == LAME_DUCK) {
+        set_lame_duck(server, true);
+    } else if (change == SCALE) {
+        configure(w, "STREAM.UPDATE." UPLOADS_STREAM, 1);
+    } else if (change == SILENT_DISK) {
+        hold_disks(server, true);
+        upload(w, 950, 50);
+    } else if (change == PAUSE) {
+        server->node.paused_until_ns = w->now_ns + 2400 * MS;
+    } else {
+        server_end(w, server,
+                   change == STOP   ? FAULT_STOP
+                   : change == KILL ? FAULT_KILL
+                                    : FAULT_POWER_LOSS,
+                   2 * SECOND);
+    }
+    upload(w, 400, 400);
+    for (uint32_t i = 0; i < 4; i++) {
+        if (change == SCALE) { /* refused until it has one replica */
+            configure(w, "STREAM.UPDATE." UPLOADS_STREAM, 3);
+        }
+        upload(w, 600, 75);
+    }
+    if (change == SILENT_DISK) {
+        hold_disks(server, false);
+    } else if (change == LAME_DUCK) {
+        set_lame_duck(server, false);
+    }
+}
+
+/* Rule 3. */
+static void check_answers(struct world *w)
+{
+    for (uint32_t number = w->uploads->first_chunk; number < w->ledger.entry_count; number++) {
+        if (!w->uploads->chunks[number].answered) {
+            seed_fail(&w->seed, "message %u gets no answer during a step-down", number);
+        }
+    }
+}
+
+static void change_leader(struct world *w)
+{
+    struct uploads *u = w->uploads;
+    const enum change change =
+        seed_chance(&w->seed, 300) ? STEP_DOWN : seed_below(&w->seed, KIND_COUNT);
+    const uint32_t leader = leader_of(w), hosts = w->server_count + 1;
+    const bool lags = seed_chance(&w->seed, 500);
+    seed_trace(&w->seed, "the leader n%u of the uploads has change %d", leader, change);
+    /* A server that stops does not wait for what is late. */
+    u->planned = change < PLANNED_COUNT && !(change == STOP && lags);
+    u->upload_count += hosts;
+    u->first_chunk = w->ledger.entry_count;
+    client_say(&w->servers[u->worker_host].client, "UNSUB %u\r\n", SID_WORKER);
+    do { /* a server that stops may take the edge's link along */
+        u->worker_host = host_beside(w, leader);
+    } while (change == STOP && u->worker_host == w->server_count);
+    client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
+    for (uint32_t from = 0; from < hosts; from++) {
+        client_say(&w->servers[from].client, "%s %u\r\n",
+                   seed_chance(&w->seed, 400) ? "SUB u.*" : "UNSUB", SID_LISTENER);
+        for (uint32_t to = 0; to < hosts; to++) {
+            if (lags && from != to && seed_chance(&w->seed, 250)) {
+                set_link(w, from, to,
+                         (struct rb_sim_link){ .delay_ns = seed_below(&w->seed, 120) * MS });
+            }
+        }
+    }
+    if (lags && seed_chance(&w->seed, 500)) { /* the next leader's deliveries may overtake */
+        set_link(w, leader, u->worker_host, (struct rb_sim_link){ .delay_ns = 200 * MS });
+    }
+    servers_run(w, 500 * MS);
+    if (u->planned) {
+        listing_begin(w, u->worker_host);
+    }
+    servers_run(w, 600 * MS);
+    upload(w, 150, 150);
+    bring_about(w, change, leader);
+    settle(w);
+    if (change == STEP_DOWN && !lags && w->edge.link != EDGE_HUB) {
+        check_answers(w);
+    }
+    if (seed_chance(&w->seed, 300)) { /* the next change meets a leader that is not new */
+        servers_run(w, 30 * SECOND);
+    }
+}
+
+void uploads_scenario(struct world *w)
+{
+    w->uploads = calloc(1, sizeof(*w->uploads));
+    rb_assert(w->uploads != NULL);
+    w->uploads->target = ledger_target(w, UPLOADS_STREAM);
+    w->uploads->first_chunk = w->ledger.entry_count;
+    configure(w, "STREAM.CREATE." UPLOADS_STREAM, 3);
+    servers_run(w, 3 * SECOND);
+    uploads_ask(
+        w, 0, "CONSUMER.CREATE." UPLOADS_STREAM ".W",
+        "{\"stream_name\":\"" UPLOADS_STREAM "\",\"config\":{\"durable_name\":\"W\","
+        "\"deliver_subject\":\"work\",\"filter_subject\":\"u.*\",\"ack_policy\":\"explicit\","
+        "\"ack_wait\":%llu}}",
+        ACK_WAIT_NS);
+    for (uint32_t i = 0; i < LISTED_KEYS * LISTED_VALUES; i++) {
+        client_say(&w->servers[0].client, "PUB b.%u 1\r\nv\r\n", i / LISTED_VALUES);
+    }
+    settle(w);
+    for (uint32_t i = 0; i < CHANGE_COUNT && !w->seed.failed; i++) {
+        change_leader(w);
+    }
+    free(w->uploads);
+    w->uploads = NULL;
+}
