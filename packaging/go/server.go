@@ -224,5 +224,5 @@ func (s *Server) ID() string { return s.id }
 // Name is the configured name, or the ID.
 func (s *Server) Name() string { return s.name }
 
-// Version is the library's, like "0.4.0".
+// Version is the library's, like "0.5.0".
 func Version() string { return C.GoString(C.rb_server_version()) }
