@@ -49,60 +49,72 @@ static void cut_log(struct step *step, uint64_t first)
     step->effects->cut = true;
 }
 
-/* Skips what is there, removes what disagrees, appends the rest. */
-static enum rb_err take_entries(struct step *step, const struct rb_raft_message *message)
+/* True if the log has the entry before those of the message. */
+static bool continues_log(const struct rb_raft *raft, const struct rb_raft_message *message)
 {
-    struct rb_raft *raft = step->raft;
-    uint64_t done = settled(raft);
-    uint32_t skip =
-        done > message->index ? (uint32_t)raft_min(done - message->index, message->entry_count) : 0;
-    while (skip < message->entry_count) {
-        uint64_t index = message->index + 1 + skip;
-        if (index > raft->last) {
-            break;
-        }
-        if (raft_term_at(raft, index) != message->entries[skip].term) {
-            if (index <= raft_max(raft->matched, raft->known_commit)) {
-                return RB_ERR_CORRUPT;
-            }
-            cut_log(step, index);
-            break;
-        }
-        skip++;
-    }
-    if (skip < message->entry_count) {
-        rb_raft_append(step, message->entries + skip, message->entry_count - skip);
-    }
-    return RB_OK;
+    return message->index <= settled(raft) ||
+           (message->index <= raft->last &&
+            raft_term_at(raft, message->index) == message->log_term);
 }
 
-enum rb_err rb_raft_on_append(struct step *step, const struct rb_raft_message *message)
+/* Returns how many of the message's first entries the log has already. */
+static uint32_t count_present(const struct rb_raft *raft, const struct rb_raft_message *message)
+{
+    const uint64_t done = settled(raft);
+    uint32_t count =
+        done > message->index ? (uint32_t)raft_min(done - message->index, message->entry_count) : 0;
+    while (count < message->entry_count && message->index + count < raft->last &&
+           raft_term_at(raft, message->index + 1 + count) == message->entries[count].term) {
+        count++;
+    }
+    return count;
+}
+
+bool rb_raft_contradicts_log(const struct rb_raft *raft, const struct rb_raft_message *message)
+{
+    if (message->kind == RB_RAFT_HEARTBEAT) { /* it names only what this member has confirmed */
+        return message->commit_index > raft->last;
+    }
+    if (message->kind != RB_RAFT_APPEND || !continues_log(raft, message)) {
+        return false;
+    }
+    const uint32_t present = count_present(raft, message);
+    const uint64_t matched = message->term == raft->term ? raft->matched : 0;
+    return present < message->entry_count &&
+           message->index + present < raft_min(raft->last, raft_max(matched, raft->known_commit));
+}
+
+/* Skips what is there, removes what disagrees, appends the rest. */
+static void take_entries(struct step *step, const struct rb_raft_message *message)
+{
+    const uint32_t present = count_present(step->raft, message);
+    if (present == message->entry_count) {
+        return;
+    }
+    if (message->index + present < step->raft->last) {
+        cut_log(step, message->index + 1 + present);
+    }
+    rb_raft_append(step, message->entries + present, message->entry_count - present);
+}
+
+void rb_raft_on_append(struct step *step, const struct rb_raft_message *message)
 {
     struct rb_raft *raft = step->raft;
     uint64_t end = message->index + message->entry_count;
-    if (message->index > settled(raft) &&
-        (message->index > raft->last || raft_term_at(raft, message->index) != message->log_term)) {
+    if (!continues_log(raft, message)) {
         refuse(step, message);
-        return RB_OK;
+        return;
     }
-    enum rb_err err = take_entries(step, message);
-    if (err != RB_OK) {
-        return err;
-    }
+    take_entries(step, message);
     raft->matched = raft_max(raft->matched, end);
     raft->known_commit = raft_max(raft->known_commit, raft_min(message->commit_index, end));
     rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
     raft->owes_answer = raft->owes_answer || end <= raft->durable;
-    return RB_OK;
 }
 
-/* The leader names only what this member has confirmed. */
-enum rb_err rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message)
+void rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message)
 {
     struct rb_raft *raft = step->raft;
-    if (message->commit_index > raft->last) {
-        return RB_ERR_CORRUPT;
-    }
     raft->known_commit = raft_max(raft->known_commit, message->commit_index);
     rb_raft_commit_to(step, raft_min(raft->known_commit, raft->durable));
     raft->quiet = message->quiet && raft->term_durable && raft->commit == raft->last &&
@@ -112,7 +124,6 @@ enum rb_err rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message
     answer->received_index = raft->matched;
     answer->round = message->round;
     answer->quiet = raft->quiet;
-    return RB_OK;
 }
 
 void rb_raft_on_snapshot(struct step *step, const struct rb_raft_message *message)

@@ -348,25 +348,30 @@ static enum rb_err step_message(struct step *step)
     if (is_answer(message->kind) && rb_raft_slot(raft, message->from) == NULL) {
         return RB_OK; /* invariant 3 */
     }
+    if (!is_well_formed(raft, message)) {
+        return RB_ERR_INVALID;
+    }
     if (message->kind >= RB_RAFT_PRE_VOTE && message->kind <= RB_RAFT_VOTE_ANSWER) {
         rb_raft_on_vote_message(step, message);
         return RB_OK;
     }
-    if (!is_well_formed(raft, message)) {
-        return RB_ERR_INVALID;
-    }
     if (is_from_leader(message->kind) && message->term == raft->term && raft->leader.node != 0 &&
         !rb_raft_same(raft->leader, message->from)) {
         return RB_ERR_CORRUPT; /* two leaders in one term */
+    }
+    if (message->term >= raft->term && rb_raft_contradicts_log(raft, message)) {
+        return RB_ERR_CORRUPT; /* before the term is settled, since an error changes nothing */
     }
     if (!settle_term(step, message)) {
         return RB_OK;
     }
     switch (message->kind) {
     case RB_RAFT_APPEND:
-        return rb_raft_on_append(step, message);
+        rb_raft_on_append(step, message);
+        return RB_OK;
     case RB_RAFT_HEARTBEAT:
-        return rb_raft_on_heartbeat(step, message);
+        rb_raft_on_heartbeat(step, message);
+        return RB_OK;
     case RB_RAFT_SNAPSHOT:
         rb_raft_on_snapshot(step, message);
         return RB_OK;
@@ -463,6 +468,8 @@ enum rb_err rb_raft_step(struct rb_raft *raft, const struct rb_raft_event *event
     check_raft(raft);
     enum rb_err err = dispatch(&step);
     effects->write = effects->install || effects->cut || effects->save || effects->entry_count > 0;
+    rb_assert_slow(err == RB_OK ||
+                   (!effects->write && !effects->role_changed && effects->message_count == 0));
     effects->term = raft->term;
     effects->vote = raft->vote;
     effects->mark =

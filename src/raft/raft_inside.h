@@ -125,8 +125,10 @@ void rb_raft_vote_durable(struct step *step);
 void rb_raft_on_vote_message(struct step *step, const struct rb_raft_message *message);
 
 /* follow.c */
-enum rb_err rb_raft_on_append(struct step *step, const struct rb_raft_message *message);
-enum rb_err rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message);
+/** True if a leader of this or a later term would undo committed entries, or names some that are gone here. */
+bool rb_raft_contradicts_log(const struct rb_raft *raft, const struct rb_raft_message *message);
+void rb_raft_on_append(struct step *step, const struct rb_raft_message *message);
+void rb_raft_on_heartbeat(struct step *step, const struct rb_raft_message *message);
 void rb_raft_on_snapshot(struct step *step, const struct rb_raft_message *message);
 enum rb_err rb_raft_snapshot_ready(struct step *step);
 void rb_raft_follow_turn(struct step *step);

@@ -492,6 +492,27 @@ static void impossible_messages_are_refused(void **state)
     };
     assert_int_equal(rig_hear(rig, 2, message),
                      RB_ERR_CORRUPT); /* this member confirmed it and has forgotten */
+    message = (struct rb_raft_message){
+        .kind = RB_RAFT_VOTE, .from = { 3, 1 }, .term = UINT64_MAX, .transfer = true
+    };
+    assert_int_equal(rig_hear(rig, 2, message), RB_ERR_INVALID); /* no term could follow */
+}
+
+/* A member that starts on an old copy of its store lacks entries and is behind in terms, too. */
+static void contradiction_leaves_the_term(void **state)
+{
+    struct rig *rig = *state;
+    rig_elect(rig, 1);
+    rig_wait(rig, 30);
+    const uint64_t term = rig_status(rig, 1).term;
+    const struct rb_raft_message heartbeat = {
+        .kind = RB_RAFT_HEARTBEAT, .from = { 3, 1 }, .term = term + 1, .commit_index = 99
+    };
+    for (uint32_t node = 1; node <= 2; node++) {
+        assert_int_equal(rig_hear(rig, node, heartbeat), RB_ERR_CORRUPT);
+        assert_int_equal(rig_status(rig, node).term, term);
+        assert_int_equal(rig_status(rig, node).leader.node, 1);
+    }
 }
 
 int main(void)
@@ -521,6 +542,7 @@ int main(void)
         TEST(group_of_one_needs_its_disk_only),
         TEST(write_before_a_cut_confirms_nothing),
         TEST(impossible_messages_are_refused),
+        TEST(contradiction_leaves_the_term),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
