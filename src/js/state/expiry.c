@@ -6,6 +6,9 @@
 #include "js/group/saved.h"
 
 #define LOOKS 64 /* messages checked in one call */
+/* Marks a saved due time of a stream that allows no TTL. Release 0.3.0 obeys each due time whatever
+ * the configuration says, and reads a marked one as a time after the year 2400. */
+#define INACTIVE (UINT64_C(3) << 62)
 
 void rb_js_expiry_init(struct rb_js_expiry *expiry, struct rb_budget *budget)
 {
@@ -220,8 +223,8 @@ static bool save_seqs(const struct rb_js_seqs *seqs, struct rb_js_saved_place *p
     return true;
 }
 
-static bool save_heap(const struct rb_js_expiry *expiry, struct rb_js_saved_place *place,
-                      struct rb_out *out, uint32_t *steps)
+static bool save_heap(const struct rb_js_expiry *expiry, bool allows_ttl,
+                      struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps)
 {
     (void)rb_js_saved_begin(place, out);
     for (; place->index < expiry->heap.len; (*steps)--) {
@@ -229,7 +232,8 @@ static bool save_heap(const struct rb_js_expiry *expiry, struct rb_js_saved_plac
             return false;
         }
         const struct rb_js_due *due = &expiry->heap.items[place->index++];
-        rb_js_put_number(out, due->due_ns);
+        const bool marks = !allows_ttl && (due->due_ns & INACTIVE) == 0; /* else it is after 2116 */
+        rb_js_put_number(out, marks ? due->due_ns | INACTIVE : due->due_ns);
         rb_js_put_number(out, due->seq);
         place->count++;
     }
@@ -237,11 +241,11 @@ static bool save_heap(const struct rb_js_expiry *expiry, struct rb_js_saved_plac
     return true;
 }
 
-bool rb_js_expiry_save(const struct rb_js_expiry *expiry, uint32_t *list,
+bool rb_js_expiry_save(const struct rb_js_expiry *expiry, bool allows_ttl, uint32_t *list,
                        struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps)
 {
     while (*list < 3) {
-        bool done = *list == 0   ? save_heap(expiry, place, out, steps)
+        bool done = *list == 0   ? save_heap(expiry, allows_ttl, place, out, steps)
                     : *list == 1 ? save_seqs(&expiry->forever, place, out, steps)
                                  : save_seqs(&expiry->quiet, place, out, steps);
         if (!done) {
@@ -269,5 +273,6 @@ enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry, struct rb_reader 
     if (!rb_reader_ok(reader)) {
         return RB_ERR_CORRUPT;
     }
+    due_ns -= due_ns >= INACTIVE ? INACTIVE : 0;
     return rb_js_expiry_add(expiry, due_ns, seq) ? RB_OK : RB_ERR_MEMORY;
 }

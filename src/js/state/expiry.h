@@ -56,7 +56,7 @@ void rb_js_expiry_purged(struct rb_js_expiry *expiry, const struct rb_msgstore *
  * Writes at most *steps entries, and subtracts them from *steps; *list: 0 at first. False: there
  * are more.
  */
-bool rb_js_expiry_save(const struct rb_js_expiry *expiry, uint32_t *list,
+bool rb_js_expiry_save(const struct rb_js_expiry *expiry, bool allows_ttl, uint32_t *list,
                        struct rb_js_saved_place *place, struct rb_out *out, uint32_t *steps);
 /** Reads one entry of the first list that was written. */
 RB_MUST_CHECK enum rb_err rb_js_expiry_load_due(struct rb_js_expiry *expiry,

@@ -96,7 +96,8 @@ bool rb_js_stream_save(const struct rb_js_stream *stream, struct rb_js_blob *blo
         blob->ids_end = out->len;
     }
     if (blob->part == RB_JS_SAVE_LIFETIMES) {
-        if (!rb_js_expiry_save(&state->expiry, &blob->list, place, out, steps)) {
+        if (!rb_js_expiry_save(&state->expiry, stream->config->allow_msg_ttl, &blob->list, place,
+                               out, steps)) {
             return false;
         }
         rb_js_places_save(&state->places, stream->clock_ns, out);

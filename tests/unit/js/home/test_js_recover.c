@@ -10,6 +10,7 @@
 
 #include "js/home/home.h"
 #include "js/lifecycle/lifecycle.h"
+#include "js/state/state.h"
 #include "js/states.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
@@ -83,6 +84,32 @@ static void everything_comes_back(void **state)
     }
     js_rig_advance(rig, UINT64_C(100500000000));
     assert_int_equal(messages(rig, "E"), 1);
+    close_rig(rig);
+}
+
+/* Release 0.3.0 obeys each due time of a checkpoint, also where the stream allows no TTL. */
+static void inactive_lifetime_is_not_saved_as_due(void **state)
+{
+    struct js_rig *rig = open_rig();
+    struct rb_js_stream *stream = js_rig_create(rig, "{\"name\":\"E\"}", NULL);
+    js_rig_publish(rig, "E", NULL, NULL, "x");
+    js_rig_settle(rig);
+    assert_true(rb_js_expiry_add(&stream->state->expiry, stream->clock_ns + 1, 1));
+    struct rb_js_blob blob = { 0 };
+    rb_out_init(&blob.out, NULL);
+    assert_true(rb_js_stream_save(stream, &blob, &(uint32_t){ 100 }));
+    struct rb_reader reader = rb_reader_over(rb_out_slice(&blob.out));
+    (void)rb_read_slice(&reader, blob.ids_end);
+    assert_int_equal(rb_read_u64(&reader), 1);
+    assert_true(rb_read_u64(&reader) > INT64_MAX);
+    rb_out_deinit(&blob.out);
+    js_rig_close(rig);
+    js_rig_open(rig);
+    js_rig_advance(rig, UINT64_C(2000000000));
+    assert_int_equal(messages(rig, "E"), 1);
+    assert_true(js_rig_update(rig, "{\"name\":\"E\",\"allow_msg_ttl\":true}", NULL));
+    js_rig_advance(rig, UINT64_C(2000000000));
+    assert_int_equal(messages(rig, "E"), 0);
     close_rig(rig);
 }
 
@@ -714,6 +741,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(everything_comes_back),
+        cmocka_unit_test(inactive_lifetime_is_not_saved_as_due),
         cmocka_unit_test(log_is_cut),
         cmocka_unit_test(damaged_log),
         cmocka_unit_test(given_up_before),
