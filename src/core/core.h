@@ -160,8 +160,8 @@ struct rb_core {
     /** Passes a request through a service import; given at the start (deliver/service.h). */
     bool (*take_request)(struct rb_account *account, void *import, const struct rb_msg *msg);
     uint32_t import_depth, nested_imports; /* of the message under way (deliver/service.c) */
-    uint64_t refused_cid;     /* whose request a delivery has just refused (deliver/repeats.h) */
-    struct rb_list responses; /* awaited answers to service imports (service.c) */
+    struct rb_attempt *attempt; /* the request that is being delivered (deliver/repeats.h) */
+    struct rb_list responses;   /* awaited answers to service imports (service.c) */
     struct rb_map response_map;
     struct rb_map batch_responses; /* those of fast batches, by the reply subject up to the id */
     char reply_token[6];           /* this shard's part of "_R_.<6>.<6>" */

@@ -71,6 +71,7 @@ __attribute__((noinline)) static bool send_flagged(struct rb_route *route,
         queues[count] = line.queues[count];
         to_leader |= rb_queue_is_near_lead(queues[count]);
     }
+    rb_counter_add(&account->core->stats.queue_dropped, line.queue_count - count);
     if ((msg->flags & RB_MSG_REFUSED) != 0) {
         queues[count++] = RB_REFUSING_QUEUE;
     } else if (!to_leader || (msg->flags & RB_MSG_CONTESTED) != 0) {

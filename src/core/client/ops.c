@@ -103,8 +103,8 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
             rb_far_request_answered(conn->account, subject, msg.sender);
         }
     }
-    struct rb_buf *marked = NULL;
-    if (op->reply.len > 0 && !rb_repeats_begin(conn, &msg, &marked)) {
+    struct rb_attempt attempt = { .conn = conn, .account = conn->account, .msg = &msg };
+    if (op->reply.len > 0 && !rb_repeats_begin(&attempt)) {
         return;
     }
     uint32_t shared_bytes = core->shared_bytes;
@@ -118,8 +118,7 @@ static inline __attribute__((always_inline)) void publish(struct rb_conn *conn,
         (fans_out && core->shared_bytes >= TURN_SHARED_BYTES)) {
         conn->full_turn = core->turn;
     }
-    if (op->reply.len > 0 &&
-        rb_repeats_end(conn, &msg, marked, !delivered && conn->no_responders)) {
+    if (op->reply.len > 0 && rb_repeats_end(&attempt, !delivered && conn->no_responders)) {
         rb_client_no_responders(conn, op->reply, subject);
     }
 }

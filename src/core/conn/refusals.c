@@ -3,6 +3,7 @@
 
 #include "base/duration.h"
 #include "base/number.h"
+#include "core/account/account.h"
 #include "ringbus/check.h"
 
 #define KEPT_NS (5 * RB_SECOND_NS) /* nats.go repeats after 250 ms */
@@ -38,14 +39,20 @@ static bool entry_equal(const void *item, struct rb_slice key)
     return memcmp(&((const struct entry *)item)->key, key.ptr, key.len) == 0;
 }
 
+/* A gateway or route carries several accounts. */
+static uint64_t key_of(const struct rb_account *account, struct rb_slice subject)
+{
+    return rb_slice_hash(subject) + account->id;
+}
+
 /* The inbox keeps its dot, so that it differs from each reply subject. */
-static uint64_t publisher_key(const struct rb_msg *msg)
+static uint64_t publisher_key(const struct rb_account *account, const struct rb_msg *msg)
 {
     struct rb_slice inbox = msg->reply;
     while (inbox.len > 0 && inbox.ptr[inbox.len - 1] != '.') {
         inbox.len--;
     }
-    return rb_slice_hash(inbox);
+    return key_of(account, inbox);
 }
 
 /* Requests to the server are no publishes. */
@@ -110,10 +117,12 @@ static bool repeats(const struct entry *request, const struct rb_msg *msg)
     return request != NULL && request->subject_hash == rb_slice_hash(msg->subject);
 }
 
-bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_msg *msg)
+bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_account *account,
+                              const struct rb_msg *msg)
 {
-    const struct entry *const request = find(conn, rb_slice_hash(msg->reply));
-    const struct entry *const publisher = request == NULL ? NULL : find(conn, publisher_key(msg));
+    const struct entry *const request = find(conn, key_of(account, msg->reply));
+    const struct entry *const publisher =
+        request == NULL ? NULL : find(conn, publisher_key(account, msg));
     if (publisher == NULL || request->expires_ns <= conn->core->now_ns || !repeats(request, msg)) {
         return false;
     }
@@ -124,7 +133,17 @@ bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_msg *m
            (has_successor && request->body_hash != rb_slice_hash(rb_msg_body(msg)));
 }
 
-bool rb_refusals_add(struct rb_conn *conn, const struct rb_msg *msg)
+bool rb_refusals_is_full(struct rb_conn *conn)
+{
+    if (conn->refusals != NULL) {
+        trim(conn, ENTRIES_MAX);
+    }
+    /* A request may add its publisher, too. */
+    return conn->refusals != NULL && conn->refusals->entries.count + 2 > ENTRIES_MAX;
+}
+
+bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
+                     const struct rb_msg *msg)
 {
     if (!has_order(msg)) {
         return true;
@@ -140,8 +159,9 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_msg *msg)
         rb_map_init(&conn->refusals->entries, conn->core->budget, 0, entry_equal, entry_hash);
         rb_list_init(&conn->refusals->by_age);
     }
-    struct entry *const request = renew(conn, rb_slice_hash(msg->reply));
-    struct entry *const publisher = request == NULL ? NULL : renew(conn, publisher_key(msg));
+    struct entry *const request = renew(conn, key_of(account, msg->reply));
+    struct entry *const publisher =
+        request == NULL ? NULL : renew(conn, publisher_key(account, msg));
     if (publisher != NULL && !repeats(request, msg)) {
         request->subject_hash = rb_slice_hash(msg->subject);
         request->body_hash = rb_slice_hash(rb_msg_body(msg));
@@ -150,10 +170,12 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_msg *msg)
     return publisher != NULL;
 }
 
-void rb_refusals_pass(struct rb_conn *conn, const struct rb_msg *msg)
+void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
+                      const struct rb_msg *msg)
 {
-    struct entry *const publisher = has_order(msg) ? find(conn, publisher_key(msg)) : NULL;
-    struct entry *const request = publisher == NULL ? NULL : find(conn, rb_slice_hash(msg->reply));
+    struct entry *const publisher = has_order(msg) ? find(conn, publisher_key(account, msg)) : NULL;
+    struct entry *const request =
+        publisher == NULL ? NULL : find(conn, key_of(account, msg->reply));
     if (publisher != NULL) {
         publisher->last_delivered = repeats(request, msg)
                                         ? rb_max(publisher->last_delivered, request->place)

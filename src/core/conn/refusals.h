@@ -7,16 +7,21 @@
  * nats.go reads all chunks of an object into one buffer, so the repeat of a chunk has the bytes of a later one. Such a
  * repeat counts as overtaken, even if all chunks come again in order.
  *
- * A publisher is an inbox: the reply subject without its last token.
+ * A publisher is an inbox of an account: the reply subject without its last token.
  */
 #pragma once
 
 #include "core/conn/conn.h"
 
 /** True if `msg` repeats a refused request, and a later request of its publisher was delivered or has replaced its body. */
-bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_msg *msg);
+bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_account *account,
+                              const struct rb_msg *msg);
+/** True if one more request could displace the oldest before its time. */
+bool rb_refusals_is_full(struct rb_conn *conn);
 /** Notes that a request got "no responders". False: memory was refused. */
-bool rb_refusals_add(struct rb_conn *conn, const struct rb_msg *msg);
+bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
+                     const struct rb_msg *msg);
 /** Notes that a request was delivered. Call it while conn->refusals is not NULL. */
-void rb_refusals_pass(struct rb_conn *conn, const struct rb_msg *msg);
+void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
+                      const struct rb_msg *msg);
 void rb_refusals_drop(struct rb_conn *conn);

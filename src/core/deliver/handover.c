@@ -2,12 +2,14 @@
  * (js/leader/handover.c has the rules). It refuses the message, or names the leader that is to store it, and says
  * so in the flags of every copy. */
 #include "core/deliver/deliver_inside.h"
+#include "core/deliver/repeats.h"
 
 static bool say_no_responders(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     const struct rb_slice status = RB_S("NATS/1.0 503\r\n\r\n");
-    (void)rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
-    account->core->refused_cid = msg->origin.cid;
+    if (rb_repeats_refuse(account->core, msg)) {
+        (void)rb_account_publish(account, msg->reply, RB_S(""), (uint32_t)status.len, status);
+    }
     return true;
 }
 

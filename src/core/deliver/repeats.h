@@ -11,35 +11,46 @@
 
 #define RB_OVERTAKEN_STREAM RB_S("none (overtaken)")
 
+/** A request that a connection has brought, during its delivery. The caller sets the first three members. */
+struct rb_attempt {
+    struct rb_conn *conn;
+    const struct rb_account *account;
+    struct rb_msg *msg;
+    struct rb_buf *marked; /* the payload with that header */
+    bool refused;
+};
+
 /** The slow part of rb_repeats_begin(). */
-RB_MUST_CHECK bool rb_repeats_mark(struct rb_conn *conn, struct rb_msg *msg,
-                                   struct rb_buf **ret_buf);
+RB_MUST_CHECK bool rb_repeats_mark(struct rb_attempt *attempt);
 
 /**
- * Call before a request that `conn` has brought is delivered. An overtaken one gets its header, and its new block
- * goes to `ret_buf`. False: there is no room for the header, and the caller drops the request.
+ * Call before the delivery; an overtaken request gets its header. Lends `attempt` until rb_repeats_end().
+ * False: there is no room for the header, and the caller drops the request.
  */
-RB_MUST_CHECK static inline bool rb_repeats_begin(struct rb_conn *conn, struct rb_msg *msg,
-                                                  struct rb_buf **ret_buf)
+RB_MUST_CHECK static inline bool rb_repeats_begin(struct rb_attempt *attempt)
 {
-    conn->core->refused_cid = 0;
-    return conn->refusals == NULL || rb_repeats_mark(conn, msg, ret_buf);
+    if (attempt->conn->refusals != NULL && !rb_repeats_mark(attempt)) {
+        return false;
+    }
+    attempt->conn->core->attempt = attempt;
+    return true;
 }
 
-/**
- * Call after the delivery; takes the block, which may be NULL. `unheard`: nobody got the request.
- * True: the caller may answer it with "no responders".
- */
-static inline bool rb_repeats_end(struct rb_conn *conn, const struct rb_msg *msg,
-                                  struct rb_buf *buf, bool unheard)
+/** Call before a delivery answers `msg` with "no responders". False: it must not, since the repeat would pass unmarked. */
+RB_MUST_CHECK bool rb_repeats_refuse(struct rb_core *core, const struct rb_msg *msg);
+
+/** Call after the delivery. `unheard`: nobody got the request. True: the caller may answer it with "no responders". */
+static inline bool rb_repeats_end(struct rb_attempt *attempt, bool unheard)
 {
-    if (unheard || conn->core->refused_cid == conn->cid) {
-        unheard &= rb_refusals_add(conn, msg);
-    } else if (conn->refusals != NULL) {
-        rb_refusals_pass(conn, msg);
+    struct rb_conn *const conn = attempt->conn;
+    conn->core->attempt = NULL;
+    if (unheard) {
+        unheard = rb_refusals_add(conn, attempt->account, attempt->msg);
+    } else if (conn->refusals != NULL && !attempt->refused) {
+        rb_refusals_pass(conn, attempt->account, attempt->msg);
     }
-    if (buf != NULL) {
-        rb_buf_release(buf);
+    if (attempt->marked != NULL) {
+        rb_buf_release(attempt->marked);
     }
     return unheard;
 }

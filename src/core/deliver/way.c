@@ -143,10 +143,10 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
                         struct rb_msg *msg, struct rb_way *way)
 {
     const bool is_request = msg->reply.len > 0;
-    struct rb_buf *marked = NULL;
+    struct rb_attempt attempt = { .conn = conn, .account = account, .msg = msg };
     if (is_request) {
         read_reply(account, msg, way);
-        if (!rb_repeats_begin(conn, msg, &marked)) {
+        if (!rb_repeats_begin(&attempt)) {
             return;
         }
     }
@@ -160,7 +160,7 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
         deliver(account, msg, way);
     }
     if (is_request) {
-        (void)rb_repeats_end(conn, msg, marked, false);
+        (void)rb_repeats_end(&attempt, false);
     }
 }
 

@@ -11,6 +11,7 @@
 
 #include "core/account/share.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/repeats.h"
 #include "core/deliver/service.h"
 #include "limit.h"
 #include "server/node/node.h"
@@ -760,6 +761,46 @@ static void overtaken_repeat_is_marked(void **state)
     pass_unmarked(pipe, "in.5", 'e');
 }
 
+static bool is_refused_aloud(struct rb_conn *link, const struct rb_account *account, int number)
+{
+    char reply[32];
+    (void)snprintf(reply, sizeof(reply), "in.%d", number);
+    struct rb_msg msg = { .subject = RB_S("s"), .reply = rb_slice_text(reply) };
+    struct rb_attempt attempt = { .conn = link, .account = account, .msg = &msg };
+    assert_true(rb_repeats_begin(&attempt));
+    const bool aloud = rb_repeats_refuse(link->core, &msg);
+    assert_false(rb_repeats_end(&attempt, false));
+    return aloud;
+}
+
+/* A link's publishers cannot disturb each other, and "no responders" needs a record of the request. */
+static void refusals_of_a_link_last(void **state)
+{
+    static struct rb_core core;
+    static struct rb_budget budget = { .limit_bytes = 1 };
+    static const struct rb_account own = { .id = 1 }, other = { .id = 2 };
+    struct rb_conn link = { .core = &core };
+    const struct rb_msg first = { .subject = RB_S("s"), .reply = RB_S("in.0") };
+    const struct rb_msg later = { .subject = RB_S("s"), .reply = RB_S("in.later") };
+    core.budget = &budget;
+    assert_false(is_refused_aloud(&link, &own, 0));
+    budget.limit_bytes = 1u << 30;
+    assert_true(is_refused_aloud(&link, &own, 0));
+    rb_refusals_pass(&link, &other, &later);
+    assert_false(rb_refusals_is_overtaken(&link, &own, &first));
+    int aloud = 0;
+    for (int i = 0; i < 10000; i++) {
+        aloud += is_refused_aloud(&link, &other, i);
+    }
+    assert_in_range(aloud, 8000, 8192);
+    rb_refusals_pass(&link, &own, &later);
+    assert_true(rb_refusals_is_overtaken(&link, &own, &first));
+    core.now_ns += UINT64_C(5000000000);
+    assert_true(is_refused_aloud(&link, &other, 0));
+    rb_refusals_drop(&link);
+    assert_int_equal(budget.used_bytes, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -777,6 +818,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(peers_share, setup, teardown),
         cmocka_unit_test_setup_teardown(refused_while_a_lead_moves, setup, teardown),
         cmocka_unit_test_setup_teardown(overtaken_repeat_is_marked, setup, teardown),
+        cmocka_unit_test(refusals_of_a_link_last),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
