@@ -24,10 +24,11 @@ enum rb_js_state_type {
     RB_JS_STATE_FIRST = 12, /* key: another home's incarnation, with which the replica begins */
     RB_JS_STATE_MOVING =
         13, /* key 0: the group counts only if its directory is here; home/move.c */
-    RB_JS_STATE_RENEWED = 14,  /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
-    RB_JS_STATE_HUB_NAME = 15, /* key 0: its account has another name here; meta/listed.c */
-    RB_JS_STATE_ERASING = 20,  /* of RB_JS_HOME_GROUP, key 0: home/erasure.c */
-    RB_JS_STATE_OUTLINE = 21,  /* key 0: outline.c */
+    RB_JS_STATE_RENEWED = 14, /* of RB_JS_HOME_GROUP: meta/group.c, invariant 7 */
+    /* key 0: its account has another name here (meta/listed.c); key the cluster: the meta group is a hub's (meta/edge.c) */
+    RB_JS_STATE_HUB_NAME = 15,
+    RB_JS_STATE_ERASING = 20, /* of RB_JS_HOME_GROUP, key 0: home/erasure.c */
+    RB_JS_STATE_OUTLINE = 21, /* key 0: outline.c */
     RB_JS_STATE_MISSED =
         22, /* of RB_JS_HOME_GROUP, key: a missing file of the log, which was noted */
 };

@@ -20,6 +20,10 @@ static const char *objection(const struct rb_js_meta_status *status, int64_t quo
     if (!led && !status->has_records) {
         return "raft: log is empty";
     }
+    if (status->left_hub) {
+        return "the records are a hub's: link the system account again, or export the store and "
+               "start with an empty one";
+    }
     if (quorum < 1 || quorum > status->voters / 2 + 1) {
         return "raft: rescue quorum must be between 1 and current quorum";
     }

@@ -6,11 +6,14 @@
  *    match is one without a binding (home/rebind.c).
  * 3. An edge of release 0.4.0 gives a stream to its account of the same name. It serves an account only
  *    if a link joins those two, which its subject for loops shows.
+ * 4. The store says that its meta group is a hub's, also when the configuration has lost the remote. A rescue
+ *    by such a server would give the hub's records to local accounts of the same names.
  */
 #include "core/account/bindings.h"
 #include "core/deliver/extension.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/meta_inside.h"
+#include "js/states.h"
 
 #define HASHES 4u
 
@@ -83,6 +86,38 @@ static void list_accounts(const struct rb_core *core, struct rb_js_server *serve
     }
 }
 
+static bool is_noted_as_hubs(const struct rb_js_meta *meta)
+{
+    const struct rb_js_stream *const stream = rb_js_meta_stream(meta);
+    return stream != NULL && rb_js_has_state(meta->js->log, stream->group.options.id,
+                                             RB_JS_STATE_HUB_NAME, meta->identity.cluster);
+}
+
+/* Invariant 4. After an error the next call tries again. */
+static void note_owner(const struct rb_js_meta *meta)
+{
+    const struct rb_js_stream *const stream = rb_js_meta_stream(meta);
+    const uint64_t cluster = meta->identity.cluster;
+    if (stream == NULL || cluster == 0) {
+        return;
+    }
+    const uint64_t group = stream->group.options.id;
+    const struct rb_js_other *const leader =
+        rb_js_other_of(meta, rb_js_group_status(&stream->group).leader.node);
+    const bool noted = is_noted_as_hubs(meta), own = meta->form->own_cluster != 0;
+    if (noted && own) {
+        (void)!rb_js_states_remove(meta->js, group, RB_JS_STATE_HUB_NAME, cluster);
+    } else if (!noted && !own && meta->js->core->bindings.hub_names && leader != NULL &&
+               !rb_js_other_is_near(meta, leader)) {
+        (void)rb_js_states_put(meta->js, group, RB_JS_STATE_HUB_NAME, cluster, RB_S("h"));
+    }
+}
+
+bool rb_js_edge_has_left_hub(const struct rb_js_meta *meta)
+{
+    return !meta->js->core->bindings.edge && is_noted_as_hubs(meta);
+}
+
 void rb_js_edge_tend(struct rb_js_meta *meta)
 {
     struct rb_js_meta_form *const form = meta->form;
@@ -90,6 +125,7 @@ void rb_js_edge_tend(struct rb_js_meta *meta)
         form->own_cluster = is_own_group(meta) ? meta->identity.cluster : 0;
     }
     rb_bindings_set_own_jetstream(meta->js->core, form->own_cluster != 0);
+    note_owner(meta);
     list_accounts(meta->js->core, &form->own.server);
 }
 

@@ -458,6 +458,7 @@ void rb_js_meta_form_status(struct rb_js_meta *meta, const struct rb_js_stream *
     if (group.leader.node == 0) {
         status->leaderless_ns = form->led_ns;
         status->has_records = form->own.log_index != 0 && form->own.log_index != RB_JS_LOG_UNKNOWN;
+        status->left_hub = rb_js_edge_has_left_hub(meta);
         status->rescues = form->own.rescues;
         memcpy(status->lacking, meta->rescue.lacking, sizeof(status->lacking));
         status->lacks_majority = status->lacking[0] != '\0';

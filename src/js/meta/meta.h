@@ -125,6 +125,7 @@ struct rb_js_meta_status {
     bool removed;        /* this server was removed from it, and takes no part any more */
     bool leads;          /* this server leads the meta group */
     bool has_records;    /* this server's replica of the meta group is not empty */
+    bool left_hub;       /* and is that of a hub, for which the server has no remote */
     bool lacks_majority; /* for long, as `lacking` says */
     bool rescues;        /* rb_js_meta_rescue() was called, and there is no leader yet */
     bool refuses;        /* it founds no cluster beside a nats-server that has JetStream */

@@ -631,3 +631,5 @@ bool rb_js_record_names(struct rb_slice subject, uint8_t out[RB_JS_RECORD_SUBJEC
 bool rb_js_other_is_near(const struct rb_js_meta *meta, const struct rb_js_other *other);
 /** Tells the core whose JetStream this is, and puts the accounts into this server's facts. */
 void rb_js_edge_tend(struct rb_js_meta *meta);
+/** True if the meta group is a hub's, and this server is no edge any more. */
+bool rb_js_edge_has_left_hub(const struct rb_js_meta *meta);

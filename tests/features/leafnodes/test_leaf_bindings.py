@@ -224,6 +224,21 @@ def test_edge_leaves(binary, naming):
         same("belongs to the hub's account" in edge.log(), naming["A"] != "A")
 
 
+def test_edge_cluster_leaves(binary):
+    """A rescue would give the records of the hub's accounts to local accounts of the same names."""
+    with Extended(binary) as site:
+        site.start()
+        routes = {"edge%d" % at: cluster("edge", site.ports[3:5], at) for at in range(2)}
+        edges = [site.node(binary, name, site.edge_text(NAMINGS["swapped"], name) + text, "") for name, text in routes.items()]
+        wait_meta(site.nodes)
+        site.near(edges[0], "A", "B").create("E", subjects=["e"], placement=AT_EDGE, num_replicas=2)
+        for edge in edges:
+            edge.stop()
+        edge = site.node(binary, "edge0", site.jetstream("edge0", "") + routes["edge0"], EDGE_ACCOUNTS)
+        api = Api(site, edge, user="ADMIN")
+        expect(timing.until(lambda: "the records are a hub's" in api.ask("META.RESCUE", {"quorum_needed": 1})["error"]["description"]), "no refusal")
+
+
 def test_mqtt(binary):
     with Extended(binary) as site:
         site.start()
