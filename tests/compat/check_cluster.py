@@ -4,21 +4,25 @@
 Each cluster-*.tar.gz beside this file is unpacked and opened by three servers, at other ports than before. Each of them in turn leads all streams
 that it has, and all is compared with expected-*-cluster.json. Then the cluster goes on: publishes, fetches, a new stream, a stream with more
 replicas, a publish while a server is away. All is read again after a restart of all three. Differences are printed; exit code 1 when there is one.
-An election changes what fetches give, so unless RINGBUS_CHECKS is "timed" or "all" the cluster goes on with that last publish alone.
+An archive with an edge is read on both sides instead, and goes on with publishes, fetches and a new stream at the edge.
+An election changes what fetches give, so unless RINGBUS_CHECKS is "timed" or "all" a cluster goes on with that last publish alone, and an edge is only read.
 --record writes the expected file instead: only with the release that made the archives.
 """
-import signal, sys, tempfile
+import contextlib, os, signal, sys, tempfile
 
 import check_store, make_store, mqtt
 from check_store import compare
-from kit import TIMED, Cluster, until
+from kit import LIMIT, TIMED, Client, Cluster, Server, expect, until
 
 
 def observe(cluster, name, users):
     """All that the accounts have stored, and on which servers, as a client of this server sees it. Where TAIL ends depends on who is elected."""
     def read(user):
         with cluster.client(name, user, 5) as c:
-            return check_store.observe(c)
+            seen = check_store.observe(c)
+        errors = [source["error"]["description"] for one in seen.values() for source in one.get("sources", []) if "error" in source]
+        expect(not any("temporarily unavailable" in text for text in errors), "a source still waits for its origin's leader")
+        return seen
 
     replicas, seen = cluster.settle(), {}
     for user in users:
@@ -50,9 +54,13 @@ def tail_kept(cluster, name, description):
 def go_on(cluster, description, stored, before):
     """As one server goes on; then what needs the meta group, and a majority without n1."""
     more = {}
+    with cluster.client("n2", "team") as c:
+        details = "details" in description and check_store.use_details(c)
     for user, plan in description["publish"].items():
         with cluster.client("n2", user) as c:
             more[user] = check_store.go_on(c, plan, stored[user], before and before[user])
+    if details:
+        more["team"]["details"] = details
     with cluster.client("n3") as c:
         if "held" in description:
             more["app"]["held"] = check_store.release_held(c, description["held"])
@@ -80,10 +88,61 @@ def publish_without_n1(cluster):
     return seq
 
 
+def client_of(server, timeout=LIMIT):
+    return Client(server.port, timeout, user="app", **{"pass": "app"})
+
+
+@contextlib.contextmanager
+def extended(binary, description, folder):
+    """A cluster, and a leaf node that is part of its JetStream."""
+    with Cluster(binary, description["configuration"], folder, description["shards"]) as cluster:
+        os.makedirs(os.path.join(folder, "edge"), exist_ok=True)
+        text = description["edge"].replace("@HUB@", str(cluster.servers["n1"].port_of("leafnodes")))
+        with Server(binary, text, ("-shards", "1"), os.path.join(folder, "edge")) as edge:
+            until(lambda: expect(edge.get("/healthz")[0] == 200 and edge.document("/leafz")["leafnodes"] == 2, "the edge does not join: " + edge.tail()))
+            cluster.settle()
+            yield cluster, edge
+
+
+def observe_edge(cluster, edge, asked):
+    """What a client of the server `asked` sees, and which streams the edge has."""
+    def read():
+        with client_of(asked, 5) as c:
+            seen = check_store.observe(c)
+        expect({"FEW", "HUB"} <= set(seen), "the list of streams is %s" % sorted(seen))
+        expect(not any("error" in source for source in seen["HUB"]["sources"]), "the source does not reach the edge")
+        return seen
+
+    cluster.settle()
+    seen = until(read)
+    own = [one["name"] for account in edge.document("/jsz?accounts=1&streams=1")["account_details"] for one in account.get("stream_detail") or []]
+    for name, one in seen.items():
+        one["at the edge"] = name in own
+        for consumer in one["consumers"].values():
+            consumer.pop("cluster", None)
+    return seen
+
+
+def use_edge(binary, description, folder, wanted):
+    with extended(binary, description, folder) as (cluster, edge):
+        seen = observe_edge(cluster, edge, edge)
+        stored = wanted["stored"] if wanted else seen
+        wrong = compare(stored, seen, "at the edge") + compare(stored, observe_edge(cluster, edge, cluster.servers["n2"]), "at the hub")
+        if wanted and not TIMED:
+            return None, wrong
+        with client_of(edge) as c:
+            more = check_store.go_on(c, description["publish"], stored, wanted and wanted["more"])
+            make_store.stream(c, "NEW")
+        more["at the edge"] = {name: one["at the edge"] for name, one in observe_edge(cluster, edge, edge).items()}
+    return dict(stored=stored, more=more), wrong + (compare(wanted["more"], more, "going on") if wanted else [])
+
+
 def use(binary, archive, wanted):
     """Opens one archive and goes on with it. Gives what was seen, and in words what is not as `wanted` (None: nothing is expected)."""
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
         description = check_store.unpack(archive, folder)
+        if "edge" in description:
+            return use_edge(binary, description, folder, wanted)
         plans, wrong = description["publish"], []
         stored = wanted and wanted["stored"]
         with Cluster(binary, description["configuration"], folder, description["shards"]) as cluster:

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""check_flags.py RINGBUS [FLAGS_FILE...]: does each command line of an earlier release still do what it did?
+"""check_flags.py RINGBUS [--new] [FLAGS_FILE...]: does each command line of an earlier release still do what it did?
+
+Each release's file begins with the lines of the one before. --new leaves those to that file, for a caller that checks all files.
 
   prints TEXT          ends with code 0 and prints TEXT
   info KEY VALUE       starts; what clients are told has this value
@@ -9,20 +11,24 @@
   udp PATTERN          starts; a syslog server at @UDP@ hears this
   login OPTIONS        starts; lets in who connects with these options, and nobody without
   exits CODE           ends with this code
+  writes NAME          ends with code 0, and has written this file in @DIR@
   varz PATH VALUE      starts; /varz has this value, at a path like cluster.name
   route KEY VALUE      starts; who dials the port @PORT@ is told this value
   joins ARGUMENTS      starts; a second server with these arguments gets its messages, and each tells clients of the other
   joins quietly ARGUMENTS   the same, but the first tells clients of no server
   other log PATTERN    ends with code 0, and the server that runs as @PID@ logs this
   other ends CODE      the same, and that server ends with this code
-@NATS@ is a store of nats-server with the stream 'APP > FEW'.
+@NATS@ is a store of nats-server with the stream 'APP > FEW'. @OWN@ is a stopped store of ringbus with '$G > FEW', and @AES@/aes an encrypted one.
 """
 import glob, json, os, re, shutil, socket, subprocess, sys, tarfile, time
 
+from check_store import unpack
 from kit import HERE, LIMIT, Client, Refused, Server, expect, held_port, until
 
+FILES = sorted(glob.glob(os.path.join(HERE, "flags-*.txt")))
 GOOD = 'max_payload: 5000\n'
-OTHERS = {"changed.conf": 'max_payload: 6000\n', "renamed.conf": GOOD + 'server_name: renamed\n'}  # in @DIR@, beside good.conf
+OTHERS = {"changed.conf": 'max_payload: 6000\n', "renamed.conf": GOOD + 'server_name: renamed\n', "key.conf": 'jetstream { key: "no secret" }\n'}  # in @DIR@, beside good.conf
+STORES = {"OWN": "store-e4f690b-mishaps.tar.gz", "AES": "store-e4f690b-aes.tar.gz"}
 
 
 def has(path, pattern):
@@ -86,6 +92,15 @@ def store_of_nats(folder):
     return os.path.join(folder, "nats")
 
 
+def store_of(folder, name):
+    if name == "NATS":
+        return store_of_nats(folder)
+    if not os.path.exists(os.path.join(folder, name)):
+        os.mkdir(os.path.join(folder, name))
+        unpack(os.path.join(HERE, STORES[name]), os.path.join(folder, name))
+    return os.path.join(folder, name, "store")
+
+
 def case(binary, other, line):
     """One line of the file; `other` is a server that runs."""
     arguments, what = line.split(" => ")
@@ -95,13 +110,16 @@ def case(binary, other, line):
         syslog.settimeout(LIMIT)
         known = {"KIT": HERE, "DIR": other.dir, "PID": str(other.process.pid), "PORT": str(holder.getsockname()[1]), "UDP": str(syslog.getsockname()[1])}
         def fill(text):
-            return re.sub("@([A-Z]+)@", lambda m: store_of_nats(other.dir) if m[1] == "NATS" else known[m[1]], text)
+            return re.sub("@([A-Z]+)@", lambda m: known.get(m[1]) or store_of(other.dir, m[1]), text)
         words = [fill(a) for a in arguments.split()]
         if word == "prints":
             text = run(binary, words, other.dir)
             return expect(rest in text, 'prints no "%s": %s' % (rest, text[:300]))
         if word == "exits":
             return run(binary, words, other.dir, int(rest))
+        if word == "writes":
+            run(binary, words, other.dir)
+            return expect(os.path.isfile(os.path.join(other.dir, rest)), "there is no such file")
         if word == "other":
             run(binary, words, other.dir)
             kind, wanted = rest.split(" ", 1)
@@ -145,10 +163,15 @@ def case(binary, other, line):
             return has(server.log, rest)
 
 
-def check(binary, path):
-    wrong, other = [], None
+def lines_of(path):
     with open(path) as f:
-        lines = [l.strip() for l in f if l.strip() and l[0] != "#"]
+        return [l.strip() for l in f if l.strip() and l[0] != "#"]
+
+
+def check(binary, path, only_new):
+    wrong, other, lines = [], None, lines_of(path)
+    earlier = {line for file in map(lines_of, FILES) if only_new and len(file) < len(lines) for line in file}
+    lines = [line for line in lines if line not in earlier]
     try:
         for line in lines:
             if other is None or other.process.poll() is not None or " other " in line:
@@ -172,6 +195,7 @@ def check(binary, path):
 if __name__ == "__main__":
     if len(sys.argv) < 2:
         sys.exit(__doc__)
-    problems = [w for path in sys.argv[2:] or sorted(glob.glob(os.path.join(HERE, "flags-*.txt"))) for w in check(os.path.abspath(sys.argv[1]), path)]
+    paths = [a for a in sys.argv[2:] if a != "--new"]
+    problems = [w for path in paths or FILES for w in check(os.path.abspath(sys.argv[1]), path, "--new" in sys.argv or not paths)]
     print("\n".join(problems), end="\n" if problems else "")
     sys.exit(bool(problems))

@@ -1,7 +1,7 @@
 """What the checks share: start a server or three, speak the NATS protocol to them, read their monitors."""
 import base64, collections, contextlib, hashlib, http.client, itertools, json, os, shutil, signal, socket, subprocess, sys, tempfile, time
 
-RELEASE = "967e7b5"
+RELEASE = "e4f690b"
 HERE = os.path.dirname(os.path.abspath(__file__))
 LIMIT = 120  # seconds for anything that must happen; shorter times only say when a request is sent again
 TIMED = os.environ.get("RINGBUS_CHECKS") in ("timed", "all")  # docs/testing.md
@@ -183,12 +183,16 @@ class Client:
             pass
 
     def publish(self, subject, body=b"", headers=None, reply=""):
+        self.send(self.frame(subject, body, headers, reply))
+
+    @staticmethod
+    def frame(subject, body=b"", headers=None, reply=""):
         body = body.encode() if isinstance(body, str) else body
         if headers is None:
-            return self.send(b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(body), body))
+            return b"PUB %s %s %d\r\n%s\r\n" % (subject.encode(), reply.encode(), len(body), body)
         pairs = headers.items() if isinstance(headers, dict) else headers
         head = b"NATS/1.0\r\n" + b"".join(b"%s: %s\r\n" % (k.encode(), v.encode()) for k, v in pairs) + b"\r\n"
-        self.send(b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.encode(), reply.encode(), len(head), len(head) + len(body), head, body))
+        return b"HPUB %s %s %d %d\r\n%s%s\r\n" % (subject.encode(), reply.encode(), len(head), len(head) + len(body), head, body)
 
     def subscribe(self, subject, queue=""):
         sid = str(next(self.numbers))
@@ -218,15 +222,11 @@ class Client:
 
     def ask(self, requests, window=256):
         """Many requests (subject, body[, headers]) at once; their answers in order."""
-        out, names = [], []
-        for request in requests:
-            name = str(next(self.numbers))
-            names.append(name)
-            self.publish(*request, *(None,) * (3 - len(request)), "%s.%s" % (self.inbox, name))
-            if len(names) - len(out) >= window:
-                out.append(self.answer(names[len(out)]))
-        while len(out) < len(names):
-            out.append(self.answer(names[len(out)]))
+        out = []
+        for at in range(0, len(requests), window):
+            named = {str(next(self.numbers)): request for request in requests[at:at + window]}
+            self.send(b"".join(self.frame(*request, reply="%s.%s" % (self.inbox, name)) for name, request in named.items()))
+            out += map(self.answer, named)
         return out
 
     def answer(self, name):

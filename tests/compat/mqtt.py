@@ -1,4 +1,4 @@
-"""MQTT 3.1.1 and 5, as far as the checks need it: `fill` leaves sessions and retained messages, `go_on` tells what their clients get when they return."""
+"""MQTT 3.1, 3.1.1 and 5, as far as the checks need it: `fill` leaves sessions and retained messages, `go_on` tells what their clients get when they return."""
 import re, socket, struct
 
 from kit import LIMIT, expect, until
@@ -37,7 +37,7 @@ class Client:
     def __init__(self, server, name, version=4, clean=False, will=None, user=None):
         self.socket = socket.create_connection(("127.0.0.1", until(lambda: port_of(server))), LIMIT)
         self.five, self.number, self.early = version == 5, 0, []
-        head = text("MQTT") + bytes([version, 2 * clean | 12 * bool(will) | 192 * bool(user), 0, 0]) + self.properties(b"" if clean else b"\x11" + EVER)
+        head = text("MQIsdp" if version == 3 else "MQTT") + bytes([version, 2 * clean | 12 * bool(will) | 192 * bool(user), 0, 0]) + self.properties(b"" if clean else b"\x11" + EVER)
         last = self.properties(b"\x18" + EVER) + text(will) + text("gone") if will else b""
         self.send(CONNECT, head + text(name) + last + (text(user) * 2 if user else b""))
         answer = self.wait(CONNACK)
@@ -154,4 +154,30 @@ def go_on(server, ids, before, user=None):
         seen[name] = dict(present=client.present, got=sorted(words + ", its old id" * (name == "three" and packet.hex() in ids and "QoS 1" not in words) for words, packet in got))
         client.leave()
     writer.leave()
+    return seen
+
+
+def fill_more(server):
+    """Sessions that releases before e4f690b cannot have. Gives a client with a will, which has to stay connected until the server ends."""
+    first, lowered, heir, writer = Client(server, "first", 3), Client(server, "lowered"), Client(server, "heir"), Client(server, "sender", clean=True)
+    for client, topic in ((first, "first/#"), (lowered, "lowered/+"), (heir, "wills/+")):
+        client.subscribe(topic, 1)
+    first.leave()
+    heir.leave()
+    writer.publish("first/1", "waits")
+    writer.publish("lowered/1", "not acknowledged")
+    writer.leave()
+    lowered.take(1)
+    lowered.subscribe("lowered/+", 0)
+    lowered.leave()
+    return Client(server, "connected", will="wills/connected")
+
+
+def go_on_more(server):
+    """After a kill the will comes when its client has had twice js_api_timeout to return."""
+    seen = {}
+    for name, version in (("first", 3), ("lowered", 4), ("heir", 4)):
+        client = Client(server, name, version)
+        seen[name] = dict(present=client.present, got=[words for words, _ in client.take(1)])
+        client.leave()
     return seen
