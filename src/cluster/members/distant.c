@@ -63,6 +63,9 @@ static struct rb_slice next_word(struct rb_slice *rest)
 static bool read_one(struct rb_slice text, struct rb_member *ret_member)
 {
     char number[RB_LINK_TEXT_MAX];
+    if (text.len == 0) {
+        return false;
+    }
     struct rb_slice id = next_word(&text);
     rb_copy_text(number, next_word(&text));
     unsigned long homes = strtoul(number, NULL, 10);
