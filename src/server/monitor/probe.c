@@ -99,6 +99,19 @@ static void handle(void *ctx, const struct rb_http_request *request,
 
 /* The thread */
 
+/* As for clients, "0.0.0.0" includes IPv6 where the machine has it. */
+static enum rb_err open_listener(struct rb_probe *probe)
+{
+    if (probe->addr.family == 4 && rb_addr_is_any(&probe->addr)) {
+        const struct rb_addr both = { .family = 6, .port = probe->addr.port };
+        const enum rb_err err = rb_http_server_listen(probe->server, &both, &probe->addr);
+        if (err == RB_OK || err == RB_ERR_IN_USE) {
+            return err;
+        }
+    }
+    return rb_http_server_listen(probe->server, &probe->addr, &probe->addr);
+}
+
 static enum rb_err start_up(struct rb_probe *probe)
 {
     const struct rb_transport_factory *factory = &probe->options.factory;
@@ -112,7 +125,7 @@ static enum rb_err start_up(struct rb_probe *probe)
                                        .handler = handle,
                                        .ctx = probe };
     err = rb_http_server_create(&options, &probe->server);
-    return err == RB_OK ? rb_http_server_listen(probe->server, &probe->addr, &probe->addr) : err;
+    return err == RB_OK ? open_listener(probe) : err;
 }
 
 static void *probe_main(void *arg)
