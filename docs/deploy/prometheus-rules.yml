@@ -8,6 +8,16 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "the monitor of {{ $labels.instance }} does not answer"}
+      - alert: RingbusGone # the agent went with the machine or pod, so "up" ends without a 0
+        expr: group by (job, instance) (last_over_time(up{job=~"ringbus.*"}[1d])) unless on (job, instance) up{job=~"ringbus.*"}
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} sends no samples"}
+      - alert: RingbusUnmonitored
+        expr: absent_over_time(up{job=~"ringbus.*"}[23h]) # begins before RingbusGone ends
+        for: 10m
+        labels: {severity: critical}
+        annotations: {summary: "no server sends samples"}
       - alert: RingbusMetricsOmitted
         expr: ringbus_metrics_omitted == 1
         labels: {severity: warning}

@@ -186,3 +186,10 @@ def test_published_boards(name, binary):
 @pytest.mark.timed
 def test_boards_of_the_exporter_on_the_own_metrics(binary):
     check_published(EXPORTER, "/metrics", binary)
+
+
+def test_alerts_for_samples_that_end() -> None:
+    promtool = shutil.which("promtool") or pytest.skip("needs promtool")
+    done = subprocess.run([promtool, "test", "rules", pathlib.Path(__file__).with_name("alerts.yml")],
+                          capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+    expect(done.returncode == 0, done.stdout + done.stderr)
