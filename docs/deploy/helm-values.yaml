@@ -10,11 +10,14 @@ config:
 container:
   image:
     repository: localhost/ringbus   # from "./dev package": import it on each node, or name your registry
-    tag: 0.4.0
-  merge:
-    startupProbe: {httpGet: {port: 8223}}
-    readinessProbe: {httpGet: {port: 8223}}
-    livenessProbe: {httpGet: {port: 8223}}
+    tag: 0.5.0
+  resources:   # the memory budget follows the limit, and the cache fills it: keep the request equal
+    requests: {cpu: "1", memory: 2Gi}
+    limits: {memory: 2Gi}
+  merge:   # the health listener has no TLS, whatever the monitor has
+    startupProbe: {httpGet: {port: 8223, scheme: HTTP, path: "/healthz"}, failureThreshold: 90}
+    readinessProbe: {httpGet: {port: 8223, scheme: HTTP, path: "/healthz?js-server-only=true"}}
+    livenessProbe: {httpGet: {port: 8223, scheme: HTTP, path: "/healthz?js-enabled-only=true"}}
 podTemplate:
   merge:
     spec:

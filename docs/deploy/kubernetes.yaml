@@ -85,7 +85,7 @@ spec:
             matchLabels: {app: ringbus}
       containers:
         - name: ringbus
-          image: localhost/ringbus:0.4.0   # from "./dev package": import it on each node, or name your registry
+          image: localhost/ringbus:0.5.0   # from "./dev package": import it on each node, or name your registry
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -107,8 +107,8 @@ spec:
             httpGet: {path: "/healthz?js-server-only=true", port: health}
             periodSeconds: 10
             failureThreshold: 6
-          resources:
-            requests: {cpu: "1", memory: 1Gi}
+          resources:   # the memory budget follows the limit, and the cache fills it: keep the request equal
+            requests: {cpu: "1", memory: 2Gi}
             limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -59,3 +59,16 @@ def test_configurations(binary):
 def test_schemas():
     check_schema("check-jsonschema", "--builtin-schema", "vendor.compose-spec", os.path.join(DEPLOY, "compose.yaml"))
     check_schema("kubernetes-validate", "--strict", "-k", "1.34", os.path.join(DEPLOY, "kubernetes.yaml"))
+
+
+@pytest.mark.parametrize("name", ["kubernetes.yaml", "helm-values.yaml"])
+def test_memory_request_is_the_limit(name: str) -> None:
+    """The budget follows the limit, and a pod above its request is evicted first."""
+    memory = dict(re.findall(r"(requests|limits): \{.*memory: (\w+)", (DEPLOY / name).read_text()))
+    assert len(memory) == 2 and memory["requests"] == memory["limits"], memory
+
+
+def test_helm_probes_do_not_depend_on_the_monitor() -> None:
+    """The chart takes scheme and path from its monitor, which may have TLS or be off."""
+    probes = re.findall(r"Probe: (.*)", (DEPLOY / "helm-values.yaml").read_text())
+    assert len(probes) == 3 and all("scheme: HTTP," in probe and "/healthz" in probe for probe in probes), probes
