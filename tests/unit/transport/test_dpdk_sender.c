@@ -54,6 +54,27 @@ static void ten_segments_leave_at_first(void **state)
     path_close(path);
 }
 
+/* In the first round trip after a transfer and a pause. */
+static uint64_t segments_after(uint64_t pause_ns)
+{
+    struct path *const path = open_with(wide, 20 * MB);
+    (void)deliver_all(path);
+    const uint64_t before = path->segment_count;
+    path->now_ns += pause_ns;
+    path->offered_bytes += 5 * MB;
+    path_run(path, wide.rtt_ns - PATH_MS);
+    const uint64_t count = path->segment_count - before;
+    assert_in_range(deliver_all(path), 0, 15 * wide.rtt_ns);
+    path_close(path);
+    return count;
+}
+
+static void an_idle_sender_restarts_with_ten_segments(void **state)
+{
+    assert_true(segments_after(SECOND / 2) > 100);
+    assert_int_equal(segments_after(SECOND + PATH_MS), 10);
+}
+
 static void expect_retransmissions_at(bool syn_repeated, const uint64_t *seconds, size_t count)
 {
     struct path_options dead = wide;
@@ -296,6 +317,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ten_segments_leave_at_first),
+        cmocka_unit_test(an_idle_sender_restarts_with_ten_segments),
         cmocka_unit_test(the_timeout_is_that_of_rfc_6298),
         cmocka_unit_test(distance_alone_repeats_nothing),
         cmocka_unit_test(a_lost_last_segment_does_not_wait_for_the_timeout),

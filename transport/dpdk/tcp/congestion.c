@@ -32,6 +32,20 @@ static bool in_slow_start(const struct rb_tcp_congestion *congestion)
     return congestion->window < congestion->threshold;
 }
 
+/* After an idle time the window says little about the path. Slow start leads back to most of it.
+ * Source: RFC 5681, 4.1; RFC 2861 (the threshold). */
+void rb_tcp_congestion_resume(struct rb_tcp_congestion *congestion, const struct rb_tcp_rtt *rtt,
+                              uint64_t now_ns)
+{
+    /* Not `timeout_ns`, which the probes of a closed window double. */
+    if (now_ns - congestion->grown_ns > rb_max(rb_tcp_rtt_patience(rtt), RB_TCP_RTO_MIN_NS)) {
+        congestion->threshold = fmax(congestion->threshold, 0.75 * congestion->window);
+        congestion->reno = fmin(congestion->reno, congestion->threshold);
+        congestion->window =
+            fmin(congestion->window, RB_TCP_INITIAL_WINDOW_SEGMENTS * congestion->segment);
+    }
+}
+
 void rb_tcp_congestion_sent(struct rb_tcp_congestion *congestion,
                             const struct rb_tcp_sender_state *state, uint32_t bytes)
 {

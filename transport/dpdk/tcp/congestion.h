@@ -12,7 +12,7 @@ struct rb_tcp_congestion {
     double window, threshold; /* cwnd and ssthresh */
     double plateau, reno;     /* W_max and W_est */
     double seconds;           /* since the curve's plateau (t - K); negative before it */
-    uint64_t grown_ns;        /* when `seconds` was advanced */
+    uint64_t grown_ns;        /* the last delivery, which may have advanced `seconds` */
     uint64_t depart_ns;       /* pacing: the next segment leaves no earlier */
     uint32_t segment;
     uint32_t tolerated;          /* losses that still count as noise */
@@ -30,6 +30,9 @@ struct rb_tcp_sender_state {
 };
 
 void rb_tcp_congestion_init(struct rb_tcp_congestion *congestion, uint32_t segment_bytes);
+/** Before new bytes leave while none is unacknowledged. */
+void rb_tcp_congestion_resume(struct rb_tcp_congestion *congestion, const struct rb_tcp_rtt *rtt,
+                              uint64_t now_ns);
 void rb_tcp_congestion_sent(struct rb_tcp_congestion *congestion,
                             const struct rb_tcp_sender_state *state, uint32_t bytes);
 void rb_tcp_congestion_delivered(struct rb_tcp_congestion *congestion,

@@ -358,6 +358,7 @@ void rb_tcp_sender_commit(struct rb_tcp_sender *sender, uint64_t now_ns,
         if (unacknowledged_bytes(sender) == 0) { /* the timers may have been a closed window's */
             sender->timeout_count = sender->probe_count = 0;
             sender->timeout_ns = now_ns + sender->rtt.timeout_ns;
+            rb_tcp_congestion_resume(&sender->congestion, &sender->rtt, now_ns);
         }
         if (bytes > sender->path.mss) {
             sender->path.probe = segment->range;
