@@ -3,7 +3,7 @@
 import collections
 import struct
 
-SYN, RST, ACK = 2, 4, 16
+FIN, SYN, RST, ACK = 1, 2, 4, 16
 Segment = collections.namedtuple("Segment", "seconds vlan source_port target_port seq flags window options payload may_fragment target_ip")
 
 

@@ -153,18 +153,33 @@ static void accept_cookie(const struct dpdk_arrival *ack)
 
 /* ---- around lwIP ---- */
 
+/* A peer may use its port again before we have forgotten its last connection from there. A later
+ * sequence number or timestamp shows that a SYN is new. lwIP acknowledges any other, and the peer
+ * answers that with a reset. Source: RFC 1122, 4.2.2.13; RFC 6191; RFC 5961, 3.2. */
+static bool ends_time_wait(const struct tcp_pcb *ended, const struct tcp_hdr *tcp, uint8_t flags)
+{
+    const uint32_t seq = lwip_ntohl(tcp->seqno);
+    if (flags != TCP_SYN) {
+        return (flags & TCP_RST) != 0 && seq == ended->rcv_nxt;
+    }
+    struct dpdk_tcp_options options;
+    rb_dpdk_packet_options((const uint8_t *)tcp, &options);
+    return !rb_tcp_before(seq, ended->rcv_nxt) ||
+           (options.has_timestamp && ((ended->flags & TF_TIMESTAMP) == 0 ||
+                                      rb_tcp_before(ended->ts_recent, options.timestamp)));
+}
+
 void rb_dpdk_handshake_before(const struct dpdk_arrival *arrival)
 {
     const uint8_t flags = TCPH_FLAGS(arrival->tcp) & (TCP_SYN | TCP_ACK | TCP_RST);
+    struct tcp_pcb *const ended =
+        flags == TCP_ACK ? NULL : rb_dpdk_find(tcp_tw_pcbs, arrival->ends);
+    if (ended != NULL && ends_time_wait(ended, arrival->tcp, flags)) {
+        tcp_abort(ended); /* in this state it sends nothing */
+    }
     if (flags == TCP_ACK && rb_dpdk_cookies_are_valid()) {
         accept_cookie(arrival);
     } else if (flags == TCP_SYN) {
-        /* A peer may use its port again before we have forgotten its last connection from there.
-         * Its first sequence number says whether it means a new one. Source: RFC 1122, 4.2.2.13. */
-        struct tcp_pcb *ended = rb_dpdk_find(tcp_tw_pcbs, arrival->ends);
-        if (ended != NULL && rb_tcp_before(ended->rcv_nxt, lwip_ntohl(arrival->tcp->seqno))) {
-            tcp_abort(ended); /* in this state it sends nothing */
-        }
         handshakes.answers_by_cookie = handshakes.count >= handshakes.count_max;
         if (handshakes.answers_by_cookie) {
             struct dpdk_tcp_options options;

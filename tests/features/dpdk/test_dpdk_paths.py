@@ -84,9 +84,10 @@ def test_distant_client(binary, tmp_path):
     expect(sum(at < times[0] + 0.4 for at in times) == 10, "the first window is not ten segments")
 
 
-def packet(source, flags=pcap.SYN, seq=7, ack=0, payload=b""):
+def packet(source, flags=pcap.SYN, seq=7, ack=0, payload=b"", timestamp=None):
     """A packet of the family of `source`."""
-    tcp = struct.pack("!HHIIBBHHH", 1000, 4222, seq, ack, 0x50, flags, 65535, 0, 0) + payload
+    options = b"" if timestamp is None else b"\1\1" + TIMESTAMP + struct.pack("!II", timestamp, 0)
+    tcp = struct.pack("!HHIIBBHHH", 1000, 4222, seq, ack, 0x50 + 4 * len(options), flags, 65535, 0, 0) + options + payload
     addresses = source + (socket.inet_aton(SERVER) if len(source) == 4 else socket.inet_pton(socket.AF_INET6, SERVER6))
     checksum = -int.from_bytes(addresses + struct.pack("!HH", 6, len(tcp)) + tcp + bytes(len(tcp) % 2), "big") % 0xFFFF
     begin = struct.pack("!BBHIBBH", 0x45, 0, 20 + len(tcp), 0, 64, 6, 0) if len(source) == 4 else struct.pack("!IHBB", 6 << 28, len(tcp), 6, 64)
@@ -192,6 +193,35 @@ def test_cookie_opens_one_connection(binary, tmp_path):
         expect(timing.until(lambda: answers(pcap.RST), 10), "the server has opened the connection again")
         receiver.publish("once", b"marker")
         expect(receiver.receive()[2] == b"marker", "the message has come twice")
+
+
+@pytest.mark.parametrize("old_time, new_time, ahead, reset_ahead, accepted", [
+    (50, 51, -900, None, True), (2**32 - 1, 1, -900, None, True), (None, 1, -900, None, True), (None, None, 0, None, True),
+    (50, 50, -900, None, False), (50, 49, -900, None, False), (50, None, -900, None, False),
+    (50, 49, -900, 0, True), (None, None, -900, 0, True), (None, None, -900, 1, False)])
+def test_syn_in_time_wait(binary, tmp_path, old_time, new_time, ahead, reset_ahead, accepted):
+    """The sequence numbers of the SYN, and of a reset before it, count from the end of the old connection."""
+    path, source, data, end = tmp_path / "port.pcap", socket.inet_aton("10.96.0.1"), b"WRONG\r\n", 1009
+    with (Server(binary, "af_packet", "shards: 1", GATEWAYS + 'capture { file: "%s" }' % path),
+          socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw):
+        def exchange(sent, wanted=lambda _: True):
+            def answers():
+                later = itertools.islice(pcap.segments(path), count, None)
+                return [one for one in itertools.dropwhile(lambda one: one.target_ip == source, later) if one.target_ip == source and wanted(one)]
+            count = len(list(pcap.segments(path)))
+            raw.sendto(sent, (SERVER, 0))
+            answer = timing.until(answers)[0]
+            return answer.flags, (answer.seq + len(answer.payload) + bool(answer.flags & (pcap.SYN | pcap.FIN))) % 2**32
+
+        flags, ack = exchange(packet(source, pcap.SYN, 1000, timestamp=old_time))
+        while not flags & pcap.FIN:
+            flags, ack = exchange(packet(source, pcap.ACK, end - 1 - len(data), ack, data, old_time), lambda one: one.payload or one.flags & pcap.FIN)
+            data = b""
+        exchange(packet(source, pcap.ACK | pcap.FIN, end - 1, ack, timestamp=old_time))
+        if reset_ahead is not None:
+            raw.sendto(packet(source, pcap.RST, end + reset_ahead), (SERVER, 0))
+        flags, _ = exchange(packet(source, pcap.SYN, end + ahead, timestamp=new_time))
+        expect(flags == pcap.ACK | pcap.SYN * accepted, "the answer has the flags %d" % flags)
 
 
 def rate(binary, kind, outward):
