@@ -40,9 +40,12 @@ struct dpdk_shared {
     _Atomic uint32_t listeners[DPDK_LISTENERS_MAX]; /* listen.c */
     _Atomic uint32_t conn_count;
     _Atomic uint32_t link_epoch; /* grows when a link or a card has come or gone */
+    _Atomic uint64_t claimant;   /* hardware address of a host that advertises our IPv6 address */
+    atomic_bool duplicate;       /* that address is not ours to use (interface.c) */
 };
 
 const struct dpdk_port_view *rb_dpdk_port_view(const struct rb_dpdk_port *port);
+struct rb_log *rb_dpdk_port_log(const struct rb_dpdk_port *port);
 struct dpdk_shared *rb_dpdk_port_shared(struct rb_dpdk_port *port);
 
 /* ---- port/receive.c and port/transmit.c: on the shard's thread ---- */

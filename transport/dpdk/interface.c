@@ -4,28 +4,43 @@
  *    redirects never reach lwIP (stack.c), so we choose the next hop of IPv6, as lwIP does for IPv4.
  * 2. Shard 0 announces the port whenever a link has changed, so that switches learn where it is.
  *    It repeats that, because a switch may forward only some time after its link is up.
+ * 3. The IPv6 address serves from the start, while shard 0 probes for a duplicate each second
+ *    (RFC 4862, 5.4). It advertises the address only after probes without an answer. After an
+ *    answer no shard sends from it, until the answers have ended.
+ * 4. Once the address is confirmed, a duplicate is only logged: one frame must not stop a server.
  */
 #include <stdlib.h>
 
 #include "lwip/etharp.h"
 #include "lwip/ethip6.h"
+#include "lwip/inet_chksum.h"
 #include "lwip/mld6.h"
 #include "lwip/nd6.h"
+#include "lwip/prot/icmp6.h"
+#include "lwip/prot/nd6.h"
 #include "netif/ethernet.h"
 #include "ringbus/check.h"
+#include "ringbus/log.h"
 #include "transport/dpdk/stack.h"
 
 #define ANNOUNCEMENT_COUNT 4 /* one at once, then one each second */
+#define PROBES_TO_ADVERTISE 2
+#define PROBES_TO_CONFIRM 5 /* a bond needs seconds before it forwards */
+#define CLAIM_LOG_NS (60000 * DPDK_MS_NS)
 
 struct interface {
     const struct dpdk_port_view *view;
-    const struct dpdk_shared *shared;
+    struct dpdk_shared *shared;
+    struct rb_log *log;
+    struct rb_log_limit claims;
     struct dpdk_queue *queue;
     struct netif netif;
     const uint8_t *asker; /* see rb_dpdk_interface_answer */
     bool announces;
     bool sent;                               /* since the last flush */
     uint32_t link_epoch, announcement_count; /* the last one seen; those that are left */
+    uint32_t probe_count;                    /* in a row without an answer */
+    bool probing;                            /* shard 0, until the address is confirmed */
     uint64_t neighbours_ns, multicast_ns;    /* the next rounds of their timers */
     _Alignas(void *) uint8_t neighbours[ARP_TABLE_SIZE * RB_LWIP_ARP_ENTRY_BYTES];
 };
@@ -79,6 +94,11 @@ static err_t send_ipv6(struct netif *netif, struct pbuf *packet, const ip6_addr_
 {
     const struct rb_network *network = &interface->view->networks.ipv6;
     const struct eth_addr *own = (const struct eth_addr *)netif->hwaddr, *mac = known_mac(6, to);
+    const struct ip6_hdr *const header = packet->payload;
+    if (atomic_load(&interface->shared->duplicate) &&
+        memcmp(&header->src, network->address.ip, sizeof(header->src)) == 0) {
+        return ERR_OK; /* invariant 3; TCP takes it for lost */
+    }
     if (mac != NULL) {
         return ethernet_output(netif, packet, own, mac, ETHTYPE_IPV6);
     }
@@ -104,21 +124,102 @@ bool rb_dpdk_interface_flush(void)
     return sent;
 }
 
+/* A solicitation for our IPv6 address from none, or an advertisement of it to all nodes (RFC 4861,
+ * 7.2.6). Both have the same layout; lwIP exports neither. */
+static void send_discovery(enum icmp6_type type)
+{
+    struct netif *const netif = &interface->netif;
+    const ip6_addr_t *const address = netif_ip6_addr(netif, 1);
+    const bool advertises = type == ICMP6_TYPE_NA;
+    const u16_t len = sizeof(struct na_header) + (advertises ? sizeof(struct lladdr_option) : 0);
+    struct pbuf *const packet = pbuf_alloc(PBUF_IP, len, PBUF_RAM);
+    if (packet == NULL) {
+        return;
+    }
+    struct na_header *const header = packet->payload;
+    ip6_addr_t from = { 0 }, to;
+    *header = (struct na_header){ .type = type };
+    ip6_addr_copy_to_packed(header->target_address, *address);
+    if (advertises) {
+        struct lladdr_option *const option = (struct lladdr_option *)(header + 1);
+        *option = (struct lladdr_option){ .type = ND6_OPTION_TYPE_TARGET_LLADDR, .length = 1 };
+        memcpy(option->addr, netif->hwaddr, sizeof(option->addr));
+        header->flags = ND6_FLAG_OVERRIDE;
+        from = *address;
+        ip6_addr_set_allnodes_linklocal(&to);
+    } else {
+        ip6_addr_set_solicitednode(&to, address->addr[3]);
+    }
+    header->chksum = ip6_chksum_pseudo(packet, IP6_NEXTH_ICMP6, len, &from, &to);
+    (void)ip6_output_if_src(packet, &from, &to, UINT8_MAX, 0, IP6_NEXTH_ICMP6, netif);
+    pbuf_free(packet);
+}
+
+/* Invariants 3 and 4. */
+static void take_claim(uint64_t now_ns)
+{
+    const uint64_t claimant = atomic_exchange(&interface->shared->claimant, 0);
+    const uint8_t *const mac = (const uint8_t *)&claimant;
+    uint64_t skipped_count;
+    if (claimant == 0) {
+        return;
+    }
+    if (interface->probing) {
+        interface->probe_count = 0;
+        atomic_store(&interface->shared->duplicate, true);
+    }
+    if (rb_log_limit_pass(&interface->claims, now_ns, &skipped_count)) {
+        char text[IP6ADDR_STRLEN_MAX];
+        rb_log_err(interface->log,
+                   "DPDK: duplicate IPv6 address%s: address=%s host=%02x:%02x:%02x:%02x:%02x:%02x",
+                   interface->probing ? ", not used until it is free" : "",
+                   ip6addr_ntoa_r(netif_ip6_addr(&interface->netif, 1), text, sizeof(text)), mac[0],
+                   mac[1], mac[2], mac[3], mac[4], mac[5]);
+    }
+}
+
+/* Invariant 3. */
+static void probe(void)
+{
+    struct rb_dpdk_stats stats;
+    rb_dpdk_queue_count(interface->queue, &stats);
+    if (stats.links_up == 0) {
+        interface->probe_count = 0;
+    } else if (interface->probe_count++ < PROBES_TO_CONFIRM) {
+        send_discovery(ICMP6_TYPE_NS);
+    } else {
+        interface->probing = false;
+        if (atomic_exchange(&interface->shared->duplicate, false)) {
+            rb_log_inf(interface->log, "DPDK: the IPv6 address is free, and in use now");
+            interface->announcement_count = ANNOUNCEMENT_COUNT;
+        }
+    }
+}
+
 /* Invariant 2. */
 static void announce(void)
 {
+    if (interface->probing) {
+        probe();
+    }
     if (interface->announcement_count > 0) {
         interface->announcement_count--;
         if (interface->view->networks.ipv4.address.family != 0) {
             (void)etharp_gratuitous(&interface->netif);
         }
         mld6_report_groups(&interface->netif);
+        if (interface->probe_count > PROBES_TO_ADVERTISE) {
+            send_discovery(ICMP6_TYPE_NA);
+        }
     }
 }
 
 void rb_dpdk_interface_tick(uint64_t now_ns)
 {
     const uint32_t link_epoch = atomic_load(&interface->shared->link_epoch);
+    if (interface->announces) {
+        take_claim(now_ns);
+    }
     if (interface->announces && link_epoch != interface->link_epoch) {
         interface->link_epoch = link_epoch;
         interface->announcement_count = ANNOUNCEMENT_COUNT;
@@ -169,6 +270,8 @@ enum rb_err rb_dpdk_interface_start(struct rb_dpdk_port *port, struct dpdk_queue
     }
     interface->view = rb_dpdk_port_view(port);
     interface->shared = rb_dpdk_port_shared(port);
+    interface->log = rb_dpdk_port_log(port);
+    interface->claims.interval_ns = CLAIM_LOG_NS;
     interface->queue = queue;
     interface->announces = shard == 0;
     rb_lwip_neighbours = interface->neighbours;
@@ -184,6 +287,7 @@ enum rb_err rb_dpdk_interface_start(struct rb_dpdk_port *port, struct dpdk_queue
     netif_set_up(netif); /* and tells its neighbours */
     if (networks->ipv6.address.family != 0) {
         add_ipv6(netif, &networks->ipv6);
+        interface->probing = interface->announces;
     }
     return RB_OK;
 }

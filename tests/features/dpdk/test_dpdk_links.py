@@ -5,6 +5,7 @@ import json
 import os
 import socket
 import stat
+import subprocess
 
 import pytest
 
@@ -75,6 +76,44 @@ def test_connections_outlast_a_link_that_is_down(binary):
         ip("link", "set", "single", "up")
         load.goes_on()
         expect(server.metrics()["links_up"] == 1, str(server.metrics()))
+
+
+def test_ipv6_neighbours_learn_the_hardware_address(binary):
+    def corrected():
+        return old not in subprocess.check_output(["ip", "neighbour", "show", SERVER6], text=True)
+
+    old = "02:00:00:00:00:77"
+    with on_taps(binary, ["single"], BOTH) as server, network.switch(["single"]):
+        for _ in ("after the start", "after the announcements of the start"):
+            ip("link", "set", "single", "down")
+            expect(timing.until(lambda: server.metrics()["links_up"] == 0), server.log())
+            ip("neighbour", "replace", SERVER6, "lladdr", old, "nud", "stale", "dev", "client")
+            ip("link", "set", "single", "up")
+            expect(timing.until(corrected, 10), "the neighbour keeps the old address")
+            timing.pause(6)
+
+
+def test_duplicate_ipv6_address_stays_with_its_owner(binary, tmp_path):
+    def sent_from_address():
+        return [frame for _, _, frame in pcap.frames(path) if frame[22:38] == socket.inet_pton(socket.AF_INET6, SERVER6) and frame[6:12].hex(":") != owner]
+
+    path, owner = tmp_path / "port.pcap", "02:00:00:00:00:77"
+    network.cable("owner", "second")
+    ip("link", "set", "owner", "address", owner)
+    ip("link", "set", "second", "up")
+    ip("address", "add", SERVER6 + "/64", "dev", "owner", "nodad")
+    network.plug("owner")
+    config = 'shards: 2\ntransport { dpdk { %s capture { file: "%s" }, eal: %s } }' % (BOTH, path, json.dumps([*EAL, "--vdev=net_af_packet0,iface=second"]))
+    try:
+        with servers.Server(binary, config=config, base_args=()) as server:
+            expect(server.wait_line(lambda line: "[ERR] DPDK: duplicate" in line and owner in line, 10), server.log())
+            timing.pause(8)
+            expect(not sent_from_address() and server.log().count("DPDK: duplicate") == 1, server.log())
+            ip("address", "delete", SERVER6 + "/64", "dev", "owner")
+            expect(timing.until(sent_from_address) and "address is free" in server.log(), server.log())
+            Peer((SERVER6, 4222)).close()
+    finally:
+        ip("link", "delete", "owner")
 
 
 def test_cluster_over_ipv6_alone(binary):

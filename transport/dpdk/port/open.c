@@ -42,6 +42,11 @@ const struct dpdk_port_view *rb_dpdk_port_view(const struct rb_dpdk_port *port)
     return &port->view;
 }
 
+struct rb_log *rb_dpdk_port_log(const struct rb_dpdk_port *port)
+{
+    return port->log;
+}
+
 struct dpdk_shared *rb_dpdk_port_shared(struct rb_dpdk_port *port)
 {
     return &port->shared;

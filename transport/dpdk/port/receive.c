@@ -96,6 +96,24 @@ static bool untag(const struct dpdk_queue *queue, struct rte_mbuf *mbuf)
     return (tagged ? mbuf->vlan_tci & VLAN_ID_MASK : 0) == queue->port->vlan;
 }
 
+/* Tells shard 0 when another host advertises our IPv6 address. Source: RFC 4861, 7.1.2. */
+static void notice_claim(struct rb_dpdk_port *port, const struct dpdk_frame *frame)
+{
+    const struct rb_slice ip = rb_dpdk_frame_ip(frame);
+    const uint8_t *const icmp = ip.ptr + frame->packet.header_bytes;
+    const uint8_t *const mac = rte_pktmbuf_mtod_offset(frame->first, uint8_t *, RTE_ETHER_ADDR_LEN);
+    if (frame->packet.family == 6 && port->view.networks.ipv6.address.family != 0 &&
+        ip.ptr[offsetof(struct rte_ipv6_hdr, hop_limits)] == UINT8_MAX &&
+        ip.len >= frame->packet.header_bytes + sizeof(struct nd_neighbor_advert) &&
+        icmp[0] == ND_NEIGHBOR_ADVERT &&
+        dpdk_is_own(port, 6, icmp + offsetof(struct nd_neighbor_advert, nd_na_target)) &&
+        memcmp(mac, port->view.mac, RTE_ETHER_ADDR_LEN) != 0) {
+        uint64_t claimant = 0;
+        memcpy(&claimant, mac, RTE_ETHER_ADDR_LEN);
+        atomic_store(&port->shared.claimant, claimant);
+    }
+}
+
 /* A frame from outside that claims our address would be answered to ourselves. */
 static bool is_for_us(const struct dpdk_queue *queue, const struct dpdk_frame *frame)
 {
@@ -151,6 +169,9 @@ static uint32_t take_from_port(struct dpdk_queue *queue, struct arrivals *arriva
         const bool in_vlan = untag(queue, burst[i]);
         const struct dpdk_frame frame = rb_dpdk_frame_read(burst[i]);
         const uint32_t owner = rb_dpdk_queue_owner(queue, &frame);
+        if (in_vlan && frame.packet.protocol == IPPROTO_ICMPV6) {
+            notice_claim(queue->port, &frame);
+        }
         if (dpdk_falls(queue)) {
             dpdk_drop(queue, burst[i]);
         } else if (!in_vlan || !is_for_us(queue, &frame)) {
