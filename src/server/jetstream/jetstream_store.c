@@ -56,29 +56,49 @@ static enum rb_err make_directories(const char *path, char *error)
     return RB_OK;
 }
 
-static void find_directory(const struct rb_config *config, char out[DIRECTORY_BYTES])
+static void name_directory(const char *store_dir, size_t len, char out[DIRECTORY_BYTES])
 {
-    const char *given = config->jetstream.store_dir;
-    char temporary[RB_CONFIG_TEXT_MAX * 4];
-    if (given[0] == '\0') { /* the same after a restart */
-        const char *tmp = getenv("TMPDIR");
-        (void)snprintf(temporary, sizeof(temporary), "%s/nats",
-                       tmp == NULL || tmp[0] == '\0' ? "/tmp" : tmp);
-        given = temporary;
-    }
-    size_t len = strlen(given);
-    while (len > 1 && given[len - 1] == '/') {
+    while (len > 1 && store_dir[len - 1] == '/') {
         len--;
     }
-    (void)snprintf(out, DIRECTORY_BYTES, "%.*s/jetstream", (int)len, given);
+    (void)snprintf(out, DIRECTORY_BYTES, "%.*s/jetstream", (int)len, store_dir);
+}
+
+/* A service's temporary directory may end with each stop, so its state directory comes first. But a
+ * store that nats-server or an earlier release has left in the temporary one stays in use. */
+static void find_default(struct rb_log *log, char out[DIRECTORY_BYTES])
+{
+    const char *const tmp = getenv("TMPDIR"), *const state = getenv("STATE_DIRECTORY");
+    char temporary[DIRECTORY_BYTES];
+    (void)snprintf(temporary, sizeof(temporary), "%s/nats/jetstream",
+                   tmp == NULL || tmp[0] == '\0' ? "/tmp" : tmp);
+    if (state != NULL && state[0] == '/') {
+        name_directory(state, strcspn(state, ":"), out);
+        if (access(temporary, W_OK) != 0) {
+            return;
+        }
+        if (access(out, F_OK) == 0) {
+            rb_log_wrn(
+                log,
+                "The store \"%s\" is not used, because \"%s\" exists; choose one with store_dir",
+                temporary, out);
+            return;
+        }
+        rb_log_wrn(log, "To keep the streams, stop the server and move \"%s\" to \"%s\"", temporary,
+                   out);
+    }
+    memcpy(out, temporary, sizeof(temporary));
+    rb_log_wrn(log, "Temporary storage directory used, data could be lost on system reboot, or "
+                    "when the service or container stops");
 }
 
 static enum rb_err set_directory(struct rb_jetstream *jetstream, char *error)
 {
-    find_directory(jetstream->options.config, jetstream->directory);
-    if (jetstream->options.config->jetstream.store_dir[0] == '\0') {
-        rb_log_wrn(jetstream->options.log,
-                   "Temporary storage directory used, data could be lost on system reboot");
+    const char *const given = jetstream->options.config->jetstream.store_dir;
+    if (given[0] == '\0') {
+        find_default(jetstream->options.log, jetstream->directory);
+    } else {
+        name_directory(given, strlen(given), jetstream->directory);
     }
     return make_directories(jetstream->directory, error);
 }
