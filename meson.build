@@ -142,8 +142,8 @@ all_deps = [
 ]
 library_names = ['liburing', 'libssl', 'libcrypto', 'libxcrypt', 'libsodium', 'jansson', 'libxxhash', 'liblz4', 'zlib']
 installed = not meson.is_subproject()
-exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/signals.c', dependencies: [lib_server],
-  include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
+exe_ringbus = executable('ringbus', 'src/server/process/main.c', 'src/server/process/reload_socket.c', 'src/server/process/signals.c',
+  dependencies: [lib_server], include_directories: [inc_base, inc_core], install: installed, build_by_default: installed)
 if get_option('static_program')
   # From objects, since a library of this project would bring its shared dependencies along.
   static_objects = [exe_ringbus.extract_all_objects(recursive: false)]

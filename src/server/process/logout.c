@@ -23,17 +23,34 @@ struct rb_logout {
     struct rb_log format;
     uint64_t lost_count; /* lines lost since the last report */
     char tag[64];
+    bool journal;
 };
 
-static bool write_stderr(const char *header, size_t header_len, const char *message)
+void rb_logout_use_journal(struct rb_logout *logout)
+{
+    logout->journal = true;
+}
+
+const char *rb_logout_priority(enum rb_log_level level)
+{
+    static const char *const priorities[] = {
+        [RB_LOG_FTL] = "<2>", [RB_LOG_ERR] = "<3>", [RB_LOG_WRN] = "<4>",
+        [RB_LOG_INF] = "<6>", [RB_LOG_DBG] = "<7>", [RB_LOG_TRC] = "<7>",
+    };
+    return priorities[level];
+}
+
+static bool write_stderr(const char *priority, const char *header, size_t header_len,
+                         const char *message)
 {
     size_t len = strlen(message);
     bool ended = len > 0 && message[len - 1] == '\n';
-    struct iovec parts[] = { { (void *)(uintptr_t)header, header_len },
+    struct iovec parts[] = { { (void *)(uintptr_t)priority, strlen(priority) },
+                             { (void *)(uintptr_t)header, header_len },
                              { (void *)(uintptr_t)message, len },
                              { (void *)(uintptr_t)"\n", ended ? 0 : 1 } };
     int64_t written = 0;
-    return rb_write_parts(STDERR_FILENO, parts, 3, &written);
+    return rb_write_parts(STDERR_FILENO, parts, 4, &written);
 }
 
 /* False: the line was lost. */
@@ -47,7 +64,8 @@ static bool put_line(struct rb_logout *logout, enum rb_log_level level, const ch
     return logout->target.file != NULL
                ? rb_logfile_write(logout->target.file, rb_slice_of(header, len),
                                   rb_slice_text(message))
-               : write_stderr(header, len, message);
+               : write_stderr(logout->journal ? rb_logout_priority(level) : "", header, len,
+                              message);
 }
 
 static void write_line(void *ctx, enum rb_log_level level, const char *message)

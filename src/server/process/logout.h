@@ -23,6 +23,10 @@ struct rb_logout;
 RB_MUST_CHECK enum rb_err rb_logout_open(const struct rb_config *config, const char *tag,
                                          struct rb_log *log, struct rb_logout **ret_logout,
                                          char *error, size_t error_cap);
+/** Begins lines on standard error with their priority, for the journal. Before any thread logs. */
+void rb_logout_use_journal(struct rb_logout *logout);
+/** That beginning. Source: sd-daemon(3). */
+const char *rb_logout_priority(enum rb_log_level level);
 /** Changes target or form of lines after a reload. On failure all stays as before. */
 RB_MUST_CHECK enum rb_err rb_logout_switch(struct rb_logout *logout, const struct rb_config *config,
                                            char *error, size_t error_cap);

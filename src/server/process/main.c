@@ -1,12 +1,16 @@
 /* main.c - the ringbus program: arguments, environment, log, signals, exit code. */
+#include <errno.h>
+#include <inttypes.h>
 #include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/process/logout.h"
 #include "server/jetstream/jetstream.h"
+#include "server/process/reload_socket.h"
 #include "server/process/sdnotify.h"
 #include "server/process/signals.h"
 #include "server/process/signal_target.h"
@@ -26,7 +30,64 @@ struct program {
     struct rb_signals signals;
     struct rb_log_opts switches;
     char output[OUTPUT_MAX];
+    bool reload_failed; /* of another server */
 };
+
+/* The variable alone does not tell: a child inherits it, also with another standard error. */
+static bool stderr_is_journal(void)
+{
+    const char *const stream = getenv("JOURNAL_STREAM");
+    struct stat file;
+    char own[48];
+    if (stream == NULL || fstat(STDERR_FILENO, &file) != 0) {
+        return false;
+    }
+    (void)snprintf(own, sizeof(own), "%ju:%ju", (uintmax_t)file.st_dev, (uintmax_t)file.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
+/* For standard error while there is no log. */
+static void print_lines(enum rb_log_level level, const char *text)
+{
+    const char *const priority = stderr_is_journal() ? rb_logout_priority(level) : "";
+    while (text[0] != '\0') {
+        size_t len = strcspn(text, "\n");
+        len += text[len] == '\n';
+        (void)fprintf(stderr, "%s%.*s", priority, (int)len, text);
+        text += len;
+    }
+}
+
+/* By the text, because every option that names a file reports its own error. */
+static const char *advice_for(const char *error)
+{
+    return strcasestr(error, strerror(EROFS)) != NULL
+               ? "; under systemd, name the directory in the unit's ReadWritePaths= and "
+                 "RequiresMountsFor= (docs/operations.md)"
+               : "";
+}
+
+static void print_error(const struct program *program, const char *error)
+{
+    char text[OUTPUT_MAX];
+    (void)snprintf(text, sizeof(text), "%s: %s%s\n", program->name, error, advice_for(error));
+    print_lines(RB_LOG_ERR, text);
+}
+
+/* For "--signal": a reload goes through the server's socket, if it has one. */
+static int send_or_ask(void *ctx, long pid, int number)
+{
+    struct program *const program = ctx;
+    char error[RB_CONFIG_ERROR_MAX];
+    if (number != SIGHUP || !rb_reload_socket_ask(getenv("RUNTIME_DIRECTORY"), pid, error)) {
+        return rb_signal_world().send(NULL, pid, number);
+    }
+    if (error[0] != '\0') {
+        print_error(program, error);
+        program->reload_failed = true;
+    }
+    return 0;
+}
 
 /* False: the program ends with *ret_code. */
 static bool read_arguments(struct program *program, int argc, char **argv, int *ret_code)
@@ -37,26 +98,29 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
         rb_args_parse(&program->config, argc, argv, output, sizeof(program->output));
     switch (action) {
     case RB_ARGS_RUN:
-        (void)fputs(output, stderr); /* warnings */
+        print_lines(RB_LOG_WRN, output);
         return true;
     case RB_ARGS_EXIT_OK:
         (void)fputs(output, stdout);
         return false;
     case RB_ARGS_EXIT_FAIL:
-        (void)fputs(output, stderr);
+        print_lines(RB_LOG_ERR, output);
         *ret_code = 1;
         return false;
     case RB_ARGS_EXIT_RESTART:
-        (void)fputs(output, stderr);
+        print_lines(RB_LOG_ERR, output);
         *ret_code = 3;
         return false;
     case RB_ARGS_SIGNAL: {
         struct rb_signal_world world = rb_signal_world();
         char error[512];
+        world.send = send_or_ask;
+        world.ctx = program;
         if (!rb_signal_run(&world, output, error, sizeof(error))) {
-            (void)fprintf(stderr, "%s: %s\n", program->name, error);
+            print_error(program, error);
             *ret_code = 1;
         }
+        *ret_code |= program->reload_failed;
         return false;
     }
     case RB_ARGS_CHECK_STORE:
@@ -67,12 +131,12 @@ static bool read_arguments(struct program *program, int argc, char **argv, int *
                         : rb_jetstream_export_store(&program->config, output,
                                                     output + strlen(output) + 1, stdout, error);
         if (*ret_code == 1) {
-            (void)fprintf(stderr, "%s: %s\n", program->name, error);
+            print_error(program, error);
         }
         return false;
     }
     case RB_ARGS_BAD_FLAG:
-        (void)fputs(output, stderr);
+        print_lines(RB_LOG_ERR, output);
         (void)fputs(output + strlen(output) + 1, stdout); /* the usage */
         return false;
     }
@@ -150,7 +214,7 @@ static int serve(struct program *program)
         return 0;
     }
     if (err != RB_OK) {
-        rb_log_ftl(&program->log, "%s", error);
+        rb_log_ftl(&program->log, "%s%s", error, advice_for(error));
         return 1;
     }
     notify_ready(program, rb_running_node(running));
@@ -167,8 +231,9 @@ static int serve(struct program *program)
 static int run(struct program *program)
 {
     char error[RB_NODE_ERROR_MAX];
-    if (rb_signals_init(&program->signals, getenv("NOTIFY_SOCKET")) != RB_OK) {
-        (void)fprintf(stderr, "%s: no file descriptor left\n", program->name);
+    if (rb_signals_init(&program->signals, getenv("NOTIFY_SOCKET"), getenv("RUNTIME_DIRECTORY")) !=
+        RB_OK) {
+        print_error(program, "no file descriptor left");
         return 1;
     }
     program->switches = rb_log_opts(getenv(RB_SWITCH_DEBUG), getenv(RB_SWITCH_MONITOR));
@@ -176,8 +241,11 @@ static int run(struct program *program)
     int code = 1;
     if (rb_logout_open(&program->config, program->name, &program->log, &program->logout, error,
                        sizeof(error)) != RB_OK) {
-        (void)fprintf(stderr, "%s: %s\n", program->name, error);
+        print_error(program, error);
     } else {
+        if (stderr_is_journal()) {
+            rb_logout_use_journal(program->logout);
+        }
         code = serve(program);
     }
     rb_logout_close(program->logout);

@@ -15,6 +15,8 @@ struct rb_running;
 
 struct rb_signals {
     int signal_fd, end_fd;
+    int reload_fd;       /* reload_socket.h, or -1 */
+    const char *runtime; /* RUNTIME_DIRECTORY, or NULL */
     const char *manager; /* NOTIFY_SOCKET, or NULL */
     struct rb_log *log;
     struct rb_logout *logout;
@@ -30,7 +32,8 @@ struct rb_signals {
  * Blocks the signals for this thread and all that it starts: call it first. SIGPIPE is ignored.
  * RB_ERR_LIMIT: no descriptor left.
  */
-RB_MUST_CHECK enum rb_err rb_signals_init(struct rb_signals *signals, const char *manager);
+RB_MUST_CHECK enum rb_err rb_signals_init(struct rb_signals *signals, const char *manager,
+                                          const char *runtime);
 void rb_signals_deinit(struct rb_signals *signals);
 /**
  * Handles signals on a thread of its own while the server starts, which takes long when JetStream
