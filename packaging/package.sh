@@ -1,6 +1,6 @@
 #!/bin/sh
-# package.sh BUILD_DIR OUT_DIR: makes ringbus_VERSION_ARCH.deb, the static program ringbus-VERSION-linux-ARCH, ringbus-VERSION.tar.gz and
-# ringbus-VERSION-ARCH.oci.tar from a build that was configured with the prefix /usr and static_program ("./dev package" does all of it).
+# package.sh BUILD_DIR OUT_DIR: makes ringbus_VERSION_ARCH.deb, libringbus_VERSION_ARCH.deb, the static program ringbus-VERSION-linux-ARCH,
+# ringbus-VERSION.tar.gz and ringbus-VERSION-ARCH.oci.tar from a build that was configured with the prefix /usr and static_program ("./dev package" does all of it).
 set -eu
 build=$1 out=$2
 here=$(cd "$(dirname "$0")" && pwd)
@@ -28,35 +28,64 @@ else # unpacked from such an archive
     tar -C "$source" --exclude='./build*' --transform "s|^\\.|$name|" -cf - .
 fi | gzip -9n >"$out/$name.tar.gz"
 
-# ---------------------------------------------------------------- the Debian package
-root=$stage/root
-DESTDIR=$root meson install -C "$build" --no-rebuild --strip >/dev/null
-install -D -m 0644 "$source/docs/deploy/ringbus.conf" "$root/etc/ringbus/ringbus.conf"
-cp "$source/LICENSE" "$root/usr/share/doc/ringbus/copyright"
-mkdir -p "$stage/deb/debian" "$root/DEBIAN"
-# Which packages have the libraries, and from which version on.
-printf 'Source: ringbus\n\nPackage: ringbus\nArchitecture: any\n' >"$stage/deb/debian/control"
-depends=$(cd "$stage/deb" && dpkg-shlibdeps -O "$root/usr/bin/ringbus")
-depends=${depends#shlibs:Depends=}
-cat >"$root/DEBIAN/control" <<END
-Package: ringbus
+# ---------------------------------------------------------------- the Debian packages
+# depends FILE: which packages have its libraries, and from which version on.
+depends() {
+    found=$(cd "$stage" && dpkg-shlibdeps -O "$1") && echo "${found#shlibs:Depends=}"
+}
+
+# build_deb PACKAGE: packs $stage/PACKAGE. The standard input has the rest of its control file.
+build_deb() {
+    install -D -m 0644 "$source/LICENSE" "$stage/$1/usr/share/doc/$1/copyright"
+    cat >"$stage/$1/DEBIAN/control" <<END
+Package: $1
 Version: $version
 Architecture: $arch
 Maintainer: $maintainer
-Section: net
 Priority: optional
-Installed-Size: $(du -sk "$root/usr" | cut -f 1)
-Depends: $depends, init-system-helpers (>= 1.54), passwd
-Recommends: ca-certificates, tzdata
+Installed-Size: $(du -sk "$stage/$1/usr" | cut -f 1)
+$(cat)
+END
+    dpkg-deb --root-owner-group --build "$stage/$1" "$out/${1}_${version}_$arch.deb" >/dev/null
+}
+
+server=$stage/ringbus library=$stage/libringbus
+DESTDIR=$server meson install -C "$build" --no-rebuild --strip >/dev/null
+mkdir -p "$stage/debian" "$server/DEBIAN" "$library/DEBIAN" "$library/usr/lib" "$library/usr/share/ringbus"
+printf 'Source: ringbus\n\nPackage: ringbus\nArchitecture: any\n' >"$stage/debian/control"
+mv "$server/usr/include" "$library/usr/"
+mv "$server"/usr/lib/libringbus.* "$server/usr/lib/cmake" "$server/usr/lib/pkgconfig" "$library/usr/lib/"
+mv "$server/usr/share/ringbus/go" "$library/usr/share/ringbus/"
+
+install -D -m 0644 "$source/docs/deploy/ringbus.conf" "$server/etc/ringbus/ringbus.conf"
+echo /etc/ringbus/ringbus.conf >"$server/DEBIAN/conffiles"
+install -m 0755 "$here/postinst" "$here/prerm" "$here/postrm" "$server/DEBIAN/"
+needed=$(depends "$server/usr/bin/ringbus")
+build_deb ringbus <<END
+Section: net
+Depends: $needed, init-system-helpers (>= 1.54), passwd
+Recommends: ca-certificates, libringbus, tzdata
 Suggests: curl, openssh-client
 Description: messaging server compatible with NATS, with JetStream
  Unchanged NATS clients publish, subscribe, and store streams that survive a
- crash of the machine. The package has the program, a systemd unit, and the
- library libringbus with its header.
+ crash of the machine. The package has the program and a systemd unit, which
+ it starts.
 END
-echo /etc/ringbus/ringbus.conf >"$root/DEBIAN/conffiles"
-install -m 0755 "$here/postinst" "$here/prerm" "$here/postrm" "$root/DEBIAN/"
-dpkg-deb --root-owner-group --build "$root" "$out/ringbus_${version}_$arch.deb" >/dev/null
+
+echo 'activate-noawait ldconfig' >"$library/DEBIAN/triggers"
+echo "libringbus 0 libringbus (>= $version)" >"$library/DEBIAN/shlibs"
+needed=$(depends "$library/usr/lib/libringbus.so.$version")
+build_deb libringbus <<END
+Source: ringbus
+Section: libs
+Depends: $needed
+Recommends: ca-certificates, tzdata
+Replaces: ringbus (<< 0.5.0)
+Breaks: ringbus (<< 0.5.0)
+Description: library to embed a messaging server compatible with NATS
+ The shared and the static library, their headers, the files for pkg-config
+ and CMake, and the Go module. The package starts no server.
+END
 
 # ---------------------------------------------------------------- the static program
 # It keeps its symbols, for stack traces. The licences of its libraries must be passed on with it.
