@@ -7,12 +7,12 @@ card is a tap on a bridge in this process's network (network.py), or another car
 import contextlib
 import glob
 import os
+import pathlib
 import re
 import select
 import shutil
 import socket
 import subprocess
-import time
 
 from harness import TESTS, network, timing
 from harness.checks import expect
@@ -45,15 +45,31 @@ def qemu_has(kind):
     return 'name "%s"' % DEVICES[kind].split(",")[0] in output_of(QEMU, "-device", "help")
 
 
+def release() -> str:
+    return next((LINUX / "lib/modules").iterdir()).name
+
+
+def module_files(names: list[str]) -> dict[str, str]:
+    """Of these kernel modules and those that they need: the path here, and that in a guest."""
+    paths = re.findall(r"insmod (\S+)", output_of("modprobe", "-d", LINUX, "-S", release(), "--show-depends", "-a", *names))
+    return {path: os.path.relpath(path, LINUX) for path in paths}
+
+
+def pack_image(root: pathlib.Path, init: str) -> pathlib.Path:
+    (root / "init").write_text(init)
+    (root / "init").chmod(0o755)
+    output_of("depmod", "-b", root, release())
+    subprocess.run("find . | cpio --quiet -o -H newc >../image", shell=True, cwd=root, check=True)
+    return root.parent / "image"
+
+
 def make_image(binary, folder):
     """The guest's root file system, as an initramfs."""
     root = folder / "root"
-    release = next((LINUX / "lib/modules").iterdir()).name
     plugins = glob.glob(output_of("pkg-config", "--variable=libdir", "libdpdk").strip() + "/dpdk/pmds-*")[0]
     drivers = [path for name in DRIVERS for path in glob.glob("%s/librte_%s.so.%s" % (plugins, name, "[0-9]*.[0-9]*"))]
     libraries = re.findall(r"(?:=> |\t)(/\S+)", output_of("ldd", binary, *drivers))
-    modules = re.findall(r"insmod (\S+)", output_of("modprobe", "-d", LINUX, "-S", release, "--show-depends", "-a", *MODULES))
-    copies = {os.path.realpath(path): os.path.realpath(path) for path in drivers + libraries} | {path: os.path.relpath(path, LINUX) for path in modules}
+    copies = {os.path.realpath(path): os.path.realpath(path) for path in drivers + libraries} | module_files(MODULES)
     for source, target in (copies | {binary: "bin/ringbus", shutil.which("busybox"): "bin/busybox"}).items():
         (root / target.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, root / target.lstrip("/"))
@@ -62,18 +78,40 @@ def make_image(binary, folder):
         (root / path[1:]).symlink_to(os.path.realpath(path))
     for name in ("proc", "sys", "dev", "tmp", "var/run"):
         (root / name).mkdir(parents=True)
-    (root / "init").write_text(INIT)
-    (root / "init").chmod(0o755)
-    output_of("depmod", "-b", root, release)
-    subprocess.run("find . | cpio --quiet -o -H newc >../image", shell=True, cwd=root, check=True)
-    return folder / "image"
+    return pack_image(root, INIT)
 
 
 def pci_name(index):
     return "0000:00:%02x.0" % (SLOTS[index])
 
 
-class Guest:
+class Shell:
+    """On the serial line of the QEMU in `process`."""
+
+    process: subprocess.Popen
+
+    def outcome(self):
+        text = ""
+        while not (found := re.search(r"<<<(\d+)>>>", text)):
+            ready = select.select([self.process.stdout], [], [], timing.LIMIT)[0]
+            more = os.read(self.process.stdout.fileno(), 65536) if ready else b""
+            expect(more, "the guest does not answer:\n" + text)
+            text += more.decode(errors="replace").replace("\r", "")
+        return int(found.group(1)), text[:found.start()]
+
+    def attempt(self, command):
+        """The exit code and the output of a command of the guest's shell."""
+        self.process.stdin.write(b'%s\necho "<<<$?>>>"\n' % command.encode())
+        self.process.stdin.flush()
+        return self.outcome()
+
+    def run(self, command):
+        code, text = self.attempt(command)
+        expect(code == 0, "%s: %s" % (command, text))
+        return text
+
+
+class Guest(Shell):
     """`cards`: (kind, hub) each. Cards with the same hub are cabled to each other, and one without is on the bridge."""
 
     def __init__(self, image, folder, cards, more=()):
@@ -102,26 +140,6 @@ class Guest:
 
     def __exit__(self, *unused):
         self.stack.close()
-
-    def outcome(self):
-        text, end = "", time.monotonic() + timing.LIMIT
-        while not (found := re.search(r"<<<(\d+)>>>", text)):
-            ready = select.select([self.process.stdout], [], [], max(0, end - time.monotonic()))[0]
-            more = os.read(self.process.stdout.fileno(), 65536) if ready else b""
-            expect(more, "the guest does not answer:\n" + text)
-            text += more.decode(errors="replace").replace("\r", "")
-        return int(found.group(1)), text[:found.start()]
-
-    def attempt(self, command):
-        """The exit code and the output of a command of the guest's shell."""
-        self.process.stdin.write(b'%s\necho "<<<$?>>>"\n' % command.encode())
-        self.process.stdin.flush()
-        return self.outcome()
-
-    def run(self, command):
-        code, text = self.attempt(command)
-        expect(code == 0, "%s: %s" % (command, text))
-        return text
 
     def bind(self, name):
         self.run("cd /sys/bus/pci/devices/{0} && echo vfio-pci >driver_override && {{ [ ! -e driver ] || echo {0} >driver/unbind; }} && cd / &&"
