@@ -499,12 +499,10 @@ static void set_behaviour(struct rb_tls_context *context)
         SSL_CTX_set_client_hello_cb(ssl, rb_tls_check_hello, context);
         SSL_CTX_set_keylog_callback(ssl, rb_tls_take_secret);
     }
-    X509_VERIFY_PARAM *param = SSL_CTX_get0_param(ssl);
-    X509_VERIFY_PARAM_set_flags(
-        param, X509_V_FLAG_PARTIAL_CHAIN); /* as in Go: any certificate in ca_file is trusted */
     if (context->verifies) {
         int needed = context->verifies_if_given ? 0 : SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
-        SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER | needed, rb_tls_judge_peer);
+        SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER | needed, NULL);
+        SSL_CTX_set_cert_verify_callback(ssl, rb_tls_judge_peer, NULL);
     } else {
         SSL_CTX_set_verify(ssl, SSL_VERIFY_NONE, NULL);
     }

@@ -61,7 +61,6 @@ struct rb_tls {
     uint8_t first_len; /* how much of `first` is there */
     uint8_t first[7];  /* the peer's first record: header, and the alert if it is one */
     uint8_t alert_sent;
-    uint8_t chain_count; /* of the verified chain, from the leaf to the first trusted certificate */
     char authority_key[65]; /* SHA-256 of the key at the end of the verified chain */
     bool authority_added;   /* the peer has not sent the last certificate of `peer` */
     bool sink_failed, host_set, verified, alert_was_sent, said_goodbye;
@@ -85,7 +84,12 @@ int rb_tls_choose_pair(SSL *ssl, void *context);
 int rb_tls_check_hello(SSL *ssl, int *alert, void *context);
 
 /* verify.c: a callback of OpenSSL */
-int rb_tls_judge_peer(int ok, X509_STORE_CTX *store);
+int rb_tls_judge_peer(X509_STORE_CTX *store, void *unused);
+
+/* chain.c */
+/** Sets the store's verified chain, from the leaf to a trusted certificate. False: sets its error,
+ * and the certificate at fault. */
+bool rb_tls_find_chain(X509_STORE_CTX *store, bool peer_is_server);
 
 /* status.c: the first two return DONE, WAIT or FAILED */
 enum rb_tls_result rb_tls_status_prepare(struct rb_tls *tls);

@@ -79,19 +79,24 @@ static size_t put_all(uint8_t *out, const struct rb_tls *tls)
 {
     const STACK_OF(X509) *chain =
         tls->verified ? SSL_get0_verified_chain(tls->ssl) : SSL_get_peer_cert_chain(tls->ssl);
-    const int count = tls->verified ? tls->chain_count : sk_X509_num(chain);
     size_t at = put_cert(out, 0, SSL_get0_peer_certificate(tls->ssl));
-    for (int i = 1; i < count; i++) {
+    for (int i = 1; i < sk_X509_num(chain); i++) {
         at = put_cert(out, at, sk_X509_value(chain, i));
     }
     return at;
 }
 
+static const X509 *authority_of(const struct rb_tls *tls)
+{
+    const STACK_OF(X509) *const chain = SSL_get0_verified_chain(tls->ssl);
+    return sk_X509_value(chain, sk_X509_num(chain) - 1);
+}
+
 static bool has_sent_authority(const struct rb_tls *tls)
 {
     const STACK_OF(X509) *sent = SSL_get_peer_cert_chain(tls->ssl);
-    const X509 *last = sk_X509_value(SSL_get0_verified_chain(tls->ssl), tls->chain_count - 1);
-    bool found = tls->chain_count <= 1;
+    const X509 *last = authority_of(tls);
+    bool found = last == SSL_get0_peer_certificate(tls->ssl);
     for (int i = 0; !found && i < sk_X509_num(sent); i++) {
         found = X509_cmp(sk_X509_value(sent, i), last) == 0;
     }
@@ -111,9 +116,7 @@ bool rb_tls_peer_keep(struct rb_tls *tls)
         return false;
     }
     tls->peer_bytes = (uint32_t)put_all(tls->peer, tls);
-    return !tls->verified || rb_tls_spki_sha256(sk_X509_value(SSL_get0_verified_chain(tls->ssl),
-                                                              tls->chain_count - 1),
-                                                tls->authority_key);
+    return !tls->verified || rb_tls_spki_sha256(authority_of(tls), tls->authority_key);
 }
 
 /* ---------------------------------------------------------------- reading */

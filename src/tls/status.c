@@ -103,7 +103,13 @@ static X509 *find_issuer(X509_STORE *store, X509 *cert)
     X509 *issuer = NULL;
     X509_STORE_CTX *search = X509_STORE_CTX_new();
     if (search != NULL && X509_STORE_CTX_init(search, store, cert, NULL) == 1) {
-        (void)X509_STORE_CTX_get1_issuer(&issuer, search, cert);
+        STACK_OF(X509) *const named = X509_STORE_CTX_get1_certs(search, X509_get_issuer_name(cert));
+        for (int i = 0; issuer == NULL && i < sk_X509_num(named); i++) {
+            if (X509_verify(cert, X509_get0_pubkey(sk_X509_value(named, i))) == 1) {
+                issuer = X509_dup(sk_X509_value(named, i));
+            }
+        }
+        sk_X509_pop_free(named, X509_free);
     }
     X509_STORE_CTX_free(search);
     return issuer;
@@ -164,7 +170,6 @@ enum rb_tls_result rb_tls_status_judge(struct rb_tls *tls)
     }
     struct rb_tls_check *check = &tls->inquiry->check;
     check->chain = tls->verified ? SSL_get0_verified_chain(tls->ssl) : NULL;
-    check->chain_count = tls->chain_count;
     if (tls->context->client) {
         unsigned char *staple = NULL;
         long len = SSL_get_tlsext_status_ocsp_resp(tls->ssl, &staple);

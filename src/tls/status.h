@@ -13,7 +13,6 @@ struct rb_ocsp_query;
 /** The part of one handshake. A function that has answered WAIT finds it unchanged when called again. */
 struct rb_tls_check {
     STACK_OF(X509) * chain; /* the peer's, from its leaf to a trusted one; NULL: not verified */
-    int chain_count;        /* certificates of `chain` behind these are not verified */
     struct rb_slice staple; /* the peer's; empty: none */
     struct rb_ocsp_query *query;         /* what the handshake waits for; NULL: nothing */
     int position;                        /* in `chain` */

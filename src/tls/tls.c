@@ -150,8 +150,6 @@ enum rb_err rb_tls_set_host(struct rb_tls *tls, const char *host)
     bool ok = true;
     if (X509_VERIFY_PARAM_set1_ip_asc(param, host) !=
         1) { /* a name; addresses are not sent as SNI */
-        X509_VERIFY_PARAM_set_hostflags(param, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS |
-                                                   X509_CHECK_FLAG_NEVER_CHECK_SUBJECT);
         ok = X509_VERIFY_PARAM_set1_host(param, host, len) == 1 &&
              SSL_set_tlsext_host_name(tls->ssl, host) == 1;
     }

@@ -1,4 +1,4 @@
-/* verify.c - OpenSSL's objections to the peer's certificate, in Go's words. */
+/* verify.c - the verdict on the peer's certificate, and objections in Go's words. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +14,7 @@
 #define TEXT_CAP 256
 #define DETAIL_CAP 400
 #define TIME_CAP 32
+#define CERTIFICATE_CURVES "P-256:P-384:P-521"
 
 /* RFC 3339, as Go prints times in UTC. */
 static void format_time(const ASN1_TIME *when, char out[TIME_CAP])
@@ -99,13 +100,7 @@ static void format_reason(SSL *ssl, X509_STORE_CTX *store, char *out, size_t cap
     int code = X509_STORE_CTX_get_error(store);
     const X509 *cert = X509_STORE_CTX_get_current_cert(store);
     switch (code) {
-    case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT:
     case X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY:
-    case X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE:
-    case X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN:
-    case X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT:
-    case X509_V_ERR_CERT_SIGNATURE_FAILURE:
-    case X509_V_ERR_CERT_UNTRUSTED:
         snprintf(out, cap, "x509: certificate signed by unknown authority");
         break;
     case X509_V_ERR_CERT_HAS_EXPIRED:
@@ -149,15 +144,15 @@ static void format_detail(X509_STORE_CTX *store, char *out, size_t cap)
     }
 }
 
-int rb_tls_judge_peer(int ok, X509_STORE_CTX *store)
+int rb_tls_judge_peer(X509_STORE_CTX *store, void *unused)
 {
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
-    if (ok == 1) {
-        /* If the leaf itself is trusted, OpenSSL's chain goes on with issuers that the peer made up. */
-        const int count = X509_STORE_CTX_get_num_untrusted(store) + 1;
-        const int all = sk_X509_num(X509_STORE_CTX_get0_chain(store));
-        rb_tls_of(ssl)->chain_count = (uint8_t)(count < all ? count : all);
-        return all <= UINT8_MAX;
+    const bool dials = SSL_is_server(ssl) == 0;
+    if (rb_tls_find_chain(store, dials)) {
+        /* In TLS 1.2 OpenSSL holds the client's key to the curves for the key exchange, and Go does
+         * not. The server has chosen that curve by now, so the list may change. */
+        return dials || SSL_version(ssl) != TLS1_2_VERSION ||
+               SSL_set1_groups_list(ssl, CERTIFICATE_CURVES) == 1;
     }
     char reason[TEXT_CAP], detail[DETAIL_CAP];
     format_reason(ssl, store, reason, sizeof(reason));

@@ -275,7 +275,7 @@ static enum rb_tls_result judge_chain(const struct rb_ocsp_binding *binding,
         rb_log_err(binding->ocsp->options.log, "Peer certificate is nil, rejecting OCSP peer");
         return RB_TLS_FAILED;
     }
-    for (; check->position + 1 < check->chain_count; check->position++) {
+    for (; check->position + 1 < sk_X509_num(check->chain); check->position++) {
         struct rb_ocsp_answer answer;
         enum inquiry inquiry = inquire(binding, check, &answer);
         if (inquiry == WAITING) {
@@ -310,7 +310,7 @@ static enum rb_tls_result judge_staple(const struct rb_ocsp_binding *binding,
     if (check->chain == NULL) {
         return refuse(binding, check, "", " missing TLS verified chains", "");
     }
-    if (check->chain_count < 2) {
+    if (sk_X509_num(check->chain) < 2) {
         return refuse(binding, check, "failed to get issuer certificate for ", "", "");
     }
     if (check->staple.len > 0) {

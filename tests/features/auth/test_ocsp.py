@@ -23,7 +23,7 @@ from harness.checks import Failed, expect
 from harness.js_servers import until
 from harness.marks import mixtures, on_both
 from harness.ports import free_ports
-from harness.responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension
+from harness.responder import AUTHORITY, MUST_STAPLE, OCSP_SIGNER, P256, Authority, Handler, Listener, extension, openssl
 
 pytestmark = pytest.mark.paired
 
@@ -135,6 +135,15 @@ def test_revoked_while_running(binary, ca):
         cert.status = "revoked"
         expect(server.wait_exit() == 0, "the server does not shut down")
         logged(server, "Received OCSP status for Client certificate '%s': revoked" % cert.file)
+
+
+def test_issuer_among_namesakes(binary, ca):
+    cert = ca.issue("server", "authorityKeyIdentifier=none")
+    namesake = openssl("req", "-x509", *P256.split(), "-noenc", "-keyout", ca.folder + "/namesake.key", "-subj", "/O=Test/CN=root")
+    with open(ca.folder + "/both.pem", "w", encoding="ascii") as both:
+        both.write(namesake.decode() + servers.text_of(ca.root.file))
+    with node(binary, ca.tls(cert, FIRST).replace(ca.root.file, both.name) + ALWAYS) as server:
+        expect(staple(server.port) == "good", "no staple")
 
 
 def test_reload_without_responder(binary, ca):
