@@ -61,15 +61,15 @@ static const struct {
     int nid;
     const char *name;
 } kinds[] = {
-    /* In the order in which pkix.Name prints them, which is the reverse of RFC 2253's. */
+    /* In the order in which pkix.Name prints them. */
     { NID_serialNumber, "SERIALNUMBER" },
     { NID_commonName, "CN" },
-    { NID_postalCode, "POSTALCODE" },
-    { NID_streetAddress, "STREET" },
-    { NID_stateOrProvinceName, "ST" },
-    { NID_localityName, "L" },
     { NID_organizationalUnitName, "OU" },
     { NID_organizationName, "O" },
+    { NID_postalCode, "POSTALCODE" },
+    { NID_streetAddress, "STREET" },
+    { NID_localityName, "L" },
+    { NID_stateOrProvinceName, "ST" },
     { NID_countryName, "C" },
 };
 #define KIND_COUNT (sizeof(kinds) / sizeof(kinds[0]))

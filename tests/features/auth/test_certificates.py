@@ -180,3 +180,18 @@ def test_dialled(binary, made, link):
         with clusters.Node(binary, "one", config.replace("TLS", made.block()).replace("FIRST", made.block("handshake_first: true")), None, ()):
             with stack.pop_all():  # nats-server does not stop while it waits in a handshake
                 made.judge(SERVER, accepts)
+
+
+@on_both
+def test_subject(binary, made):
+    subject = "/CN=ann/ST=st/O=o/street=s/C=DE/OU=u/serialNumber=7/L=l/postalCode=1"
+    text = "SERIALNUMBER=7,CN=ann,OU=u,O=o,POSTALCODE=1,STREET=s,L=l,ST=st,C=DE"
+    good, forged = (made.context(made.make("subject", issuer, HERE, subject=subject)) for issuer in ("root", "forged"))
+    for user in (text, "SERIALNUMBER=7,CN=ann,POSTALCODE=1,STREET=s,ST=st,L=l,OU=u,O=o,C=DE"):  # as the monitor of 0.4.0 shows it
+        config = made.block("verify_and_map: true") + '\naccounts { A { users: [{ user: "%s" }] } }' % user
+        with clusters.Node(binary, "one", config, None, ()) as server, server.client(tls=good) as client:
+            expect("PONG" in client.connect(), user + " is refused")
+            shown = server.page("/connz?auth=1")["connections"][0]["tls_peer_certs"][0]["subject"]
+            expect(shown == text, shown)
+            with server.client(tls=forged):
+                expect(server.wait_line(lambda line: "unknown authority" in line) and text + " SHA-256" in server.log(), server.log())
