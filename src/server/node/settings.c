@@ -76,7 +76,10 @@ static void set_websocket(struct rb_core_settings *settings, const struct rb_con
     const struct rb_config_lists *lists = config->lists;
     struct rb_core_options *options = &settings->options;
     struct rb_arena *arena = settings->arena;
-    options->ws_tls_timeout_ns = (uint64_t)lists->websocket_tls.timeout_ns;
+    /* nats-server bounds this TLS handshake by handshake_timeout alone. */
+    const uint64_t tls_ns = (uint64_t)lists->websocket_tls.timeout_ns;
+    options->ws_tls_timeout_ns =
+        tls_ns > config->ws_handshake_timeout_ns ? tls_ns : config->ws_handshake_timeout_ns;
     options->ws_handshake_timeout_ns = config->ws_handshake_timeout_ns;
     options->ws_auth_timeout_ns = settings->policy->websocket_login.timeout_ns > 0
                                       ? (uint64_t)settings->policy->websocket_login.timeout_ns

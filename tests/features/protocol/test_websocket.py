@@ -10,7 +10,9 @@ import pytest
 
 from harness import natsclient, timing, wire, wsclient
 from harness import server as servers
+from harness.checks import expect
 from harness.compare import scenario
+from harness.ports import free_ports
 from harness.wsclient import BINARY, CLOSE, CONTINUE, PING, PONG, frame
 
 PLAIN = "websocket { listen: \"127.0.0.1:-1\", no_tls: true%s }\n"
@@ -431,6 +433,17 @@ def test_upgrade_in_time(s):
 
 TLS = ('websocket { listen: "127.0.0.1:-1", tls { cert_file: "CERTS/server-ecdsa.pem", key_file: '
        '"CERTS/server-ecdsa-key.pem"%s }, compression: true }\n')
+
+
+@pytest.mark.parametrize("timeouts", [("10ms", "400ms"), ("400ms", "10ms")])
+def test_tls_handshake_has_the_longer_timeout(binary, certs, timeouts):
+    port, = free_ports(1)
+    config = (TLS % ', timeout: "%s"').replace("compression: true", 'handshake_timeout: "%s"') % timeouts
+    with servers.Server(binary, config=config.replace("CERTS", certs).replace(":-1", ":%d" % port)):
+        begin = time.monotonic()
+        with servers.connect(("127.0.0.1", port)) as sock, contextlib.suppress(ConnectionError):
+            sock.recv(100)
+        expect(time.monotonic() - begin > 0.3, "the shorter timeout has closed the connection")
 
 
 @scenario(TLS % "")
