@@ -187,11 +187,17 @@ enum rb_err rb_listen_socket_open(const struct rb_listen_options *options, int t
     return err;
 }
 
+void rb_socket_close(int fd)
+{
+    (void)shutdown(fd, SHUT_RDWR);
+    close(fd);
+}
+
 void rb_listen_socket_close(struct rb_listen_socket *socket)
 {
     rb_unix_unlink(socket);
     if (socket->fd >= 0) {
-        close(socket->fd);
+        rb_socket_close(socket->fd);
         socket->fd = -1;
     }
 }

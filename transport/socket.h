@@ -42,5 +42,7 @@ struct rb_listen_socket {
 RB_MUST_CHECK enum rb_err rb_listen_socket_open(const struct rb_listen_options *options,
                                                 int type_flags, struct rb_listen_socket *ret_socket,
                                                 struct rb_addr *ret_bound);
+/** Ends a listener or connection, also if a forked child of the program has a copy of `fd`. */
+void rb_socket_close(int fd);
 /** Closes the socket and removes its file, unless another server has replaced the file. */
 void rb_listen_socket_close(struct rb_listen_socket *socket);

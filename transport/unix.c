@@ -147,7 +147,8 @@ enum rb_err rb_unix_listen(const char *path, int type_flags, int backlog,
         int lock = lock_folder(path);
         err = start_listening(&made, &target, backlog);
         if (lock >= 0) {
-            close(lock); /* and with it the lock */
+            (void)flock(lock, LOCK_UN); /* a forked child may have the descriptor, too */
+            close(lock);
         }
     }
     if (err != RB_OK) {

@@ -502,6 +502,39 @@ static void idle_is_asleep(void **state)
     shut_raw(&raw);
 }
 
+/* A forked child of an embedding program has a copy of each descriptor. */
+static void copied_descriptors_keep_nothing_open(void **state)
+{
+    enum { COPIES = 128 };
+    struct raw raw;
+    int copies[COPIES];
+    char byte;
+    open_raw_v4(&raw, 0);
+    const int fd = dial_raw(&raw);
+    POLL_UNTIL(&raw, raw.accepted_count == 1);
+    for (int i = 0; i < COPIES; i++) {
+        copies[i] = fcntl(i, F_DUPFD_CLOEXEC, COPIES);
+    }
+    rb_transport_unlisten(raw.member.t, raw.listener);
+    const double begin = seconds(CLOCK_MONOTONIC);
+    for (int i = 0; i < 10; i++) {
+        poll_raw(&raw, 5 * MS);
+    }
+    assert_true(seconds(CLOCK_MONOTONIC) - begin >= 0.02); /* the listener does not wake it */
+    shut_raw(&raw);
+    struct pollfd ended = { .fd = fd, .events = POLLIN };
+    for (uint32_t round = 0; poll(&ended, 1, 1) != 1; round++) {
+        assert_true(round < ROUNDS_MAX);
+    }
+    assert_int_equal(read(fd, &byte, 1), 0);
+    for (int i = 0; i < COPIES; i++) {
+        if (copies[i] >= 0) {
+            close(copies[i]);
+        }
+    }
+    close(fd);
+}
+
 /* ---- wakes from threads that have no transport ---- */
 
 int peer_suite_run(const struct socket_driver *driver)
@@ -529,6 +562,7 @@ int socket_suite_run(const struct socket_driver *driver)
         cmocka_unit_test(a_wildcard_v6_listener_takes_v4),
         cmocka_unit_test(listening_reports_what_is_wrong),
         cmocka_unit_test(idle_is_asleep),
+        cmocka_unit_test(copied_descriptors_keep_nothing_open),
         cmocka_unit_test(a_unix_listener_serves_and_cleans_up),
         cmocka_unit_test(a_stale_socket_file_is_replaced),
         cmocka_unit_test(a_living_socket_is_in_use),

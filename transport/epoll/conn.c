@@ -111,7 +111,7 @@ static void fail(struct epoll_transport *t, struct epoll_conn *conn, enum rb_err
 
 static void end_now(struct epoll_transport *t, struct epoll_conn *conn)
 {
-    close(conn->fd);
+    rb_socket_close(conn->fd);
     conn->fd = -1;
     conn->state = EPOLL_CONN_ENDED;
     rb_list_remove(&conn->active_link);
@@ -456,7 +456,7 @@ void rb_epoll_set_user(struct rb_transport *base, struct rb_conn_id id, void *us
 void rb_epoll_conn_drop(struct epoll_transport *t, struct epoll_conn *conn)
 {
     if (conn->fd >= 0) {
-        close(conn->fd);
+        rb_socket_close(conn->fd);
     }
     rb_outgoing_clear(&conn->out, &t->gathers);
     rb_slots_release(&t->slots, &conn->slot);

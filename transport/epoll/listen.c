@@ -53,8 +53,8 @@ void rb_epoll_unlisten(struct rb_transport *base, uint32_t index)
     rb_assert(index < EPOLL_LISTENERS_MAX);
     struct epoll_listener *listener = &t->listeners[index];
     if (listener->used) {
-        /* Also when a child process of the program still holds the socket. */
-        shutdown(listener->socket.fd, SHUT_RDWR);
+        /* While a forked child has the socket, epoll would report its end in every turn. */
+        (void)epoll_ctl(t->epoll_fd, EPOLL_CTL_DEL, listener->socket.fd, NULL);
         rb_listen_socket_close(&listener->socket);
         *listener = (struct epoll_listener){ 0 };
     }

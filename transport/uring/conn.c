@@ -83,7 +83,7 @@ static void fail(struct uring_transport *t, struct uring_conn *conn, enum rb_err
 static void end_if_idle(struct uring_transport *t, struct uring_conn *conn)
 {
     if (conn->state == URING_CONN_ENDING && !conn->recv_armed && !conn->sending && conn->fd >= 0) {
-        close(conn->fd);
+        rb_socket_close(conn->fd);
         conn->fd = -1;
         owe(t, conn, URING_DUE_CLOSED, RB_OK);
     }

@@ -248,7 +248,7 @@ static void uring_destroy(struct rb_transport *base)
         struct uring_conn *conn = (struct uring_conn *)t->slots.table[i];
         if (conn != NULL) {
             if (conn->fd >= 0) {
-                close(conn->fd);
+                rb_socket_close(conn->fd);
             }
             rb_slots_release(&t->slots, &conn->slot);
         }
