@@ -235,6 +235,7 @@ struct rb_config {
     char unix_socket[RB_CONFIG_TEXT_MAX]; /* ringbus only: path of a listener; empty: none */
     char http_host[RB_CONFIG_TEXT_MAX]; /* the configured one; the monitor always binds loopback */
     int32_t http_port, https_port;      /* 0: off; -1: any free one */
+    bool http_port_implied;             /* by the environment: nobody named it */
     char http_base_path[RB_CONFIG_TEXT_MAX]; /* "/" or "/base" */
     char health_host[RB_CONFIG_TEXT_MAX];    /* ringbus only: where /healthz alone is served */
     int32_t health_port;                     /* 0: off; -1: any free one */

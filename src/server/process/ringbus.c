@@ -289,7 +289,7 @@ static bool start(struct rb_server *server)
                                             .hook = server->options.decide == NULL ? NULL
                                                                                    : &server->hook,
                                             .in_process = server->options.in_process,
-                                            .monitor_optional = rb_embed_switches().monitor,
+                                            .monitor_optional = config.http_port_implied,
                                             .cancel = &server->cancel,
                                             .steps = &server->progress,
                                             .ctx = server,

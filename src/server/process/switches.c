@@ -26,6 +26,7 @@ void rb_log_opts_apply(const struct rb_log_opts *opts, struct rb_config *config)
     config->trace |= opts->trace;
     if (opts->monitor && config->http_port == 0 && config->https_port == 0) {
         config->http_port = RB_SWITCH_MONITOR_PORT;
+        config->http_port_implied = true;
         snprintf(config->http_host, sizeof(config->http_host), "127.0.0.1");
     }
 }

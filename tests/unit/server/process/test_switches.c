@@ -46,6 +46,10 @@ static void they_only_switch_on(void **state)
     rb_log_opts_apply(&(struct rb_log_opts){ .monitor = true }, &config);
     assert_int_equal(config.http_port, 8222);
     assert_string_equal(config.http_host, "127.0.0.1");
+    assert_true(config.http_port_implied);
+    config.http_port_implied = false; /* the same port, by its number */
+    rb_log_opts_apply(&(struct rb_log_opts){ .monitor = true }, &config);
+    assert_false(config.http_port_implied);
     config.http_port = 9000;
     rb_log_opts_apply(&(struct rb_log_opts){ true, true, true }, &config);
     assert_int_equal(config.http_port, 9000);
