@@ -1,9 +1,11 @@
 """Logins that the program decides."""
 
+import contextlib
 import ctypes
 import dataclasses
 import logging
 import math
+import queue
 import threading
 import time
 from collections.abc import Awaitable, Callable, Sequence
@@ -137,34 +139,52 @@ def _running_loop() -> "asyncio.AbstractEventLoop | None":
 
 
 class Logins:
-    """Runs the authenticator on threads of its own. A coroutine runs in the event loop that started the server, if one did."""
+    """Runs the authenticator on threads of its own. A coroutine runs in the event loop that started the server, if one did.
+
+    A ThreadPoolExecutor would not do: it closes when the main script ends, while the program's other threads may run on.
+    """
 
     def __init__(self, authenticator: Authenticator, logger: logging.Logger | None) -> None:
-        import concurrent.futures
-
         self.authenticator, self.logger = authenticator, logger
-        self._loop = _running_loop()
+        self._loop, self._loop_thread = _running_loop(), threading.current_thread()
         self._closed = threading.Event()
-        self._threads = concurrent.futures.ThreadPoolExecutor(_THREADS_MAX, "ringbus-login")
+        self._waiting: queue.SimpleQueue[tuple[int, float] | None] = queue.SimpleQueue()  # None ends the threads
+        self._idle, self._unstarted = threading.Semaphore(0), threading.Semaphore(_THREADS_MAX)
+
+    def start(self) -> None:
+        """One thread is always there, in case no other can be started later."""
+        self._add_thread()
+        self._idle.release()
 
     def submit(self, _context: int, _offer: int, ticket: int) -> None:
         """Runs on a thread of the server."""
         library().rb_auth_ticket_keep(ticket)
-        once = threading.Lock()  # submit() may fail and yet have queued the call
-        try:
-            self._threads.submit(self._decide, ticket, time.monotonic(), once)
-        except RuntimeError:  # the program ends, or has no thread left
-            if once.acquire(blocking=False):
-                library().rb_auth_ticket_drop(ticket)
+        self._waiting.put((ticket, time.monotonic()))
+        if not self._idle.acquire(blocking=False):
+            with contextlib.suppress(RuntimeError):  # the login waits for one of those that run
+                self._add_thread()
 
     def close(self) -> None:
         """Does not wait, since an authenticator may be the caller. Tickets that are kept outlast the server."""
         self._closed.set()
-        self._threads.shutdown(wait=False)
+        self._waiting.put(None)
 
-    def _decide(self, ticket: int, began: float, once: threading.Lock) -> None:
-        if not once.acquire(blocking=False):
-            return
+    def _add_thread(self) -> None:
+        if self._unstarted.acquire(blocking=False):
+            try:
+                threading.Thread(target=self._work, name="ringbus-login", daemon=True).start()
+            except RuntimeError:
+                self._unstarted.release()
+                raise
+
+    def _work(self) -> None:
+        while (login := self._waiting.get()) is not None:
+            with contextlib.suppress(BaseException):  # such as SystemExit: it refuses the login, and the thread stays
+                self._decide(*login)
+            self._idle.release()
+        self._waiting.put(None)
+
+    def _decide(self, ticket: int, began: float) -> None:
         try:
             offer = library().rb_auth_ticket_offer(ticket)
             left = began + offer.contents.timeout_ns / 1e9 - time.monotonic() if offer.contents.timeout_ns else None
@@ -187,6 +207,6 @@ class Logins:
         import asyncio
 
         limited = asyncio.wait_for(pending, timeout)
-        if self._loop is None or self._loop.is_closed():
+        if self._loop is None or self._loop.is_closed() or not (self._loop.is_running() or self._loop_thread.is_alive()):
             return asyncio.run(limited)
         return asyncio.run_coroutine_threadsafe(limited, self._loop).result(timeout)

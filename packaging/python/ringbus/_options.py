@@ -56,6 +56,8 @@ class Cluster:
     """Connections to each member; 0: 3; -1: a single one."""
     no_advertise: bool = False
     advertise: str | None = None
+    tls_timeout: float | None = None
+    """Seconds for the TLS handshake of a route. By default as `config_text` says, or 2."""
 
 
 class Options(TypedDict, total=False):
@@ -135,6 +137,7 @@ def _set_cluster(native: ServerOptions, cluster: Cluster) -> None:
     native.cluster_port = in_range("cluster.port", cluster.port, ANY_PORT, _PORT_MAX)
     native.cluster_pool_size = in_range("cluster.pool_size", cluster.pool_size, -1, _COUNT_MAX)
     native.cluster_no_advertise = cluster.no_advertise
+    native.cluster_tls_timeout_ns = nanoseconds(cluster.tls_timeout) if cluster.tls_timeout else 0
     _listed("cluster.routes", cluster.routes)  # refuses a single text, which the next line would split into letters
     native.cluster_routes = _listed("cluster.routes", [_route(cluster, route) for route in cluster.routes])
     if cluster.tls is not None:

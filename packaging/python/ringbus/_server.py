@@ -44,12 +44,24 @@ class Server:
         self._process, self._changed, self._call_count = os.getpid(), threading.Condition(), 0
         self._reloading, self._stopping = threading.Lock(), threading.Lock()
         self._handle: int | None = None
-        atexit.register(self.shutdown)  # a callback must not outlast the interpreter
         error = ctypes.create_string_buffer(_ERROR_BYTES)
-        self._handle = handle = library().rb_server_start(native, error, len(error))
-        if handle is None:
+        started: list[int | None] = [None]
+        try:
+            atexit.register(self.shutdown)  # a callback must not outlast the interpreter
+            if self._logins is not None:
+                self._logins.start()
+            # A signal's exception comes between a call and the assignment of its result, but not inside extend().
+            started.extend(map(library().rb_server_start, [native], [error], [len(error)]))
+            self._handle = started[-1]
+            if self._handle is None:
+                raise Error(decode(error.value))
+            self._read_properties(self._handle)
+        except BaseException:
+            self._handle = started[-1]
             self.shutdown()
-            raise Error(decode(error.value))
+            raise
+
+    def _read_properties(self, handle: int) -> None:
         self.id: str = decode(library().rb_server_id(handle))
         self.name: str = decode(library().rb_server_name(handle))
         self.client_url: str = decode(library().rb_server_client_url(handle))
@@ -73,10 +85,12 @@ class Server:
             with self._changed:
                 handle, self._handle = self._handle, None
                 self._changed.wait_for(lambda: self._call_count == 0)
-            library().rb_server_stop(handle)
-            if self._logins is not None:
-                self._logins.close()
-            atexit.unregister(self.shutdown)
+            try:
+                library().rb_server_stop(handle)
+            finally:  # Ctrl-C is raised when that call returns
+                if self._logins is not None:
+                    self._logins.close()
+                atexit.unregister(self.shutdown)
 
     def lame_duck(self) -> None:
         """Takes no new clients, sends the connected ones away over lame_duck_duration, and then shuts the server down."""

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ctypes
+import json
 import logging
 import os
 import pathlib
@@ -11,6 +12,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import urllib.request
 
 import nats
 import pytest
@@ -19,6 +21,7 @@ from ringbus import _library
 
 from harness import ROOT, timing
 from harness.checks import expect
+from harness.ports import free_ports
 
 pytestmark = pytest.mark.part("embed")
 
@@ -217,9 +220,89 @@ def test_cluster_loses_a_server(certs):
     expect(not any(server.running or os.path.exists(server.store_dir) for server in cluster.servers), "a server or its store is left")
 
 
+def expect_output(build, folder, program, wanted):
+    """The program must also end well, and leave no temporary store."""
+    env = os.environ | {"PYTHONPATH": str(ROOT / "packaging/python"), "LD_LIBRARY_PATH": str(build), "TMPDIR": str(folder)}
+    done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=timing.LIMIT, check=False)
+    expect((done.returncode, done.stdout, os.listdir(folder)) == (0, wanted, []), done)
+
+
 def test_end_of_the_program_and_of_a_forked_child(build, folder):
     program = ("import logging, os, sys, ringbus\nserver = ringbus.Server(logger=logging.getLogger(), authenticator=print)\n"
                "if os.fork() == 0: sys.exit()\nos.wait()\nprint(os.path.exists(server.store_dir))")
-    env = os.environ | {"PYTHONPATH": str(ROOT / "packaging/python"), "LD_LIBRARY_PATH": str(build), "TMPDIR": str(folder)}
-    done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True, timeout=timing.LIMIT, check=False)
-    expect((done.returncode, done.stdout, os.listdir(folder)) == (0, "True\n", []), done)
+    expect_output(build, folder, program, "True\n")
+
+
+@pytest.mark.parametrize("start", ["server = start(decide)", "server = asyncio.new_event_loop().run_until_complete(start_in_loop())", "server = None"])
+def test_logins_outlast_the_main_script(build, folder, start):
+    expect_output(build, folder, f"""
+import asyncio, socket, threading, ringbus
+def decide(login): return ringbus.Grant() if login.token == "good" else None
+async def decide_in_loop(login): return decide(login)
+def start(authenticator): return ringbus.Server(shards=1, authenticator=authenticator, config_text={PATIENT!r})
+async def start_in_loop(): return start(decide_in_loop)
+def work():
+    threading.main_thread().join()
+    port = int((server or start(decide)).client_url.rpartition(":")[2])
+    for token in (b"good", b"bad"):
+        with socket.create_connection(("127.0.0.1", port)) as client, client.makefile() as lines:
+            lines.readline()
+            client.sendall(b'CONNECT {{"verbose":false,"auth_token":"%s"}}\\r\\nPING\\r\\n' % token)
+            print(lines.read(4))
+{start}
+threading.Thread(target=work).start()
+""", "PONG\n-ERR\n")
+
+
+def test_interrupted_start(build, folder):
+    port, = free_ports(1)
+    expect_output(build, folder, f"""
+import logging, signal, threading, ringbus
+def interrupt(record):
+    if record.getMessage() == "Starting JetStream":
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+signal.signal(signal.SIGINT, signal.default_int_handler)
+logger = logging.Logger("interrupts")
+logger.addFilter(interrupt)
+try:
+    ringbus.Server(port={port}, shards=1, logger=logger, authenticator=print)
+except KeyboardInterrupt:
+    print(ringbus.Server(port={port}, shards=1).running)
+""", "True\n")
+
+
+@contextlib.contextmanager
+def child_with_all_descriptors():
+    """As after a fork, which a test with threads should not make."""
+    held = [int(name) for name in os.listdir("/proc/self/fd") if int(name) > 2 and os.path.exists("/proc/self/fd/" + name)]
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=held):
+        yield
+
+
+@pytest.mark.parametrize("transport", ["uring", "epoll"])
+def test_child_keeps_no_port(folder, transport):
+    text = """listen: AT, http: AT, health: AT, websocket { listen: AT, no_tls: true }, mqtt { listen: AT }, leafnodes { listen: AT }
+        cluster { name: C, listen: AT }, gateway { name: C, listen: AT }, accounts { SYS {} }, system_account: SYS, transport: """ + transport
+    text = text.replace("AT", '"127.0.0.1:%d"') % tuple(free_ports(8))
+    given = {"config_text": text, "name": "one", "shards": 2, "unix_socket": folder / "socket"}
+    with ringbus.Server(**given) as server, child_with_all_descriptors():
+        server.shutdown()
+        ringbus.Server(**given).shutdown()
+
+
+@pytest.mark.parametrize("switch", ["UNIBUS_NATS_MONITOR", "UNIBUS_NATS_DEBUG"])
+def test_named_monitor_port_is_taken(monkeypatch, switch):
+    monkeypatch.setenv(switch, "1")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        for given in ({"monitor_port": port}, {"config_text": "http_port: %d" % port}):
+            with pytest.raises(ringbus.Error, match="Can't start monitoring"):
+                ringbus.Server(shards=1, **given).shutdown()
+
+
+def test_tls_timeout_of_routes(certs):
+    tls = ringbus.TLS(cert=certs + "/peer.pem", key=certs + "/peer-key.pem", ca=certs + "/ca.pem")
+    cluster = ringbus.Cluster(host="127.0.0.1", port=ringbus.ANY_PORT, tls=tls, tls_timeout=7.5)
+    with ringbus.Server(shards=1, cluster=cluster, monitor_port=ringbus.ANY_PORT) as server:
+        with urllib.request.urlopen(server.monitor_url + "/varz", timeout=timing.LIMIT) as page:
+            expect(json.load(page)["cluster"]["tls_timeout"] == 7.5, "the timeout is not in force")
