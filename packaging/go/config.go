@@ -66,6 +66,8 @@ type Cluster struct {
 	NoAdvertise bool
 	// Advertise is the "host:port" that other members are told.
 	Advertise string
+	// TLSTimeout limits the TLS handshake of a route; 0: as ConfigText says, or 2 s.
+	TLSTimeout time.Duration
 }
 
 // options returns the library's form of config. Its texts lie in memory.
@@ -109,6 +111,10 @@ func (cluster *Cluster) set(options *C.struct_rb_server_options, memory *cMemory
 	options.cluster_pool_size = C.int32_t(memory.number("Cluster.PoolSize", cluster.PoolSize, -1, math.MaxInt32))
 	options.cluster_no_advertise = C.bool(cluster.NoAdvertise)
 	options.cluster_advertise = memory.text("Cluster.Advertise", cluster.Advertise)
+	if cluster.TLSTimeout != 0 && cluster.TLSTimeout < time.Millisecond { // nats-server's field counts seconds
+		memory.fail(fmt.Errorf("Cluster.TLSTimeout is %v; write a duration like 5 * time.Second", cluster.TLSTimeout))
+	}
+	options.cluster_tls_timeout_ns = C.int64_t(cluster.TLSTimeout)
 	routes := make([]string, len(cluster.Routes))
 	for i, route := range cluster.Routes {
 		if !strings.Contains(route, "://") {

@@ -55,7 +55,7 @@ var ErrShutdown = errors.New("ringbus: the server has been shut down")
 
 // Server is a running server. Any goroutine may call its methods, also after Shutdown.
 type Server struct {
-	id, name, storeDir                           string
+	id, name, storeDir, transport                string
 	clientURL, monitorURL, websocketURL, mqttURL string
 	clusterPort                                  int
 
@@ -94,6 +94,7 @@ func Start(config Config) (*Server, error) {
 	s.id = C.GoString(C.rb_server_id(server))
 	s.name = C.GoString(C.rb_server_name(server))
 	s.storeDir = C.GoString(C.rb_server_store_directory(server))
+	s.transport = C.GoString(C.rb_server_transport(server))
 	s.clientURL = C.GoString(C.rb_server_client_url(server))
 	s.monitorURL = C.GoString(C.rb_server_monitor_url(server))
 	s.websocketURL = C.GoString(C.rb_server_websocket_url(server))
@@ -223,6 +224,9 @@ func (s *Server) ID() string { return s.id }
 
 // Name is the configured name, or the ID.
 func (s *Server) Name() string { return s.name }
+
+// Transport is the network driver in use: "uring", "epoll" or "dpdk".
+func (s *Server) Transport() string { return s.transport }
 
 // Version is the library's, like "0.5.0".
 func Version() string { return C.GoString(C.rb_server_version()) }

@@ -19,6 +19,7 @@ var (
 	knownFields = []string{
 		"Certificates", "RootCAs", "ClientCAs", "ClientAuth", "ServerName", "InsecureSkipVerify", "MinVersion", "MaxVersion",
 		"CipherSuites", "CurvePreferences", "PreferServerCipherSuites", "SessionTicketsDisabled", "DynamicRecordSizingDisabled",
+		"SessionTicketKey", "NameToCertificate", "NextProtos",
 	}
 	knownCertificateFields = []string{"Certificate", "PrivateKey", "Leaf"}
 )
@@ -35,8 +36,10 @@ func unsupported(field, why string) error {
 func refuseOtherFields(name string, value reflect.Value, known []string, memory *cMemory) {
 	for i := 0; i < value.NumField(); i++ {
 		field, content := value.Type().Field(i), value.Field(i)
-		empty := content.IsZero() || content.Kind() == reflect.Slice && content.Len() == 0
-		if field.IsExported() && !empty && !slices.Contains(known, field.Name) {
+		if !field.IsExported() || slices.Contains(known, field.Name) {
+			continue // unread, since a handshake elsewhere may be writing it
+		}
+		if empty := content.IsZero() || content.Kind() == reflect.Slice && content.Len() == 0; !empty {
 			memory.fail(unsupported(name+"."+field.Name, "the server's TLS is OpenSSL's"))
 		}
 	}
@@ -64,6 +67,14 @@ func readTLS(name string, config *tls.Config, memory *cMemory) (texts tlsTexts) 
 	minVersion, known := map[uint16]string{0: "", tls.VersionTLS12: "1.2", tls.VersionTLS13: "1.3"}[config.MinVersion]
 	if !known {
 		memory.fail(unsupported(name+".MinVersion "+tls.VersionName(config.MinVersion), "the server has TLS 1.2 and 1.3"))
+	}
+	if config.CipherSuites != nil && len(config.CipherSuites) == 0 { // TLS 1.2 has no suite then
+		minVersion = "1.3"
+	}
+	for _, protocol := range config.NextProtos {
+		if protocol != "h2" && protocol != "http/1.1" { // net/http adds these to a Config that it serves with
+			memory.fail(unsupported(name+".NextProtos "+protocol, "the server has no ALPN"))
+		}
 	}
 	if config.MaxVersion != 0 && config.MaxVersion != tls.VersionTLS13 {
 		memory.fail(unsupported(name+".MaxVersion "+tls.VersionName(config.MaxVersion), "the server always offers TLS 1.3"))

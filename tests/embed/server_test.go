@@ -246,3 +246,9 @@ func TestThousandStartsLeakNothing(t *testing.T) {
 		t.Fatalf("the usage has grown from %+v to %+v, or a store is left", before, now)
 	}
 }
+
+func TestTransportIsNamed(t *testing.T) {
+	if name := start(t, ringbus.Config{ConfigText: "transport: epoll"}).Transport(); name != "epoll" {
+		t.Fatal(name)
+	}
+}

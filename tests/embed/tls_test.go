@@ -6,7 +6,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"io"
+	"net"
+	"net/http"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -69,6 +73,42 @@ func TestVersionsSuitesAndCurves(t *testing.T) {
 	}
 	_, err := dial(start(t, ringbus.Config{TLS: &tls.Config{Certificates: own, MinVersion: tls.VersionTLS13}}), old)
 	expectError(t, err, "protocol version")
+	server = start(t, ringbus.Config{TLS: &tls.Config{Certificates: own, CipherSuites: []uint16{}}})
+	connect(t, server, nats.Secure(&tls.Config{RootCAs: pool(ca)}))
+	_, err = dial(server, old)
+	expectError(t, err, "protocol version")
+}
+
+func TestConfigThatHasServedElsewhere(t *testing.T) {
+	ca := issue("ca", nil, true)
+	for _, serve := range []func(net.Listener, *tls.Config){
+		func(l net.Listener, c *tls.Config) { http.Serve(tls.NewListener(l, c), nil) },
+		func(l net.Listener, c *tls.Config) { (&http.Server{TLSConfig: c}).ServeTLS(l, "", "") },
+	} {
+		shared, listener := mutual(issue("server", ca, false), ca), must(net.Listen("tcp", "127.0.0.1:0"))
+		ended := make(chan struct{})
+		go func() { serve(listener, shared); close(ended) }()
+		must(tls.Dial("tcp", listener.Addr().String(), mutual(issue("ann", ca, false), ca))).Close()
+		listener.Close()
+		<-ended
+		config := ringbus.Config{TLS: shared, Cluster: &ringbus.Cluster{Name: "c", Host: "127.0.0.1", Port: -1, TLS: shared}}
+		server := start(t, config)
+		check(t, server.Reload(local(config)))
+		connect(t, server, nats.Secure(shared))
+	}
+}
+
+func TestTimeoutOfRoutes(t *testing.T) {
+	ca := issue("ca", nil, true)
+	cluster := ringbus.Cluster{Host: "127.0.0.1", Port: -1, TLS: mutual(issue("server", ca, false), ca), TLSTimeout: 7 * time.Second}
+	page := must(http.Get(start(t, ringbus.Config{Cluster: &cluster, MonitorPort: -1}).MonitorURL() + "/varz"))
+	defer page.Body.Close()
+	if text := string(must(io.ReadAll(page.Body))); !strings.Contains(text, `"tls_timeout": 7`) {
+		t.Fatal(text)
+	}
+	cluster.TLSTimeout = 7
+	_, err := ringbus.Start(local(ringbus.Config{Cluster: &cluster}))
+	expectError(t, err, "Cluster.TLSTimeout is 7ns")
 }
 
 type sealedKey struct{ crypto.Signer }
