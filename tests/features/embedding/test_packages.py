@@ -63,6 +63,8 @@ def test_go_by_the_manual(with_go, repository, folder):
     (folder / "member.go").write_text(MEMBER + member)
     pinned = re.search(r"github.com/nats-io/nats.go v\S+", (ROOT / "tests/embed/go.mod").read_text())[0].replace(" ", "@")
     run(installed.replace("go mod tidy", "go mod edit -require %s && go mod tidy" % pinned), folder, with_go, "connected to N")
+    run(blocks("sh", "-static")[0] + "! ldd service && env -i ./service", folder, with_go, "connected to N")
+    run("! CGO_ENABLED=0 go build", folder, with_go, "ringbus needs cgo: set CGO_ENABLED=1")
     run(by_url.replace("/path/to/ringbus", str(repository)), folder, with_go, "connected to N")
     expect("ringbus.git/packaging/go v0.0.0-" in (folder / "go.mod").read_text() and (folder / "data/jetstream").is_dir(), "go.mod pins no commit")
 
