@@ -23,7 +23,7 @@ static uint64_t stop_of(const struct rb_report_conn *conn, uint64_t now_ns)
     return conn->stop_wall_ns != 0 ? conn->stop_wall_ns : now_ns;
 }
 
-/* Returns the value to sort by, largest first. */
+/* Returns the value to sort by. */
 static uint64_t weight_of(const struct rb_report_conn *conn, const struct order *order)
 {
     switch (order->sort) {
@@ -69,9 +69,12 @@ static int compare(const void *left, const void *right, void *ctx)
     case RB_SORT_REASON:
         result = strcmp(a->reason == NULL ? "" : a->reason, b->reason == NULL ? "" : b->reason);
         break;
-    default:
-        result = by_number(weight_of(b, order), weight_of(a, order));
+    case RB_SORT_UPTIME:
+        result = by_number(weight_of(a, order), weight_of(b, order));
         break;
+    default: /* largest first, also among the ids of equals */
+        result = by_number(weight_of(b, order), weight_of(a, order));
+        return result != 0 ? result : by_number(b->cid, a->cid);
     }
     return result != 0 ? result : by_number(a->cid, b->cid);
 }
