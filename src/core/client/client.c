@@ -168,7 +168,7 @@ static void open_client(struct rb_conn *conn, bool send_info)
     bool auth = rb_policy_auth_required(core->settings->policy, conn->type);
     conn->parser.require_connect =
         auth && rb_auth_anonymous(core->settings->policy, conn->type) == NULL;
-    uint64_t wait_ns = core->options.ping_interval_ns;
+    uint64_t wait_ns = rb_client_ping_interval(conn);
     if (auth) {
         wait_ns = websocket && core->options.ws_auth_timeout_ns > 0
                       ? core->options.ws_auth_timeout_ns
@@ -269,7 +269,7 @@ static struct rb_slice parse_client(struct rb_conn *conn, struct rb_slice input)
     return input;
 }
 
-static uint64_t ping_interval(const struct rb_conn *conn)
+uint64_t rb_client_ping_interval(const struct rb_conn *conn)
 {
     const struct rb_core_options *options = &conn->core->options;
     return conn->type == RB_TYPE_WEBSOCKET && options->ws_ping_interval_ns > 0
@@ -283,7 +283,7 @@ static bool ping_needed(const struct rb_conn *conn)
     if (!conn->credit) {
         return false; /* the client may have sent something, which is not read at the moment */
     }
-    if (core->now_ns - conn->last_in_ns >= ping_interval(conn)) {
+    if (core->now_ns - conn->last_in_ns >= rb_client_ping_interval(conn)) {
         return true;
     }
     /* The clock begins with the machine, so "never" can be less than RTT_FRESH_NS ago. */
@@ -326,7 +326,7 @@ static void fire_client(struct rb_conn *conn)
         rb_conn_written(conn);
         rb_wire_log_sent(conn, &RB_S("PING"), 1);
     }
-    rb_client_arm(conn, ping_interval(conn));
+    rb_client_arm(conn, rb_client_ping_interval(conn));
 }
 
 bool rb_conn_tell_info(struct rb_conn *conn, bool ldm)

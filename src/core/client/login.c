@@ -14,6 +14,7 @@
 
 #include <stdio.h>
 
+#include "base/number.h"
 #include "base/steps.h"
 #include "core/client/pending.h"
 #include "core/conn/codec.h"
@@ -254,7 +255,7 @@ bool rb_conn_bind_anonymous(struct rb_conn *conn)
         return true; /* ending, with its reason */
     }
     announce(conn);
-    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + core->options.ping_interval_ns);
+    rb_wheel_arm(&core->wheel, &conn->timer, core->now_ns + rb_client_ping_interval(conn));
     return true;
 }
 
@@ -335,11 +336,8 @@ static void finish_connect(struct rb_conn *conn)
     rb_conn_take_limits(conn);
     conn->state = RB_CONN_READY;
     announce(conn);
-    uint64_t first = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
-    if (core->options.ping_interval_ns < first) {
-        first = core->options.ping_interval_ns;
-    }
-    rb_client_arm(conn, first);
+    const uint64_t first_ns = FIRST_PING_NS + rb_env_below(core->env, FIRST_PING_NS / 5);
+    rb_client_arm(conn, rb_min(first_ns, rb_client_ping_interval(conn)));
     if (!conn->implies_connect) {
         rb_conn_ok_if_verbose(conn);
     }

@@ -11,6 +11,8 @@ extern const struct rb_conn_kind rb_client_kind;
 
 /** Arms the connection's timer for `after_ns`, or for the end of its login if that comes first. */
 void rb_client_arm(struct rb_conn *conn, uint64_t after_ns);
+/** The time between PINGs for this kind of connection, in nanoseconds. */
+uint64_t rb_client_ping_interval(const struct rb_conn *conn);
 
 /**
  * Counts the message of `op`, and asks mappings and permissions about it. *ret_subject may lie in

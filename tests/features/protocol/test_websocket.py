@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from harness.ports import free_ports
 from harness import natsclient, timing, wire, wsclient
 from harness import server as servers
 from harness.checks import expect
@@ -507,3 +508,17 @@ def test_too_many(s):
                     data += ws.receive().data
             except wsclient.ClosedError as closed:
                 return [said, text(data), closed.code, closed.reason]
+
+
+@pytest.mark.parametrize("hello", [b"", pytest.param(HELLO % b"", marks=pytest.mark.timed)])
+def test_first_ping(binary, hello):
+    """It follows the listener's interval, with and without CONNECT."""
+    port, = free_ports(1)
+    config = 'ping_interval: "1h", websocket { listen: "127.0.0.1:%d", no_tls: true, ping_interval: "50ms" }' % port
+    with servers.Server(binary, config=servers.patient(config)):
+        ws, begun = wsclient.connect(port), time.monotonic()
+        if hello:
+            ws.send(hello)
+        ws.receive_until(b"PING\r\n")
+        ws.abort()
+        assert time.monotonic() - begun < timing.bound(1.5)
