@@ -82,6 +82,24 @@ void rb_route_send_info(struct rb_link *link)
 
 /* The peer */
 
+static void keep_subjects(struct rb_budget *budget, struct rb_slice *json,
+                          const struct rb_route_subjects *subjects)
+{
+    rb_slice_free(budget, json);
+    if (subjects->allow.count + subjects->deny.count == 0) {
+        return;
+    }
+    struct rb_out out = { .budget = budget };
+    rb_json_object(&out);
+    rb_json_opt_strings(&out, "allow", subjects->allow.items, subjects->allow.count);
+    rb_json_opt_strings(&out, "deny", subjects->deny.items, subjects->deny.count);
+    rb_json_object_end(&out);
+    if (!out.failed) {
+        (void)rb_slice_set(budget, json, rb_out_slice(&out));
+    }
+    rb_out_deinit(&out);
+}
+
 bool rb_route_keep_info(struct rb_route *route, const struct rb_info *info)
 {
     if (route->id.slot == 0) { /* a server in lame duck mode is not for clients */
@@ -97,6 +115,8 @@ bool rb_route_keep_info(struct rb_route *route, const struct rb_info *info)
     }
     uint64_t before = route->peer.export;
     if (!info->ldm || before == 0) {
+        keep_subjects(route->routes->core->budget, &route->peer.import_json, &info->import);
+        keep_subjects(route->routes->core->budget, &route->peer.export_json, &info->export);
         uint64_t hash =
             rb_routes_hash_subjects(1, info->export.allow.items, info->export.allow.count);
         route->peer.export =

@@ -220,6 +220,8 @@ static void end_route(struct rb_link *link)
         rb_link_log_end(link, link->dialer == NULL && !rb_route_is_registered(route));
     }
     rb_list_remove(&link->conn.link_all); /* so no later change of members finds the route */
+    rb_slice_free(link->conn.core->budget, &route->peer.import_json);
+    rb_slice_free(link->conn.core->budget, &route->peer.export_json);
     if (!rb_route_is_registered(route)) {
         return;
     }

@@ -64,7 +64,8 @@ struct rb_route {
         bool hands_over; /* it knows RB_REFUSING_QUEUE */
         bool is_back;    /* it has left and has other routes, as of `changes` of the members */
         uint64_t changes;
-        uint64_t export; /* hash of its permissions */
+        uint64_t export;                          /* hash of its permissions */
+        struct rb_slice import_json, export_json; /* allocated, for the monitor; empty: none */
     } peer;
     struct rb_account *last;    /* the last operation's; NULL: none yet */
     struct rb_account *foreign; /* the last one that this server does not have; NULL: none yet */

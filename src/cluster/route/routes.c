@@ -196,10 +196,11 @@ bool rb_routes_report(const struct rb_routes *routes, uint64_t after,
                 .peer_name = rb_slice_text(link->peer_name),
                 .account = route->account == NULL ? RB_S("") : route->account->name,
                 .compression = rb_link_compression_used(link),
+                .import_json = route->peer.import_json,
+                .export_json = route->peer.export_json,
                 .slot = route->id.slot,
                 .dialled = link->dialer != NULL,
-                .configured = link->dialer != NULL &&
-                              rb_members_get(routes->members, route->id.ref.peer).explicit,
+                .configured = rb_members_get(routes->members, route->id.ref.peer).explicit,
             };
             return true;
         }

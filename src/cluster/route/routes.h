@@ -83,9 +83,10 @@ struct rb_route_report {
     struct rb_slice peer_id, peer_name;
     struct rb_slice account; /* the only account of the route; empty: all accounts of its slot */
     struct rb_slice compression;
-    uint32_t slot;   /* among the routes to this peer */
-    bool dialled;    /* by this server */
-    bool configured; /* one of `routes` */
+    struct rb_slice import_json, export_json; /* the peer's permissions; empty: none */
+    uint32_t slot;                            /* among the routes to this peer */
+    bool dialled;                             /* by this server */
+    bool configured; /* one of `routes` leads to the peer, whichever side has dialled */
 };
 /** Finds the registered route with the lowest cid above `after`. False: there is none. */
 bool rb_routes_report(const struct rb_routes *routes, uint64_t after,

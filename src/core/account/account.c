@@ -148,7 +148,7 @@ void rb_traffic_add(struct rb_traffic_sum *sum, const struct rb_traffic *traffic
 
 void rb_account_sum(const struct rb_account_record *record, struct rb_account_sum *ret_sum)
 {
-    *ret_sum = (struct rb_account_sum){ 0 };
+    *ret_sum = (struct rb_account_sum){ .subs = atomic_load(&record->interest.routed_count) };
     for (const struct rb_account *part = atomic_load_explicit(&record->parts, memory_order_acquire);
          part != NULL; part = part->next_part) {
         ret_sum->conns_total += rb_counter_get(&part->conns_total);

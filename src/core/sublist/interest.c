@@ -387,6 +387,10 @@ enum rb_err rb_interest_set(struct rb_interest_user *user, struct rb_interest_ta
             drop_item(table, &place, node);
         }
     }
+    if (part == PART_PEERS && key->kind != RB_OF_GATEWAYS &&
+        (weight == 0 || ret_before->of_dest == 0)) {
+        atomic_fetch_add(&table->routed_count, weight == 0 ? UINT32_MAX : 1);
+    }
     if (key->kind < RB_OF_WATCHERS) {
         rb_interest_stamp(user->common, table, key->subject, place.wildcard, place.hash);
     }

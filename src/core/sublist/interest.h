@@ -61,6 +61,7 @@ struct rb_interest_table {
     /** Shards that keep a copy; those whose copy has the plain keys of leaf nodes. Under the lock. */
     uint64_t followers, leaf_followers;
     uint32_t counts[RB_INTEREST_KINDS];
+    _Atomic uint32_t routed_count; /* keys that routes have announced, once for each peer */
     struct rb_interest_fill {
         uint32_t node_count, used_count, moved_count;
     } fills[2];

@@ -132,6 +132,7 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
     rb_traffic_add(&out->gateways, &account->gateways);
     if (account->core->options.shard_index == 0) { /* the record counts those of all shards */
         out->leafnodes = (uint64_t)atomic_load(&account->record->leafnodes);
+        out->subs += atomic_load(&account->record->interest.routed_count);
     }
     if (account->sublist == NULL) {
         return;

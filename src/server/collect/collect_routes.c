@@ -44,6 +44,8 @@ static bool copy_route(const struct rb_cluster *cluster, struct rb_report *repor
         out->peer_name = rb_report_text(report, figures.peer_name);
         out->account = rb_report_text(report, figures.account);
         out->compression = rb_report_text(report, figures.compression);
+        out->import_json = rb_report_text(report, figures.import_json);
+        out->export_json = rb_report_text(report, figures.export_json);
         out->slot = figures.slot;
         out->dialled = figures.dialled;
         out->configured = figures.configured;

@@ -26,7 +26,8 @@ struct rb_report_route {
     struct rb_slice peer_id, peer_name;
     struct rb_slice account; /* the only account of the route; empty: several */
     struct rb_slice compression;
-    uint32_t slot; /* among the routes to the same peer */
+    struct rb_slice import_json, export_json; /* the peer's permissions; empty: none */
+    uint32_t slot;                            /* among the routes to the same peer */
     bool dialled, configured;
     uint32_t sub_cap;
 };

@@ -28,7 +28,7 @@ static void add_route(const struct rb_monitor_view *view, struct rb_out *json,
     rb_json_set_uint(json, "rid", conn->cid);
     rb_json_set_string(json, "remote_id", route->peer_id);
     rb_json_set_string(json, "remote_name", route->peer_name);
-    rb_json_set_bool(json, "did_solicit", route->dialled);
+    rb_json_set_bool(json, "did_solicit", route->dialled || route->configured);
     rb_json_set_bool(json, "is_configured", route->configured);
     rb_json_set_text(json, "ip", rb_addr_format_ip(&conn->peer, ip));
     rb_json_set_uint(json, "port", conn->peer.port);
@@ -39,6 +39,8 @@ static void add_route(const struct rb_monitor_view *view, struct rb_out *json,
                      rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->start_wall_ns), text));
     rb_json_set_text(json, "idle",
                      rb_uptime_text(rb_doc_since(view->now_wall_ns, conn->last_wall_ns), text));
+    rb_json_opt_raw(json, "import", route->import_json);
+    rb_json_opt_raw(json, "export", route->export_json);
     rb_json_set_uint(json, "pending_size", conn->pending_bytes);
     rb_json_set_uint(json, "in_msgs", conn->in_msgs);
     rb_json_set_uint(json, "out_msgs", conn->out_msgs);
