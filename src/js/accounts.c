@@ -30,6 +30,7 @@ static void init(struct rb_js *js, struct rb_account *account, struct rb_js_acco
     rb_list_init(&own->streams);
     rb_list_init(&own->sources);
     rb_list_init(&own->subscriptions);
+    rb_list_init(&own->tombstones);
     rb_list_init(&own->requests.all);
     rb_list_init(&own->requests.transfers);
     rb_list_init(&own->requests.gathers);

@@ -343,6 +343,7 @@ enum rb_js_timer {
     RB_JS_TIMER_ASSIGN,   /* meta/assign.c: a decision is looked at again */
     RB_JS_TIMER_ERASURE,
     RB_JS_TIMER_TIDY,
+    RB_JS_TIMER_TOMBSTONE,
 };
 
 /** read->tag of the log's reads for meta/identity.c. */
@@ -376,6 +377,8 @@ struct rb_js_account {
     uint32_t id;  /* of that account */
     uint32_t hold_count;          /* on it */
     struct rb_list subscriptions; /* in it: struct rb_internal_sub.of_owner */
+    struct rb_list tombstones;    /* consumer/tombstones.c */
+    uint32_t tombstone_count;
     struct rb_js_limits limits;
     struct rb_js_limits *tiers;  /* [RB_JS_TIERS], allocated; NULL: `limits` hold for all streams */
     struct rb_js_ledger *ledger; /* held */

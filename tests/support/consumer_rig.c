@@ -45,6 +45,7 @@ static void begin_life(struct rig *rig)
 {
     struct rb_js *js = &rig->js;
     rb_list_init(&js->ready);
+    rb_list_init(&rig->account.tombstones);
     rb_wheel_init(&js->wheel, js->now_ns);
     rb_list_init(&rig->stream.consumers);
     rb_list_init(&rig->stream.consumers_coming);

@@ -18,6 +18,7 @@
 #include "base/number.h"
 #include "core/account/account.h"
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/tombstones.h"
 #include "js/stream/tiers.h"
 #include "ringbus/check.h"
 
@@ -266,24 +267,31 @@ void rb_js_consumer_close(struct rb_js_consumer *consumer, struct rb_slice line)
 
 /* Open for clients */
 
-static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_internal_sub *internal,
-                               struct rb_slice domain)
+enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,
+                                   struct rb_slice stream, struct rb_slice consumer,
+                                   struct rb_internal_sub *internal)
 {
-    const struct rb_js_stream *stream = consumer->stream;
     char subject[SUBJECT_BYTES + RB_JS_NAME_MAX];
-    int len = snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.CONSUMER.MSG.NEXT.%.*s.%.*s",
-                       RB_S_ARG(domain), domain.len > 0 ? "." : "", RB_S_ARG(stream->name),
-                       RB_S_ARG(consumer->name));
-    if (len < 0 || (size_t)len >= sizeof(subject)) {
-        return RB_ERR_INVALID;
-    }
-    internal->take = rb_js_consumer_take_next;
-    internal->ctx = consumer;
-    enum rb_err err = rb_js_listen(stream->account, rb_slice_of(subject, (size_t)len), internal);
+    const int len =
+        snprintf(subject, sizeof(subject), "$JS.%.*s%sAPI.CONSUMER.MSG.NEXT.%.*s.%.*s",
+                 RB_S_ARG(domain), domain.len > 0 ? "." : "", RB_S_ARG(stream), RB_S_ARG(consumer));
+    const enum rb_err err =
+        (size_t)len >= sizeof(subject)
+            ? RB_ERR_INVALID
+            : rb_js_listen(account, rb_slice_of(subject, (size_t)len), internal);
     if (err != RB_OK) {
         internal->take = NULL;
     }
     return err;
+}
+
+static enum rb_err listen_next(struct rb_js_consumer *consumer, struct rb_internal_sub *internal,
+                               struct rb_slice domain)
+{
+    const struct rb_js_stream *stream = consumer->stream;
+    internal->take = rb_js_consumer_take_next;
+    internal->ctx = consumer;
+    return rb_js_listen_for_pulls(stream->account, domain, stream->name, consumer->name, internal);
 }
 
 static void listen_all(struct rb_js_consumer *consumer)
@@ -425,6 +433,7 @@ void rb_js_consumer_opened(struct rb_js_consumer *consumer)
     warn_of_metadata(consumer);
     rb_js_consumer_recount(consumer);
     listen_all(consumer);
+    rb_js_tombstone_remove(consumer->stream->account, consumer->stream->name, consumer->name);
     rb_js_consumer_end_overheard(consumer, true);
     rb_js_consumer_take_config(consumer);
     if (in->flow != NULL) {

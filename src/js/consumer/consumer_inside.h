@@ -534,6 +534,10 @@ void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice r
 void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell);
 /** Function of the special MSG.NEXT. */
 bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg);
+/** Subscribes `internal` to a subject of pull requests; `domain` may be empty. An error clears its `take`. */
+enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,
+                                   struct rb_slice stream, struct rb_slice consumer,
+                                   struct rb_internal_sub *internal);
 /** The request to serve next; NULL: none can be served now. */
 struct rb_js_request *rb_js_consumer_next_request(struct rb_js_consumer *consumer);
 /** Number of messages that the requests ask for, `max` at most. */

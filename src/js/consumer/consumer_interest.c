@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "js/consumer/consumer_inside.h"
+#include "js/consumer/tombstones.h"
 
 /* A work queue keeps nothing for a consumer without acknowledgements. */
 static bool counts(const struct rb_js_stream *stream, const struct rb_js_consumer *consumer)
@@ -129,6 +130,9 @@ static bool release_some(struct rb_js_stream *stream, struct rb_js_work *work,
     }
     outcome->value = walk->removed;
     if (walk->leaves) {
+        if (rb_js_stream_leads(stream) && !rb_js_consumer_is_push(walk->consumer)) {
+            rb_js_tombstone_add(stream->account, stream->name, walk->consumer->name);
+        }
         rb_js_consumer_close(walk->consumer, rb_slice_of(NULL, 0));
     }
     return false;

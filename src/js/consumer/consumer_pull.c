@@ -361,7 +361,7 @@ static void overhear(struct rb_js_consumer *consumer, struct rb_slice reply, str
 bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_consumer *consumer = ctx;
-    if (msg->reply.len == 0 || consumer->inside->doomed) {
+    if (msg->reply.len == 0) {
         return true;
     }
     struct rb_slice text = rb_msg_body(msg);

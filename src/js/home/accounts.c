@@ -5,6 +5,7 @@
 #include "core/account/account.h"
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
+#include "js/consumer/tombstones.h"
 #include "js/control/control.h"
 #include "js/doc/short_hash.h"
 #include "js/home/home.h"
@@ -19,6 +20,7 @@ void rb_js_account_turn_off(struct rb_js_account *own)
 {
     own->enabled = false;
     rb_js_api_close(own);
+    rb_js_tombstones_close(own);
 }
 
 static void serve(struct rb_js_account *own)

@@ -9,6 +9,7 @@
 
 #include "js/api/api.h"
 #include "js/consumer/consumer.h"
+#include "js/consumer/tombstones.h"
 #include "js/control/control.h"
 #include "js/home/home_inside.h"
 #include "js/js.h"
@@ -227,6 +228,9 @@ static void take_timer(struct rb_js *js, struct rb_timer *timer)
         break;
     case RB_JS_TIMER_TIDY:
         rb_js_tidy_step(js);
+        break;
+    case RB_JS_TIMER_TOMBSTONE:
+        rb_js_tombstone_timer(timer);
         break;
     case RB_JS_TIMER_API:
         rb_js_api_timer(js, timer);

@@ -12,6 +12,7 @@
  * commands of another leader find nothing of this one.
  */
 #include "js/consumer/consumer.h"
+#include "js/consumer/tombstones.h"
 #include "js/lifecycle/lifecycle_inside.h"
 #include "js/replica/replica.h"
 #include "js/stream/metadata.h"
@@ -134,6 +135,7 @@ void rb_js_stream_stop_reads(struct rb_js_stream *stream)
 
 void rb_js_stream_stop_serving(struct rb_js_stream *stream)
 {
+    rb_js_tombstones_resign(stream->account, stream->name);
     rb_js_leader_stop(stream);
     rb_js_stream_stop_reads(stream);
     rb_js_sources_stop(stream);

@@ -8,6 +8,7 @@
 #include "js/meta/meta.h"
 
 #include "base/number.h"
+#include "js/consumer/tombstones.h"
 #include "js/meta/assign_inside.h"
 #include "js/meta/claims.h"
 #include "js/meta/meta_inside.h"
@@ -173,6 +174,11 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
         return false;
     }
     set_location(meta, assignment, record);
+    if (!doc->deleted) {
+        rb_js_tombstone_remove(account, doc->config.name, RB_S(""));
+    } else if (pending != NULL && pending->doc != NULL && !pending->doc->deleted) {
+        rb_js_tombstone_add(account, doc->config.name, RB_S(""));
+    }
     bool answered = assignment->answered >= record->number; /* the stream's home was faster */
     if (pending != NULL) {
         pending->record = record->number;

@@ -394,6 +394,19 @@ static void the_unused_are_deleted(void **state)
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
 }
 
+static void a_pull_during_the_removal_is_answered(void **state)
+{
+    struct rig *const rig = *state;
+    struct rb_js_consumer *const consumer = rig_consumer(rig, "{\"name\":\"E\"}");
+    rig_publish_many(rig, "s.a", 1);
+    rig->hold = true;
+    rig_pass(rig, 6 * RIG_SECOND);
+    rig_forget(rig);
+    rig_pull(rig, consumer, "r.1", "");
+    rig_commit(rig);
+    rig_expect_status(rig, "r.1", "409 Consumer Deleted", NULL);
+}
+
 static void idle_ones_have_no_timer(void **state)
 {
     struct rig *rig = *state;
@@ -490,6 +503,7 @@ int main(void)
         TEST(one_client_is_pinned),
         TEST(better_priorities_are_served_first),
         TEST(the_unused_are_deleted),
+        TEST(a_pull_during_the_removal_is_answered),
         TEST(idle_ones_have_no_timer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,108 @@
+/* tombstones.c - see tombstones.h. */
+#include "js/consumer/tombstones.h"
+
+#include <stdio.h>
+
+#include "base/duration.h"
+#include "js/consumer/consumer_inside.h"
+
+#define LIFETIME_NS (5 * RB_SECOND_NS)
+#define TOMBSTONES_MAX 256u /* of an account in one home; a further one replaces the oldest */
+
+struct tombstone {
+    struct rb_list link; /* in account->tombstones, oldest first */
+    struct rb_js_account *account;
+    struct rb_timer timer;
+    struct rb_slice stream, consumer; /* in `names` */
+    struct rb_internal_sub subs[2];   /* without and with the domain; `take` NULL: unused */
+    uint8_t names[];
+};
+
+static void release(struct tombstone *tombstone)
+{
+    struct rb_js_account *const account = tombstone->account;
+    for (uint32_t i = 0; i < 2; i++) {
+        if (tombstone->subs[i].take != NULL) {
+            rb_account_unlisten(account->account, &tombstone->subs[i]);
+        }
+    }
+    rb_wheel_disarm(&account->js->wheel, &tombstone->timer);
+    rb_list_remove(&tombstone->link);
+    account->tombstone_count--;
+    rb_free(account->js->budget, tombstone,
+            sizeof(*tombstone) + tombstone->stream.len + tombstone->consumer.len);
+}
+
+static bool refuse_pull(struct rb_account *of, void *ctx, const struct rb_msg *msg)
+{
+    char fields[RB_JS_STATUS_MAX];
+    if (msg->reply.len > 0) {
+        (void)snprintf(fields, sizeof(fields), "Nats-Subject: %.*s\r\n", RB_S_ARG(msg->subject));
+        rb_js_send_status(ctx, msg->reply, RB_S(""), RB_S("503"), rb_slice_text(fields));
+    }
+    return true;
+}
+
+void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
+                         struct rb_slice consumer)
+{
+    struct rb_js *const js = account->js;
+    struct tombstone *const tombstone =
+        js->meta == NULL || js->closing || !account->enabled
+            ? NULL
+            : rb_alloc(js->budget, sizeof(*tombstone) + stream.len + consumer.len);
+    if (tombstone == NULL) {
+        return;
+    }
+    if (account->tombstone_count == TOMBSTONES_MAX) {
+        release(RB_CONTAINER(account->tombstones.next, struct tombstone, link));
+    }
+    struct rb_writer names = rb_writer_over(tombstone->names, stream.len + consumer.len);
+    rb_write_slice(&names, stream);
+    rb_write_slice(&names, consumer);
+    tombstone->stream = rb_slice_of(tombstone->names, stream.len);
+    tombstone->consumer = rb_slice_of(tombstone->names + stream.len, consumer.len);
+    tombstone->account = account;
+    rb_list_append(&account->tombstones, &tombstone->link);
+    account->tombstone_count++;
+    rb_timer_init(&tombstone->timer, RB_JS_TIMER_TOMBSTONE);
+    rb_wheel_arm(&js->wheel, &tombstone->timer, js->now_ns + LIFETIME_NS);
+    const struct rb_slice domains[] = { RB_S(""), js->settings->domain };
+    for (uint32_t i = 0; i < 1u + (domains[1].len > 0); i++) {
+        tombstone->subs[i] = (struct rb_internal_sub){ .take = refuse_pull, .ctx = account };
+        (void)rb_js_listen_for_pulls(account, domains[i], stream,
+                                     consumer.len > 0 ? consumer : RB_S("*"), &tombstone->subs[i]);
+    }
+}
+
+void rb_js_tombstone_remove(struct rb_js_account *account, struct rb_slice stream,
+                            struct rb_slice consumer)
+{
+    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
+        if (rb_slice_equal(tombstone->consumer, consumer) &&
+            rb_slice_equal(tombstone->stream, stream)) {
+            release(tombstone);
+        }
+    }
+}
+
+void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stream)
+{
+    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
+        if (tombstone->consumer.len > 0 && rb_slice_equal(tombstone->stream, stream)) {
+            release(tombstone);
+        }
+    }
+}
+
+void rb_js_tombstones_close(struct rb_js_account *account)
+{
+    RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
+        release(tombstone);
+    }
+}
+
+void rb_js_tombstone_timer(struct rb_timer *timer)
+{
+    release(RB_CONTAINER(timer, struct tombstone, timer));
+}
