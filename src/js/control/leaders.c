@@ -9,6 +9,7 @@
 #define CONSUMER_MOVE_NS UINT64_C(10000000000)
 #define LOOK_NS UINT64_C(2000000)
 #define EFFECT_NS UINT64_C(4000000000) /* most clients wait for five seconds */
+#define SPREAD_NS UINT64_C(250000000)  /* for the other servers to act on a removal */
 
 struct stepdown_request {
     struct rb_js_placement *placement;
@@ -121,8 +122,14 @@ static bool balances(const struct rb_js_placement *placement)
 struct begun {
     bool (*has_happened)(struct rb_js_request *request, const struct begun *begun);
     uint64_t until_ns;
+    uint64_t delay_ns; /* between the effect and the answer */
     struct rb_js_server server;
 };
+
+static void answer_delayed(struct rb_js_api_timed *timed)
+{
+    rb_js_answer_success(RB_CONTAINER(timed, struct rb_js_request, timed));
+}
 
 static void look_for_effect(struct rb_js_api_timed *timed)
 {
@@ -130,7 +137,8 @@ static void look_for_effect(struct rb_js_api_timed *timed)
     const struct begun *begun = request->state;
     struct rb_js *js = request->js;
     if (begun->has_happened(request, begun)) {
-        rb_js_answer_success(request);
+        timed->fired = answer_delayed;
+        rb_wheel_arm(&js->wheel, &timed->timer, js->now_ns + begun->delay_ns);
     } else if (js->now_ns >= begun->until_ns) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     } else {
@@ -289,8 +297,9 @@ void rb_js_control_server_remove(struct rb_js_request *request)
 {
     const struct rb_js_server *server = change_server(request, rb_js_meta_remove);
     if (server != NULL) {
-        answer_after_effect(request,
-                            &(struct begun){ .has_happened = is_removed, .server = *server });
+        answer_after_effect(request, &(struct begun){ .has_happened = is_removed,
+                                                      .delay_ns = SPREAD_NS,
+                                                      .server = *server });
     }
 }
 

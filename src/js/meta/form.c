@@ -502,7 +502,8 @@ bool rb_js_meta_form_turn(struct rb_js_meta *meta)
     uint64_t now_ns = meta->js->now_ns;
     offer_all(meta);
     if (now_ns < form->due_ns && form->own.server.lame_duck == rb_js_leaves(meta->js) &&
-        form->own.server.takes_over == meta->js->homes->takes_over) {
+        form->own.server.takes_over == meta->js->homes->takes_over &&
+        meta->view.gone.version == meta->members.gone.version) {
         return false;
     }
     form->due_ns = now_ns + PERIOD_NS;

@@ -500,6 +500,8 @@ void rb_js_give_leads_away(struct rb_js_meta *meta);
 /* ---- tick.c ---- */
 
 struct rb_js_ticks {
+    uint64_t gone_version; /* these two: as in the view at the last tick */
+    bool removed;
     uint64_t next_ns;
     uint64_t until_ns;    /* they go on until then without a reason */
     uint64_t group_turns; /* rb_js_peers_group_turns() in the last turn */

@@ -22,6 +22,8 @@ static void tick(struct rb_js_meta *meta)
     struct rb_js *js = meta->js;
     struct rb_js_peers_stats stats;
     meta->ticks.next_ns = js->now_ns + TICK_NS;
+    meta->ticks.gone_version = meta->view.gone.version;
+    meta->ticks.removed = meta->view.status.removed;
     rb_js_drops_report(meta);
     if (meta->view.status.removed) {
         rb_js_give_leads_away(meta);
@@ -68,6 +70,13 @@ void rb_js_ticks_stir(struct rb_js_meta *meta)
     }
 }
 
+/* A removed server gives up its leads, and is replaced, without waiting for the next second. */
+static bool has_removal(const struct rb_js_meta *meta)
+{
+    return meta->ticks.removed != meta->view.status.removed ||
+           (meta->view.gone.count > 0 && meta->ticks.gone_version != meta->view.gone.version);
+}
+
 void rb_js_ticks_turn(struct rb_js_meta *meta)
 {
     struct rb_js_ticks *ticks = &meta->ticks;
@@ -76,7 +85,7 @@ void rb_js_ticks_turn(struct rb_js_meta *meta)
         ticks->group_turns = group_turns;
         rb_js_ticks_stir(meta);
     }
-    if (meta->js->now_ns >= ticks->next_ns) {
+    if (meta->js->now_ns >= ticks->next_ns || has_removal(meta)) {
         tick(meta);
     }
 }
@@ -98,7 +107,7 @@ uint64_t rb_js_ticks_due(const struct rb_js_meta *meta)
     const struct rb_js *js = meta->js;
     const struct rb_js_ticks *ticks = &meta->ticks;
     const bool turned = rb_js_peers_group_turns(js->peers) != ticks->group_turns;
-    if (turned && !rb_list_empty(&ticks->waits)) {
+    if ((turned && !rb_list_empty(&ticks->waits)) || has_removal(meta)) {
         return js->now_ns;
     }
     return turned || ticks->next_ns <= ticks->until_ns || is_unfinished(meta) ? ticks->next_ns

@@ -98,12 +98,15 @@ static uint32_t list_names(const struct rb_js_assignment *assignment, struct rb_
 static void put_replicas(struct rb_out *out, const struct rb_js_stream *stream, bool with_self,
                          uint32_t max)
 {
+    const struct rb_js *const js = stream->account->js;
     const struct rb_js_assignment *assignment = rb_js_assignment_any(stream->account, stream->name);
     struct rb_slice names[2 * RB_JS_MEMBERS_MAX];
     uint32_t written = 0;
     uint32_t count = assignment == NULL ? 0 : list_names(assignment, names, 2 * RB_JS_MEMBERS_MAX);
     for (uint32_t i = 0; i < count && written < max; i++) {
-        if (with_self || !rb_slice_equal(names[i], stream->account->js->settings->server_name)) {
+        if (rb_slice_equal(names[i], js->settings->server_name)
+                ? with_self
+                : !rb_js_meta_removed(js, rb_js_server_number(names[i]))) {
             struct replica replica = look_at(stream, names[i]);
             if (written++ == 0) {
                 rb_json_set_array(out, "replicas");

@@ -5,7 +5,7 @@ import tempfile
 import pytest
 
 from harness.checks import expect
-from harness.js_sites import ACCOUNTS, Api, wait_meta
+from harness.js_sites import ACCOUNTS, Api, servers_of, wait_meta
 from harness.leaves import Node, Site, cluster
 from harness.superclusters import request, settle
 
@@ -36,3 +36,15 @@ def test_pull_after_deletion(binary: str, deletion: str) -> None:
             settle([one.client for one in apis])
             refused = request(api.client, pull)
             expect([body[9:12] for _, _, body in served + refused] == ["404", "503"], "%r, then %r" % (served, refused))
+
+
+@pytest.mark.timed
+@pytest.mark.parametrize("leads", [False, True])
+def test_removed_server_is_not_listed(binary: str, leads: bool) -> None:
+    with Site(4) as site:
+        nodes = start_cluster(site, binary)
+        api = Api(site, nodes[0])
+        group = api.create("S", num_replicas=3)["cluster"]
+        name = group["leader"] if leads else group["replicas"][0]["name"]
+        Api(site, nodes[0], user="sys").until("SERVER.REMOVE", {"peer": name})
+        expect(name not in servers_of(api.until("STREAM.INFO.S")), name + " is listed")
