@@ -175,13 +175,21 @@ void rb_js_api_stream_delete(struct rb_js_request *request)
     rb_js_stream_delete(stream, rb_js_request_change(request, rb_js_finish_success));
 }
 
+static void restore_fits(struct rb_js_request *request, struct rb_js_stream *stream,
+                         const struct rb_js_outcome *outcome)
+{
+    rb_js_restore_begin(request, request->state);
+}
+
 void rb_js_api_restore(struct rb_js_request *request)
 {
-    const struct rb_js_stream_config *config = rb_js_restore_read(request);
+    struct rb_js_stream_config *const config = rb_js_restore_read(request);
     if (config != NULL && rb_js_in_cluster(request->js)) {
         rb_js_validate_restore(request, config);
     } else if (config != NULL) {
-        rb_js_restore_begin(request, config);
+        request->state = config;
+        rb_js_stream_check_limits(request->account, config,
+                                  rb_js_request_change(request, restore_fits));
     }
 }
 

@@ -11,7 +11,7 @@ void rb_js_backup_send(struct rb_js_request *request);
  * Reads and checks the configuration that a restore asks for, in the request's arena. NULL:
  * answered.
  */
-const struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *request);
+struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *request);
 /** Begins to restore the stream on a single server; `config` is from rb_js_restore_read(). */
 void rb_js_restore_begin(struct rb_js_request *request, const struct rb_js_stream_config *config);
 /** In a cluster: begins to restore a stream that was made for that, and whose leader is here. */

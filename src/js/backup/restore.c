@@ -623,6 +623,10 @@ static void begin(struct rb_js_request *request, const struct rb_js_stream_confi
         rb_js_stream_restoring(stream, true);
     }
     rb_js_transfer_advise(&restore->transfer, RB_JS_RESTORE_CREATE, 0, NULL);
+    if (stream != NULL) { /* these advisories have waited for that one */
+        rb_js_advise_stream(stream, "create");
+        request->js->api.lead_changed(stream, NULL, true);
+    }
     rb_js_transfer_arm(&restore->transfer, RB_JS_TRANSFER_IDLE_NS);
     struct rb_out out;
     rb_js_answer_begin(request, &out);

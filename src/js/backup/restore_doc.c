@@ -85,7 +85,7 @@ static bool check_request(struct rb_js_request *request, struct rb_js_stream_con
     return true;
 }
 
-const struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *request)
+struct rb_js_stream_config *rb_js_restore_read(struct rb_js_request *request)
 {
     request->denies_letters |= request->reply.len == 0; /* letter_guard.c has not looked at it */
     struct restore_request *doc = rb_js_request_take(request, sizeof(*doc));

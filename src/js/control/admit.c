@@ -181,7 +181,8 @@ static bool fits_account(struct rb_js_account *account, struct rb_js_admission *
         *error = admission->of_consumers;
         return false;
     }
-    return !others.overlap || rb_js_error_set(error, RB_JS_E_SUBJECT_OVERLAP, NULL);
+    return !others.overlap || admission->dry_run ||
+           rb_js_error_set(error, RB_JS_E_SUBJECT_OVERLAP, NULL);
 }
 
 /* The order of the checks is nats-server's. */
@@ -197,7 +198,8 @@ static void validate(struct rb_js_account *account, struct rb_js_admission *admi
         rb_js_stream_config_check(account, config, admission->arena, admission->before, error) &&
         (!updates || rb_js_stream_count_check(account, config, others, error));
     if (good && (updates || !admission->exists) && fits_account(account, admission, own) &&
-        rb_js_is_alone(account->js) && !set_state(account, config->name, config, !updates)) {
+        !admission->dry_run && rb_js_is_alone(account->js) &&
+        !set_state(account, config->name, config, !updates)) {
         rb_js_error_set(error, RB_JS_E_RESOURCES, NULL);
     }
 }

@@ -62,6 +62,13 @@ static bool has_others(const struct rb_js_stream *stream)
     return assignment != NULL && assignment->doc->members.count > 1;
 }
 
+/* The restore announces the leader, after its own advisory. */
+static bool awaits_restore(const struct rb_js_stream *stream)
+{
+    return stream->refill == RB_JS_REFILL_NONE &&
+           rb_js_assignment_any(stream->account, stream->name)->doc->restored != NULL;
+}
+
 /* This server leads the meta group. */
 static void advise_domain(struct rb_js *js)
 {
@@ -80,7 +87,7 @@ void rb_js_lead_changed(struct rb_js_stream *stream, struct rb_js_consumer *cons
 {
     if (leads && stream->account->hidden) {
         advise_domain(stream->account->js);
-    } else if (leads && has_others(stream)) {
+    } else if (leads && has_others(stream) && !awaits_restore(stream)) {
         advise(stream, consumer, true);
     }
 }

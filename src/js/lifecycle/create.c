@@ -72,7 +72,8 @@ void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission
 {
     struct rb_js_stream *stream =
         admission->before == NULL ? NULL : rb_js_stream_find(account, admission->config->name);
-    if (admission->error.code != 0 || !still_fits(account, admission, stream)) {
+    if (admission->error.code != 0 || !still_fits(account, admission, stream) ||
+        admission->dry_run) {
         rb_js_change_end(change, stream, &(struct rb_js_outcome){ .error = admission->error });
     } else if (stream != NULL) {
         rb_js_stream_write_config(stream, admission->arena, admission->config, change);
@@ -114,6 +115,17 @@ void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_strea
     struct rb_js_admission *admission = rb_js_admission_create(config, NULL, change);
     if (admission != NULL) {
         admission->exists = rb_js_stream_any(account, config->name) != NULL;
+        account->js->api.admit(account, admission, change);
+    }
+}
+
+void rb_js_stream_check_limits(struct rb_js_account *account,
+                               const struct rb_js_stream_config *config,
+                               struct rb_js_change *change)
+{
+    struct rb_js_admission *const admission = rb_js_admission_create(config, NULL, change);
+    if (admission != NULL) {
+        admission->dry_run = true;
         account->js->api.admit(account, admission, change);
     }
 }

@@ -108,6 +108,7 @@ struct rb_js_admission {
     struct rb_js_stream_config *config;       /* gets its defaults */
     const struct rb_js_stream_config *before; /* NULL: it is no update */
     bool exists;                              /* a stream has this name */
+    bool dry_run;                             /* nothing is reserved or made */
     struct rb_js_error of_consumers;          /* rb_js_stream_consumers_fit() */
     struct rb_js_error error;                 /* the result; code 0: valid */
     uint32_t home;                            /* these three are for control/admit.c */
@@ -122,6 +123,10 @@ void rb_js_stream_create(struct rb_js_account *account, const struct rb_js_strea
                          struct rb_js_change *change);
 void rb_js_stream_update(struct rb_js_stream *stream, const struct rb_js_stream_config *config,
                          struct rb_js_change *change);
+/** The checks of rb_js_stream_create(), but for overlapping subjects; done() gets no stream. */
+void rb_js_stream_check_limits(struct rb_js_account *account,
+                               const struct rb_js_stream_config *config,
+                               struct rb_js_change *change);
 /** Goes on with rb_js_stream_create() or rb_js_stream_update(), and takes the arena. */
 void rb_js_stream_admitted(struct rb_js_account *account, struct rb_js_admission *admission,
                            struct rb_js_change *change);

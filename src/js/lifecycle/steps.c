@@ -108,7 +108,8 @@ static void begin_serving(struct rb_js_stream *stream)
     if (!stream->life->imported) {
         rb_js_stream_opened(stream);
     }
-    if (rb_js_stream_leads(stream)) {
+    const struct rb_js_change *const change = stream->life->waiting;
+    if (rb_js_stream_leads(stream) && (change == NULL || !change->unannounced)) {
         rb_js_advise_stream(stream, "create");
     }
     end_waiting(stream, &(struct rb_js_outcome){ .created = true }, false);

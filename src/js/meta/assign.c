@@ -292,8 +292,9 @@ static uint64_t make(struct rb_js_duty *duty)
         begins && !rb_js_assignment_keeps_nothing(doc) && doc->first_config != NULL
             ? doc->first_config
             : &doc->config;
-    rb_js_stream_create_replica(duty->assignment->account, config, &replica,
-                                rb_js_duty_change(duty, RB_JS_DUTY_BUILDS));
+    struct rb_js_change *const change = rb_js_duty_change(duty, RB_JS_DUTY_BUILDS);
+    change->unannounced = doc->restored != NULL;
+    rb_js_stream_create_replica(duty->assignment->account, config, &replica, change);
     return RB_JS_DUTY_WAITS;
 }
 

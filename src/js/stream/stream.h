@@ -250,7 +250,8 @@ struct rb_js_change {
                  const struct rb_js_outcome *outcome); /* stream: NULL once it is deleted */
     struct rb_js_stream *stream;                       /* these belong to the stream */
     struct rb_js_change *next;
-    uint64_t ticket; /* of its request (control/admit.c); 0: none */
+    uint64_t ticket;  /* of its request (control/admit.c); 0: none */
+    bool unannounced; /* the owner sends the advisory about the new stream */
 };
 
 /** True if the stream's group has a member on another server. */

@@ -48,3 +48,27 @@ def test_removed_server_is_not_listed(binary: str, leads: bool) -> None:
         name = group["leader"] if leads else group["replicas"][0]["name"]
         Api(site, nodes[0], user="sys").until("SERVER.REMOVE", {"peer": name})
         expect(name not in servers_of(api.until("STREAM.INFO.S")), name + " is listed")
+
+
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_restore_is_announced_first(binary: str, replicas: int) -> None:
+    with Site(2) as site:
+        api, other = (Api(site, node) for node in start_cluster(site, binary))
+        api.client.sub("told", "$JS.EVENT.ADVISORY.STREAM.>")
+        settle([api.client, other.client])
+        api.until("STREAM.RESTORE.S", {"config": {"name": "S", "num_replicas": replicas}})
+        kinds = [subject.split(".")[4] for subject, _, _ in api.client.got["told"][:1 + replicas]]
+        expect(kinds == ["RESTORE_CREATE", "CREATED", "LEADER_ELECTED"][:1 + replicas], repr(kinds))
+
+
+def test_restore_beyond_limits(binary: str) -> None:
+    """A single server refuses it before the upload, whichever shards have the other streams."""
+    with Site() as site:
+        api = Api(site, site.node(binary, "one", jetstream(site), ACCOUNTS.replace("jetstream: enabled", "jetstream { max_streams: 2, max_file: 3000 }")))
+        for name, max_bytes, code in (("A", 2500, 10047), ("B", 500, 10027)):
+            api.create(name, max_bytes=1000)
+            answer = api.ask("STREAM.RESTORE.S", {"config": {"name": "S", "max_bytes": max_bytes}})
+            expect(answer.get("error", {}).get("err_code") == code, repr(answer))
+        api.until("STREAM.DELETE.B")
+        api.until("STREAM.RESTORE.S", {"config": {"name": "S", "max_bytes": 2000}})
+        expect(api.ask("STREAM.NAMES")["streams"] == ["A"], "the check has made a stream")
