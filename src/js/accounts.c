@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "core/account/bindings.h"
+#include "core/account/domain.h"
 #include "js/doc/short_hash.h"
 #include "proto/subject.h"
 #include "js/js.h"
@@ -262,7 +263,8 @@ void rb_js_account_review(struct rb_js *js, struct rb_account *account)
     const bool on = rb_is_unbound_name(account->name)
                         ? own != NULL && own->id == account->id
                         : js->options.limits(js->options.ctx, account->id, limits);
-    const bool answers = on || (account->policy != NULL && !imports_api(account));
+    const bool answers =
+        on || (account->policy != NULL && !imports_api(account) && !rb_domain_is_open(account));
     if (own == NULL && (!answers || rb_js_account_home(js->homes, name) != js->options.home)) {
         return;
     }

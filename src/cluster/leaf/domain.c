@@ -16,6 +16,7 @@
 
 #include "base/duration.h"
 #include "cluster/members/members.h"
+#include "core/account/domain.h"
 #include "core/deliver/extension.h"
 #include "json/tree.h"
 
@@ -51,18 +52,6 @@ static void refuse(struct rb_leaf *leaf)
         "JetStream domain \"%.*s\" with its hub, and ringbus shares no JetStream with "
         "nats-server",
         value, RB_S_ARG(leaf->domain));
-}
-
-/* True for default_js_domain { account: "" }, with which JetStream's subjects cross. */
-static bool is_open_account(const struct rb_account *account)
-{
-    const struct rb_core_settings *settings = account->core->settings;
-    for (uint32_t i = 0; i < settings->js_domain_count; i++) {
-        if (rb_slice_equal(settings->js_domain_accounts[i], account->name)) {
-            return settings->js_domains[i].len == 0;
-        }
-    }
-    return false;
 }
 
 /* Invariant 4. */
@@ -112,7 +101,7 @@ bool rb_leaf_check_domain(struct rb_leaf *leaf, const struct rb_account *account
     const struct rb_leaf_connect *connect = leaf->connect;
     const bool equal = own->jetstream && rb_slice_equal(own->domain, leaf->domain);
     const bool system = rb_account_is_system(account), extended = extends(leaf, account);
-    if (!system && is_open_account(account)) {
+    if (!system && rb_domain_is_open(account)) {
         return true;
     }
     leaf->keeps = RB_LEAF_KEEPS_API | (system ? RB_LEAF_KEEPS_CLUSTER : 0) |

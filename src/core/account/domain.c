@@ -28,6 +28,17 @@ static struct rb_slice default_domain(const struct rb_account *account)
     return RB_S("");
 }
 
+bool rb_domain_is_open(const struct rb_account *account)
+{
+    const struct rb_core_settings *const settings = account->core->settings;
+    for (uint32_t i = 0; i < settings->js_domain_count; i++) {
+        if (rb_slice_equal(settings->js_domain_accounts[i], account->name)) {
+            return settings->js_domains[i].len == 0;
+        }
+    }
+    return false;
+}
+
 uint32_t rb_domain_mapping_count(const struct rb_account *account)
 {
     bool any = account->core->options.info.domain.len > 0 || default_domain(account).len > 0;

@@ -11,6 +11,8 @@
 
 #include "core/account/account.h"
 
+/** True for default_js_domain { account: "" }, with which JetStream's subjects cross leaf node links. */
+bool rb_domain_is_open(const struct rb_account *account);
 /** Returns the number of such mappings; `account` has a policy. */
 uint32_t rb_domain_mapping_count(const struct rb_account *account);
 /** Adds them. RB_ERR_MEMORY. */

@@ -64,7 +64,15 @@ static bool send_request(struct rb_account *account, struct rb_account *system,
     if (named == NULL) {
         return false;
     }
+    /* The import describes only a sender that has a connection. */
+    struct rb_buf *const described =
+        request->from == NULL && request->sender.len > 0
+            ? rb_trace_set_header(core, request, RB_REQUEST_INFO, request->sender, request)
+            : NULL;
     const bool sent = rb_service_request_untraced(account, &as, system, *request);
+    if (described != NULL) {
+        rb_buf_release(described);
+    }
     rb_buf_release(named);
     return sent;
 }

@@ -143,10 +143,11 @@ struct rb_mqtt_js {
     char why[256];             /* of the last failure */
 
     /* Of streams.c */
-    bool ready;   /* the streams were found, and nothing has put that in doubt */
-    bool by_leaf; /* their answers come over a leaf node connection */
+    bool ready; /* the streams were found, and nothing has put that in doubt */
+    bool by_leaf[RB_MQTT_STREAM_COUNT]; /* the stream is behind a leaf node connection */
     bool few_replicas, warned;
     struct rb_mqtt_wait checking;
+    struct rb_mqtt_wait checking_optional; /* of the stream that may be missing; nobody waits */
     struct rb_mqtt_check {
         struct rb_mqtt_js *js;
         enum rb_mqtt_stream stream;

@@ -13,6 +13,7 @@
 #include "base/nuid.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
+#include "core/deliver/service.h"
 #include "mqtt/wire/topic.h"
 #include "json/tree.h"
 
@@ -273,7 +274,7 @@ static void take_pub_ack(struct rb_mqtt_request *request, struct rb_slice body, 
     struct rb_mqtt_js *js = request->js;
     const bool stored = rb_slice_starts(body, RB_S("{\"stream\":"));
     struct rb_mqtt_answer answer = { .result = RB_MQTT_DONE };
-    if ((by_leaf && !js->by_leaf) ||
+    if ((by_leaf && !js->by_leaf[request->stream]) ||
         (stored && js->domain.len > 0 &&
          !rb_slice_equal(member(body, RB_S("\"domain\":\""), "\""), js->domain))) {
         return; /* invariant 2 */
@@ -377,13 +378,26 @@ static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg
 
 /* Requests */
 
+/* The client info of a request to the API. The meta leader places a new stream in its cluster. */
+static struct rb_slice describe_sender(const struct rb_mqtt_js *js, uint8_t bytes[RB_SENDER_MAX])
+{
+    const struct rb_info *const info = &js->core->options.info;
+    struct rb_out out = rb_out_over(bytes, RB_SENDER_MAX);
+    rb_json_object(&out);
+    rb_json_set_string(&out, "acc", js->account->name);
+    rb_json_set_string(&out, "server", info->server_name);
+    rb_json_opt_string(&out, "cluster", info->cluster);
+    rb_json_object_end(&out);
+    return rb_slice_of(bytes, out.failed ? 0 : out.len);
+}
+
 void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
 {
     struct rb_mqtt_js *js = request->js;
     const struct rb_mqtt_lane *lane = request->call.lane;
     const uint64_t id = request->id;
     const uint32_t attempt = ++request->attempt;
-    uint8_t tag[2 * 21 + RB_MQTT_ORDER_LEN];
+    uint8_t tag[2 * 21 + RB_MQTT_ORDER_LEN], sender[RB_SENDER_MAX];
     uint8_t *at = tag + rb_format_decimal(tag, id);
     *at++ = '-';
     at += rb_format_decimal(at, attempt);
@@ -395,11 +409,10 @@ void rb_mqtt_request_send(struct rb_mqtt_request *request, uint64_t previous)
     }
     const struct rb_msg msg = {
         .subject = rb_slice_of(request->bytes, request->subject_len),
-
         .payload = rb_slice_of(request->bytes + request->subject_len, request->payload_len),
         .header_len = request->header_len,
         .origin = request->origin,
-
+        .sender = request->kind == RB_MQTT_ASK ? describe_sender(js, sender) : RB_S(""),
     };
     /* Invariant 1: other subscribers may get the bytes after the answer. */
     struct rb_mqtt_sent sent = { .outer = js->sent, .request = request };

@@ -7,6 +7,9 @@
 
 #include <stdlib.h>
 
+#include "core/account/domain.h"
+#include "core/deliver/extension.h"
+
 #define REPLICAS_DEFAULT_MAX 3
 #define READ_AFTER_WRITE "ringbus.read_after_write"
 
@@ -23,13 +26,37 @@ static const struct needs {
     [RB_MQTT_PUBRELS] = { .read = true },
 };
 
+/* Only the meta leader can say that a stream is missing, and an edge may be cut off from it. */
+static struct rb_mqtt_wait *wait_of(const struct rb_mqtt_check *check)
+{
+    return needs[check->stream].made ? &check->js->checking : &check->js->checking_optional;
+}
+
+static void optional_checked(struct rb_mqtt_wait *wait)
+{
+    wait->result = RB_MQTT_DONE;
+}
+
+/* Between hub and edge the API's answers take the system account's link, which may end at another server. */
+static void note_place(const struct rb_mqtt_check *check, const struct rb_mqtt_answer *answer)
+{
+    const struct rb_core *const core = check->js->core;
+    const struct rb_slice cluster =
+        rb_mqtt_json_text(json_object_get(json_object_get(answer->document, "cluster"), "name"));
+    if (answer->result == RB_MQTT_DONE) {
+        check->js->by_leaf[check->stream] =
+            answer->by_leaf || (cluster.len > 0 && !rb_extension_is_near(core, cluster));
+    }
+}
+
 /* Without the option: a replica on each server that this one knows of. Some of them may have no
  * JetStream; after a refusal only the configured routes count, as in nats-server. */
 static uint32_t replicas_of(const struct rb_mqtt_js *js)
 {
     const struct rb_core *core = js->core;
     const uint32_t given = rb_mqtt_options(core)->stream_replicas;
-    if (given > 0 || !core->options.info.jetstream || js->remote) {
+    const bool of_hub = js->far && rb_domain_is_open(js->account);
+    if (given > 0 || !core->options.info.jetstream || js->remote || of_hub) {
         return given > 0 ? given : 1;
     }
     const uint32_t routes = core->settings->route_count;
@@ -43,6 +70,7 @@ static enum rb_mqtt_result created(void *item, const struct rb_mqtt_answer *answ
 {
     const struct rb_mqtt_check *check = item;
     check->js->few_replicas |= answer->error == RB_MQTT_E_NO_PEERS;
+    note_place(check, answer);
     return answer->result;
 }
 
@@ -102,7 +130,7 @@ static void update(const struct rb_mqtt_check *check, json_t *config)
         rb_out_put(&body, rb_slice_text(text));
         free(text);
         rb_mqtt_js_ask(js, "STREAM.UPDATE", check->stream, NULL, &body,
-                       &(struct rb_mqtt_call){ .wait = &js->checking });
+                       &(struct rb_mqtt_call){ .wait = wait_of(check) });
     }
 }
 
@@ -124,9 +152,7 @@ static void compare_replicas(const struct rb_mqtt_check *check, const json_t *co
 static enum rb_mqtt_result described(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_check *check = item;
-    if (answer->document != NULL) {
-        check->js->by_leaf = answer->by_leaf;
-    }
+    note_place(check, answer);
     if (answer->result == RB_MQTT_DONE) {
         json_t *config = json_object_get(answer->document, "config");
         compare_replicas(check, config);
@@ -145,13 +171,17 @@ void rb_mqtt_js_check(struct rb_mqtt_js *js)
         return;
     }
     js->checking.result = RB_MQTT_DONE;
+    js->checking_optional.done = optional_checked;
     rb_mqtt_wait_hold(&js->checking);
     for (uint32_t i = 0; i < RB_MQTT_STREAM_COUNT; i++) {
         struct rb_mqtt_check *check = &js->checks[i];
         *check = (struct rb_mqtt_check){ js, (enum rb_mqtt_stream)i };
+        if (!needs[i].made && js->checking_optional.count > 0) {
+            continue;
+        }
         rb_mqtt_js_ask(
             js, "STREAM.INFO", check->stream, NULL, &(struct rb_out){ 0 },
-            &(struct rb_mqtt_call){ .wait = &js->checking, .item = check, .answered = described });
+            &(struct rb_mqtt_call){ .wait = wait_of(check), .item = check, .answered = described });
     }
     rb_mqtt_wait_release(&js->checking, RB_MQTT_DONE);
 }

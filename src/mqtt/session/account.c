@@ -62,7 +62,7 @@ static bool take_eviction(struct rb_account *of, void *ctx, const struct rb_msg 
 static bool take_deletion(struct rb_account *of, void *ctx, const struct rb_msg *msg)
 {
     struct rb_mqtt_account *account = ctx;
-    if ((msg->origin.kind == RB_ORIGIN_LEAF) != account->js.by_leaf) {
+    if ((msg->origin.kind == RB_ORIGIN_LEAF) != account->js.by_leaf[RB_MQTT_MESSAGES]) {
         return true; /* of another domain */
     }
     account->js.ready = false;
