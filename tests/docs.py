@@ -158,11 +158,9 @@ def check_flags() -> Iterator[str]:
     documented = {flag: row[1] for row in rows('configuration.md', 'Command line') for flag in re.findall(r'`-(\w+)`', row[0])}
     kinds = dict(re.findall(r'\{ "(\w+)", FLAG_\w+, KIND_(\w+) \}', SOURCES[CONFIG / 'args.c']))
     yield from (f'only one of program and page has the flag -{flag}' for flag in documented.keys() ^ kinds.keys())
-    refused = {flag for flag, effect in documented.items() if effect == 'refused'}
-    yield from (f'the flag -{flag} is not refused' for flag in refused if REFUSAL not in run('-t', f'-{flag}=1'))
-    # All others at once: the program reports an unknown or refused flag before it looks for the file.
+    # All at once: the program reports an unknown flag before it looks for the file.
     values = {'BOOL': 'false', 'INT': '1'}
-    others = [f'-{flag}={values.get(kinds.get(flag, ""), "")}' for flag in sorted(documented.keys() - refused)]
+    others = [f'-{flag}={values.get(kinds.get(flag, ""), "")}' for flag in sorted(documented)]
     output = run(*others, '-t', '-c=absent.conf')
     if 'absent.conf' not in output:
         yield f'a documented flag is not accepted: {output[:200]}'
@@ -174,14 +172,13 @@ def check_refusals() -> Iterator[str]:
     yield from (f'differences.md gives no reason or no alternative for {row[0]}' for row in table if len(row) != 3 or not all(row))
     spans = [span for row in table for span in re.findall(r'`([^`]+)`', row[0])]
     code = re.sub(r'"\s+"', '', '\n'.join(text for path, text in SOURCES.items() if path.parent == CONFIG and path.suffix == '.c'))
-    names = ' '.join([*re.findall(r'\{ "([a-z_ ]+)",\s*NO_EFFECT,\s*(?:RB_OPTION_REFUSED|RB_OPTION_OFF|OFF\()', code),
-                      *re.findall(r'\{ "(\w+)", FLAG_UNSUPPORTED', code),
+    names = ' '.join([*re.findall(r'\{ "([a-z_ ]+)",\s*NO_EFFECT,\s*(?:RB_OPTION_REFUSED|RB_OPTION_OFF)', code),
                       *re.findall(r'\{ "(\w+)", NULL\b', SOURCES[ROOT / 'src/tls/names.c'])]).split()
     yield from (f'differences.md does not list {name} as refused' for name in set(names) - set(re.findall(r'\w+', ' '.join(spans))))
     answers = []
-    for example in (span for span in spans if ':' in span or span.startswith('-')):
+    for example in (span for span in spans if ':' in span):
         Path('c').write_text(example)
-        answers.append(run('-t', example if example.startswith('-') else '-c=c'))
+        answers.append(run('-t', '-c=c'))
         if 'is not supported' not in answers[-1]:
             yield f'differences.md calls {example} refused, but the program says: {answers[-1]}'
     # Values are refused by code rather than by a table, so each such message needs an example that causes it.

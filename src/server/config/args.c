@@ -2,8 +2,7 @@
  *
  * 1. One dash or two; "-x v" or "-x=v"; a boolean takes its value only with "="; parsing stops at
  *    the first word that is no flag, or after "--".
- * 2. Every flag of nats-server is known. One that ringbus does not support is parsed like the
- *    others and then refused by its name, so that no flag is silently ignored.
+ * 2. Every flag of nats-server is known. The log names one that has no effect.
  */
 #include "server/config/config.h"
 
@@ -95,7 +94,7 @@ static const struct spelling spellings[] = {
     { "check_store", FLAG_CHECK_STORE, KIND_TEXT },
     { "export-store", FLAG_EXPORT_STORE, KIND_TEXT },
     { "export_store", FLAG_EXPORT_STORE, KIND_TEXT },
-    { "profile", FLAG_UNSUPPORTED, KIND_INT },
+    { "profile", FLAG_PROFILE, KIND_INT },
     { "sl", FLAG_SIGNAL, KIND_TEXT },
     { "signal", FLAG_SIGNAL, KIND_TEXT },
 };
@@ -175,7 +174,7 @@ static const char usage_text[] =
     "    -h, --help                       Show this text\n"
     "    -v, --version                    Show the version\n"
     "\n"
-    "nats-server's --profile is refused, since it serves the profiler of Go.\n";
+    "nats-server's --profile has no effect, since it serves the profiler of Go.\n";
 
 static const char tls_text[] =
     "TLS for clients is switched on by the tls block of the configuration file, for example\n"
@@ -291,14 +290,7 @@ static bool take_flag(struct rb_args *args, const struct spelling *spelling, con
                             spelling->name, problem);
         }
     }
-    if (spelling->flag == FLAG_UNSUPPORTED) {
-        if (spelling->kind == KIND_BOOL && !given.truth) {
-            return true; /* off is the only state */
-        }
-        args->unsupported = args->unsupported == NULL ? spelling->name : args->unsupported;
-    } else {
-        args->given[spelling->flag] = given;
-    }
+    args->given[spelling->flag] = given;
     return true;
 }
 
@@ -384,9 +376,6 @@ enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *cons
     }
     if (args.word != NULL) {
         return rb_args_fail(&args, "unrecognized command: \"%.128s\"", word);
-    }
-    if (args.unsupported != NULL) {
-        return rb_args_fail(&args, "flag -%s is not supported by ringbus", args.unsupported);
     }
     const struct rb_flag_given *signal = &args.given[FLAG_SIGNAL];
     if (signal->present && signal->text[0] != 0) { /* before the file is read */

@@ -56,8 +56,8 @@ enum rb_flag {
     FLAG_CLUSTER_ADVERTISE,
     FLAG_NO_ADVERTISE,
     FLAG_CONNECT_RETRIES,
+    FLAG_PROFILE,
     FLAG_COUNT,
-    FLAG_UNSUPPORTED = FLAG_COUNT,
 };
 
 /** The value given for a flag; the last one counts. */
@@ -75,7 +75,6 @@ struct rb_flags {
 struct rb_args {
     const char *program;
     struct rb_flag_given given[FLAG_COUNT];
-    const char *unsupported;   /* the first such flag, as it was spelled */
     const char *word;          /* the first word that is no flag */
     const char *export_target; /* the second argument of --export-store */
     char *output;

@@ -262,6 +262,11 @@ static bool finish(struct rb_args *args, struct rb_config *config)
     if (!lay_flags(args, config)) {
         return false;
     }
+    struct rb_config_lists *const lists = rb_config_own_lists(config);
+    if (args->given[FLAG_PROFILE].number != 0 && lists->tuning_count < RB_CONFIG_TUNING_MAX) {
+        lists->tuning[lists->tuning_count].name = "-profile";
+        lists->tuning[lists->tuning_count++].why = RB_CONFIG_NO_PROFILER;
+    }
     if (rb_config_seal(config, error) != RB_OK || rb_config_check(config, error) != RB_OK) {
         (void)rb_args_fail(args, "%s", error);
         return false;

@@ -147,6 +147,7 @@ struct rb_cluster_options;
 
 #define RB_CONFIG_TUNING_MAX 40 /* more than there are names */
 #define RB_CONFIG_TUNING_TEXT "option \"%s\" has no effect here: %s"
+#define RB_CONFIG_NO_PROFILER "ringbus has no Go profiler, so the port stays closed"
 
 /** The mqtt block. */
 struct rb_config_mqtt {
@@ -352,9 +353,8 @@ enum rb_args_action {
 /**
  * Parses argv (one or two dashes, "-x v", "-x=v", booleans), loads the file named by -c, applies
  * the flags to it, checks. `output` gets text for the actions that end, each line with its newline.
- * The program's name in texts is "nats-server" when argv[0] ends so, else "ringbus". A flag that is
- * known to nats-server but not supported ends with RB_ARGS_EXIT_FAIL and "ringbus: flag -profile is
- * not supported by ringbus". *config must not be sealed before; after RB_ARGS_RUN,
+ * The program's name in texts is "nats-server" when argv[0] ends so, else "ringbus".
+ * *config must not be sealed before; after RB_ARGS_RUN,
  * RB_ARGS_CHECKED and the actions on a store it is, else it is unchanged.
  */
 enum rb_args_action rb_args_parse(struct rb_config *config, int argc, char *const *argv,

@@ -244,6 +244,13 @@ static void set_busy_poll(struct rb_load *load, const struct rb_conf_entry *entr
     }
 }
 
+static void set_prof_port(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+{
+    if (rb_load_kind(load, entry, RB_CONF_INT) && !rb_load_is_nothing(entry->value)) {
+        rb_load_no_effect(load, entry, RB_CONFIG_NO_PROFILER);
+    }
+}
+
 /** Keys are Ed25519, so a list that allows just that is in force. */
 static void set_allowed_algorithms(struct rb_load *load, const struct rb_conf_entry *entry,
                                    void *base)
@@ -383,7 +390,7 @@ const struct rb_option rb_top_options[] = {
     { "disable_sublist_cache no_sublist_cache", NO_EFFECT, TUNING(BOOL) },
     { "prof_block_rate connect_error_reports reconnect_error_reports", NO_EFFECT, TUNING(INT) },
     { "allowed_algorithms", NO_EFFECT, CALL(set_allowed_algorithms) },
-    { "prof_port", NO_EFFECT, OFF(INT) },
+    { "prof_port", NO_EFFECT, CALL(set_prof_port) },
     { NULL },
 };
 

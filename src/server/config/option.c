@@ -162,11 +162,6 @@ static void read_option(struct rb_load *load, const struct rb_conf_entry *entry,
             rb_load_tuning(load, entry);
         }
         break;
-    case RB_OPTION_OFF:
-        if (value->kind != option->takes || !rb_load_is_nothing(value)) {
-            rb_load_refuse(load, entry);
-        }
-        break;
     case RB_OPTION_OFF_EMPTY:
         if ((value->kind != RB_CONF_MAP && value->kind != RB_CONF_ARRAY) ||
             !rb_load_is_nothing(value)) {

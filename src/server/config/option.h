@@ -74,7 +74,6 @@ enum rb_option_kind {
     RB_OPTION_ENTRY,    /* noted at `offset` of rb_load_blocks, to be read later */
     RB_OPTION_TUNING,   /* only tunes nats-server: accepted, and the log says so */
     RB_OPTION_REFUSED,  /* known, not supported: docs/differences.md says why */
-    RB_OPTION_OFF,      /* the same, but for the false, 0 or "" that it `takes` */
     RB_OPTION_OFF_EMPTY, /* the same, but for a list or block without any value */
 };
 
@@ -149,7 +148,6 @@ struct rb_option {
 #define CALL_ON(function, member) FIELD(CALL, member), .set = function
 #define PARTS(table, error) RB_OPTION_BLOCK, .parts = (table), .expects = (error)
 #define TUNING(kind) RB_OPTION_TUNING, .takes = RB_CONF_##kind
-#define OFF(kind) RB_OPTION_OFF, .takes = RB_CONF_##kind
 
 /* config_diff.c */
 

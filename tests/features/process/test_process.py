@@ -91,24 +91,28 @@ def test_unknown_word(binary):
     expect(code == 1, "exit code %d" % code)
 
 
-def test_flags_refused(binary):
+def test_profiler(binary, tmp_path):
+    """Its option and its flag are accepted, and named at the start, at a reload and by -t."""
     if not servers.is_ringbus(binary):
-        raise Skipped("only ringbus refuses them")
-    for args in (["-profile", "1"], ["--profile=1"]):
-        code, out, err = command(binary, "-a", "127.0.0.1", "-p", "-1", *args)
-        expect(code == 1, "%s: exit code %d" % (args, code))
-        expect("not supported" in out + err, "%s prints %r" % (args, (out + err)[:200]))
+        raise Skipped("nats-server has a profiler")
+    named = re.compile(r'option "(\S+)" has no effect here: ringbus has no Go profiler')
+    with Server(binary, args=["--profile", "6060"], config="prof_port: 6061\n") as server:
+        server.reload("prof_port: -1\n")
+        expect(named.findall(server.log()) == ["prof_port", "-profile"] * 2, server.log())
+    (tmp_path / "c").write_text("prof_port: 6061")
+    code, out, err = command(binary, "-t", "-profile=1", "-c", str(tmp_path / "c"))
+    expect(code == 0 and named.findall(out + err) == ["prof_port", "-profile"], out + err)
 
 
 def test_option_refused(binary):
     if not servers.is_ringbus(binary):
-        raise Skipped("only ringbus refuses prof_port")
-    server = Server(binary, config="prof_port: 1\n").spawn()
+        raise Skipped("only ringbus refuses tpm")
+    server = Server(binary, config="jetstream { tpm { keys_file: keys } }\n").spawn()
     code = server.wait_exit()
     log = server.log()
     server.stop(signal.SIGKILL)
     expect(code == 1, "exit code %s" % code)
-    expect('"prof_port"' in log, "the option is not named in %r" % log[:300])
+    expect('"tpm"' in log, "the option is not named in %r" % log[:300])
 
 
 def test_log_file(binary):

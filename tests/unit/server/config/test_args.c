@@ -163,16 +163,6 @@ static void versions(void **state)
     expect("ringbus -v=false", RB_ARGS_RUN, "");
 }
 
-/* Each with a value when it takes one, so that a flag taken for another kind shows. */
-static void flags_not_supported_are_named(void **state)
-{
-    (void)state;
-    expect("ringbus -profile 1 -p 1", RB_ARGS_EXIT_FAIL,
-           "ringbus: flag -profile is not supported by ringbus\n");
-    expect("nats-server -profile 1", RB_ARGS_EXIT_FAIL,
-           "nats-server: flag -profile is not supported by ringbus\n");
-}
-
 static void flags_of_the_cluster(void **state)
 {
     expect("ringbus --cluster nats://u:p%40@h:-1 --routes nats://a:1,nats://x:y@b:2 --cluster_name "
@@ -516,7 +506,6 @@ int main(void)
         cmocka_unit_test(bad_flags_show_the_usage),
         cmocka_unit_test(words_after_the_flags),
         cmocka_unit_test(versions),
-        cmocka_unit_test(flags_not_supported_are_named),
         cmocka_unit_test(flags_of_the_cluster),
         cmocka_unit_test(flags_of_the_cluster_that_are_refused),
         cmocka_unit_test(flags_of_the_cluster_come_over_the_file),

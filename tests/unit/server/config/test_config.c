@@ -227,17 +227,8 @@ static void long_auth_timeouts_warn(void **state)
 static void known_options_are_refused_by_name(void **state)
 {
     (void)state;
-    static const char *const names[] = {
-        "feature_flags",
-        "prof_port",
-    };
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        char text[128], wanted[160];
-        snprintf(text, sizeof(text), "%s {x: 1}", names[i]);
-        snprintf(wanted, sizeof(wanted), "t.conf:1:0: option \"%s\" is not supported by ringbus",
-                 names[i]);
-        expect_error(text, wanted);
-    }
+    expect_error("feature_flags {x: 1}",
+                 "t.conf:1:0: option \"feature_flags\" is not supported by ringbus");
     expect_error("write_timeout: retry", "t.conf:1:0: option \"write_timeout\" with the value "
                                          "\"retry\" is not supported by ringbus");
     expect_error("write_timeout: x",
@@ -481,7 +472,6 @@ static void off_is_accepted(void **state)
     (void)load("jetstream: disabled");
     (void)load("jetstream: {enabled: false}");
     (void)load("jetstream {enabled: false, max_mem: 1}");
-    expect_error("prof_port: 1", "t.conf:1:0: option \"prof_port\" is not supported by ringbus");
 }
 
 /* A text from outside must not make us read files or the environment. */
