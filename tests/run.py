@@ -35,7 +35,7 @@ GATE_SCRATCH_BYTES = 4 << 30
 PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards long faults takeover observers".split()
 
 # The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
-GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring|^disk: \w*uring")
+GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
@@ -65,16 +65,16 @@ def lacks(tool, what="Go 1.21 or later"):
     return "" if shutil.which(tool) else "needs " + what
 
 
-def pytest(name, part, server, *words, env=None, workers=0, wrapper=()):
+def pytest(name, part, server, *words, env=None, workers=0, wrapper=(), may_be_empty=False):
     """The tests of tests/features that belong to `part`; `words` narrow them down."""
     assert part in PYTEST_PARTS
     command = ["python3", "-m", "pytest", "-q", "--server=" + server, "--part=" + part, "-n", str(workers), "--maxschedchunk=16", *words]
-    return Job(name, [*wrapper, *command], env or {}, "tests", junit=True)
+    return Job(name, [*wrapper, *command], env or {}, "tests", junit=True, may_be_empty=may_be_empty)
 
 
 def by_marks(name, part, server, *words, env=None):
     """Outside the gate, tests depend on time. So only those whose marks allow it share the machine."""
-    return [pytest(name + suffix, part, server, "-m", marks, *words, env=env, workers=workers)
+    return [pytest(name + suffix, part, server, "-m", marks, *words, env=env, workers=workers, may_be_empty=True)
             for suffix, marks, workers in (("_waiting", "waits", 6), ("_paired", "paired", 2), ("_alone", "not (waits or paired)", 0))]
 
 
@@ -133,7 +133,9 @@ def with_keys(column, build="build-asan"):
 
 
 def kept_seeds(names, build):
-    return [simulator(name, name + "_kept", "--file", os.path.join("tests/sim", SIMULATORS[name][0], "seeds.txt"), build=build) for name in names]
+    lists = {name: pathlib.Path("tests/sim", SIMULATORS[name][0], "seeds.txt") for name in names}
+    return [simulator(name, name + "_kept", "--file", str(path), build=build) for name, path in lists.items()
+            if re.search(r"^\s*[^#\s]", path.read_text(encoding="utf-8"), re.M)]
 
 
 def simulations(build):
@@ -180,12 +182,16 @@ def new_seeds():
             yield simulator(name, name + "_new", "--seed", SEED, "--seconds", SECONDS)
 
 
+def fuzzer(target, build, corpus, seconds):
+    """New inputs go to `build`/corpus, and those that fail to `build`."""
+    found = f"{build}/corpus/{target}"
+    os.makedirs(found, exist_ok=True)
+    return Job(target, [f"{build}/tests/fuzz/{target}", f"-max_total_time={seconds}", "-timeout=60", "-rss_limit_mb=2048", "-verbosity=0",
+                        "-print_final_stats=1", f"-artifact_prefix={build}/", found, corpus])
+
+
 def fuzz():
-    """New inputs go to build-fuzz/corpus, and those that fail to build-fuzz."""
-    for target in fuzz_targets():
-        os.makedirs("build-fuzz/corpus/" + target, exist_ok=True)
-        yield Job(target, ["build-fuzz/tests/fuzz/" + target, "-max_total_time=" + SECONDS, "-timeout=60", "-rss_limit_mb=2048",
-                           "-verbosity=0", "-artifact_prefix=build-fuzz/", "build-fuzz/corpus/" + target, corpus_of(target)])
+    return [fuzzer(target, "build-fuzz", corpus_of(target), SECONDS) for target in fuzz_targets()]
 
 
 def live():

@@ -21,7 +21,7 @@ trap 'exit 1' HUP INT TERM
 # shellcheck disable=SC1091 # it is checked by itself
 . "$(dirname "$0")/checks.sh"
 skip() {
-    echo "skipped $1: $2"
+    echo "SKIP $1: $2"
     skipped=$((skipped + 1))
 }
 

@@ -7,7 +7,7 @@ home=$PWD/build-platforms
 libraries='liburing-dev libssl-dev libcrypt-dev libsodium-dev libjansson-dev libxxhash-dev liblz4-dev zlib1g-dev'
 
 skip() {
-    echo "needs $*"
+    echo "SKIP all: needs $*"
     exit 77
 }
 

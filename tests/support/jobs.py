@@ -1,9 +1,11 @@
 """Runs test programs, counts their results and prints the summary; tests/run.py says which programs.
 
-A program reports with a last line "[NAME: ]N passed, N failed[, N skipped]", with cmocka's lines, with a JUnit file, or with its exit code alone
-(77: skipped). It names each skip in a line that begins with "SKIP". Nothing is repeated.
+A program reports with a last line "[NAME: ]N passed, N failed[, N skipped]", with cmocka's lines, with a JUnit file, or with its exit code alone.
+It declares each skip in a line "SKIP WHAT: REASON"; a skip without a reason is a failure. A program that skips everything ends with such a line
+and exit code 77. Without the line that code is a failure, since libFuzzer uses it for a crash. Nothing is repeated.
 """
 
+import collections
 import concurrent.futures
 import contextlib
 import dataclasses
@@ -17,13 +19,13 @@ import time
 from collections.abc import Mapping, Sequence
 from xml.etree import ElementTree
 
-JOB_SECONDS_MAX = 3600  # only ends a program that hangs
 EXIT_SKIPPED, EXIT_NO_TESTS = 77, 5
 SHOWN_LINES = 60
 SUMMARY = re.compile(r"^(?:\S+: )?(\d+) passed, (\d+) failed(?:, (\d+) skipped)?$", re.M)
-CMOCKA = re.compile(r"^\[ +(OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
-SKIP = re.compile(r"^SKIP:? (.*)", re.M)
-SANITIZER = re.compile(r"(?:ERROR|WARNING): \w+Sanitizer|: runtime error: ")
+CMOCKA = re.compile(r"^\[ +(RUN|OK|FAILED|SKIPPED) +\] (\w+)$", re.M)
+SKIP = re.compile(r"^SKIP (.+: \S.*)", re.M)
+NO_REASON = ("", "Skipped", "unconditional skip")  # as pytest writes it
+CRASH = re.compile(r"(?:ERROR|WARNING): (?:\w+Sanitizer|libFuzzer)|: runtime error: |broken rule: |\[  ERROR   \]")
 WARNING = re.compile(r": warning: .*\[-W")
 TROUBLE = re.compile(r": warning: |FAIL|ERROR|LINE +\]|SUMMARY|runtime error|broken rule|^seed |^repeat: ")
 
@@ -39,6 +41,8 @@ class Job:
     summary: bool = False  # the program must end with its counts
     junit: bool = False  # it is pytest
     skip: str = ""  # why it cannot run on this machine
+    may_be_empty: bool = False  # pytest need not find a test
+    seconds_max: int = 3600  # only ends a program that hangs
 
 
 @dataclasses.dataclass
@@ -68,19 +72,20 @@ def interrupt(number: int, _frame: object) -> None:
 
 def count(result: Result, job: Job, text: str, code: int) -> None:
     """Fills in the counts from a program's output and exit code. Every sign of trouble counts as a failure."""
-    summaries, cases = SUMMARY.findall(text), dict.fromkeys(CMOCKA.findall(text))
-    result.skips = SKIP.findall(text)
+    summaries = SUMMARY.findall(text)
+    cases = collections.Counter(outcome for outcome, _ in set(CMOCKA.findall(text)))
+    result.skips = ["%s: %s" % (job.name, skip) for skip in SKIP.findall(text)]
+    skips_all, skipped = code == EXIT_SKIPPED and bool(SKIP.match(text.strip().rpartition("\n")[2])), 0
     if summaries:
         result.passed, result.failed, skipped = (int(number or 0) for number in summaries[-1])
-        result.skips += ["%s: without a name" % job.name] * (skipped - len(result.skips))
     elif cases:
-        result.passed, result.failed = (sum(outcome == wanted for outcome, _ in cases) for wanted in ("OK", "FAILED"))
-        result.skips = ["%s: %s" % (job.name, name) for outcome, name in cases if outcome == "SKIPPED"]
-    elif code == EXIT_SKIPPED:
-        result.skips = ["%s: %s" % (job.name, text.strip().rpartition("\n")[2])]
+        result.passed, skipped = cases["OK"], cases["SKIPPED"]
+        result.failed = max(cases["FAILED"], cases["RUN"] - result.passed - skipped)
     else:
         result.passed = int(code == 0 and not job.summary)
-    if code not in (0, EXIT_SKIPPED) or SANITIZER.search(text) or (job.summary and not summaries):
+    if undeclared := max(skipped, text.count("\nSKIP") + text.startswith("SKIP")) > len(result.skips):
+        result.report = "  a skip has no reason\n"
+    if undeclared or (not skips_all and (code != 0 or (job.summary and not summaries))):
         result.failed = max(result.failed, 1)
     if result.part == "build" and WARNING.search(text):  # the builds that users share with the tests have no -Werror
         result.failed = 1
@@ -89,7 +94,12 @@ def count(result: Result, job: Job, text: str, code: int) -> None:
 def count_junit(result: Result, path: pathlib.Path, code: int) -> None:
     for case in ElementTree.parse(path).iter("testcase") if path.exists() else ():
         if (skip := case.find("skipped")) is not None:
-            result.skips.append("%s %s: %s" % (case.get("classname"), case.get("name"), skip.get("message")))
+            name, reason = "%s %s" % (case.get("classname"), case.get("name")), skip.get("message", "")
+            if reason in NO_REASON:
+                result.failed += 1
+                result.report += "  the skip of %s has no reason\n" % name
+            else:
+                result.skips.append("%s: %s" % (name, reason))
         elif case.find("failure") is None and case.find("error") is None:
             result.passed += 1
         else:
@@ -101,7 +111,7 @@ def execute(job: Job, log: pathlib.Path, result: Result) -> int:
     """Runs the program in a process group of its own, which ends with it. Returns its exit code."""
     began = time.monotonic()
     with log.open("wb") as output:
-        process = subprocess.Popen(["timeout", "-k", "60", str(JOB_SECONDS_MAX), *job.command], cwd=job.directory,
+        process = subprocess.Popen(["timeout", "-k", "60", str(job.seconds_max), *job.command], cwd=job.directory,
                                    env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                    process_group=0)
     _running.add(process.pid)
@@ -127,14 +137,17 @@ def run_one(part: str, job: Job, logs: pathlib.Path) -> Result:
         count_junit(result, junit, code)
     else:
         count(result, job, text, code)
+    if CRASH.search(text) or not (result.passed or result.skips or (job.may_be_empty and code == EXIT_NO_TESTS)):
+        result.failed = max(result.failed, 1)
     if result.failed:
         lines = [line[:400] for line in text.splitlines() if not line.startswith(("ok ", "[ RUN", "[       OK"))]
         first = next((at for at, line in enumerate(lines) if TROUBLE.search(line)), max(len(lines) - SHOWN_LINES, 0))
         command = shlex.join([*("%s=%s" % pair for pair in job.env.items()), *job.command])
-        result.report = "FAILED %s %s, exit code %d\n  in %s: %s\n  log: %s\n%s\n" % (
-            part, job.name, code, job.directory, command, log, "\n".join("    " + line for line in lines[first:][:SHOWN_LINES]))
+        result.report = "FAILED %s %s, exit code %d\n  in %s: %s\n  log: %s\n%s%s\n" % (
+            part, job.name, code, job.directory, command, log, result.report, "\n".join("    " + line for line in lines[first:][:SHOWN_LINES]))
+    verdict = "FAIL" if result.failed else "ok" if result.passed else "skip" if result.skips else "none"
     print("%-4s %-9s %-28s %5d passed %6.1f s (CPU %.1f s)" % (
-        "FAIL" if result.failed else "ok", part, job.name, result.passed, result.seconds, result.cpu_seconds), flush=True)
+        verdict, part, job.name, result.passed, result.seconds, result.cpu_seconds), flush=True)
     return result
 
 

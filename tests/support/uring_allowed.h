@@ -18,7 +18,7 @@ static inline bool uring_allowed(void)
     if (err == RB_OK) {
         rb_ring_destroy(ring);
     } else if (err == RB_ERR_UNSUPPORTED) {
-        (void)fprintf(stderr, "skipped, io_uring: %s\n", why);
+        (void)fprintf(stderr, "SKIP io_uring: %s\n", why);
     }
     return err != RB_ERR_UNSUPPORTED;
 }

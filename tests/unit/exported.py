@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 if shutil.which("nm") is None:
-    print("nm is not installed: skipped")
+    print("SKIP all: needs nm")
     sys.exit(77)
 shown = subprocess.run(["nm", "-D", "--defined-only", sys.argv[1]], capture_output=True, check=True,
                        text=True).stdout

@@ -36,7 +36,7 @@ static struct rb_ring *make_ring(void)
     struct rb_ring_options options = { .entries = 64 };
     char why[128];
     if (rb_ring_create(&options, &ring, why) != RB_OK) {
-        print_message("skipped: %s\n", why);
+        print_message("SKIP io_uring: %s\n", why);
         skip();
     }
     return ring;
@@ -49,7 +49,7 @@ static struct rb_disk *make_uring(const char *path, struct rb_ring *ring, uint32
     char why[128];
     enum rb_err err = rb_uring_disk_create(&options, &disk, why);
     if (err == RB_ERR_UNSUPPORTED) {
-        print_message("skipped: %s\n", why);
+        print_message("SKIP io_uring: %s\n", why);
         rb_ring_destroy(ring);
         remove_path(path);
         skip();

@@ -360,7 +360,7 @@ static int tap_cable(const char *name)
 int main(int argc, char **argv)
 {
     if (!veth_enter()) {
-        printf("skipped: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
+        printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
         return SKIPPED;
     }
     veth_create("rb0", "rb1", "10.79.0.1/24");

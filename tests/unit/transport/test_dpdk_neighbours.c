@@ -116,7 +116,7 @@ static void announces_itself_with_each_link(void **state)
 int main(void)
 {
     if (!veth_enter()) {
-        printf("skipped: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
+        printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
         return SKIPPED;
     }
     static const char *const eal[] = { "--no-huge", "-m", "128", "--vdev=net_tap0,iface=rb0" };
@@ -127,7 +127,7 @@ int main(void)
     struct rb_budget budget = { 0 };
     char why[RB_DPDK_WHY_MAX];
     if (access("/dev/net/tun", R_OK | W_OK) != 0 || rb_dpdk_open(&options, &port, why) != RB_OK) {
-        printf("skipped: no tap port: %s\n", access("/dev/net/tun", R_OK) != 0 ? "no tun" : why);
+        printf("SKIP all: no tap port: %s\n", access("/dev/net/tun", R_OK) != 0 ? "no tun" : why);
         return SKIPPED;
     }
     for (uint32_t i = 0; i < NEIGHBOURS; i++) {

@@ -254,7 +254,8 @@ static void a_refused_offload_is_done_in_software(void **state)
 {
     struct rig rig;
     if (RTE_VER_YEAR > 22) {
-        skip(); /* the server uses no offload of this tap */
+        print_message("SKIP a refused offload: the server uses none of this DPDK's tap\n");
+        skip();
     }
     open_rig(&rig, RB_BOND_NONE);
     rte_eth_fp_ops[device.number].tx_pkt_prepare = refuse_offloads;
@@ -267,7 +268,7 @@ int main(void)
 {
     if (access("/dev/net/tun", R_OK | W_OK) != 0 || !veth_enter() ||
         system("ip link add br0 address 02:00:00:00:00:01 type bridge") != 0) { /* NOLINT */
-        printf("skipped: a network of its own with taps and a bridge needs root\n");
+        printf("SKIP all: a network of its own with taps and a bridge needs root\n");
         return SKIPPED;
     }
     veth_set_up("br0", "10.80.0.1/24");

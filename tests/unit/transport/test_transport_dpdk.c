@@ -200,7 +200,8 @@ static void missing_huge_pages_are_named(void **state)
     FILE *pages = fopen("/proc/sys/vm/nr_hugepages", "re");
     long count = 0;
     if (pages == NULL || fscanf(pages, "%ld", &count) != 1 || count > 0) {
-        skip(); /* here they are not missing */
+        print_message("SKIP missing huge pages: this machine has some\n");
+        skip();
     }
     fclose(pages);
     open_in_child(&options, RB_ERR_MEMORY, "nr_hugepages");
@@ -526,7 +527,7 @@ static const struct CMUnitTest small_cases[] = {
 int main(void)
 {
     if (!veth_enter()) {
-        printf("skipped: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
+        printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
         return SKIPPED;
     }
     veth_create("rb0", "rb1", "10.77.0.1/24");

@@ -133,6 +133,7 @@ static void without_dpdk_it_is_refused(void **state)
         .shard_count = 1, .transport = "dpdk", .dpdk = &dpdk, .log = &log
     };
     if (rb_config_has_dpdk()) {
+        print_message("SKIP a build without DPDK: this one has it\n");
         skip();
     }
     assert_int_equal(rb_driver_create(&options, &driver, why), RB_ERR_UNSUPPORTED);
