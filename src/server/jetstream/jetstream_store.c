@@ -483,7 +483,8 @@ void rb_jetstream_destroy(struct rb_jetstream *jetstream)
         rb_seal_keys_deinit(&jetstream->keys);
     }
     if (jetstream->lock_fd >= 0) {
-        (void)close(jetstream->lock_fd); /* gives up the lock */
+        (void)flock(jetstream->lock_fd, LOCK_UN); /* a forked child may have the descriptor, too */
+        (void)close(jetstream->lock_fd);
     }
     (void)pthread_mutex_destroy(&jetstream->lock);
     free(jetstream);

@@ -306,3 +306,12 @@ def test_tls_timeout_of_routes(certs):
     with ringbus.Server(shards=1, cluster=cluster, monitor_port=ringbus.ANY_PORT) as server:
         with urllib.request.urlopen(server.monitor_url + "/varz", timeout=timing.LIMIT) as page:
             expect(json.load(page)["cluster"]["tls_timeout"] == 7.5, "the timeout is not in force")
+
+
+def test_child_keeps_no_store(folder):
+    with ringbus.Server(store_dir=folder, shards=1) as server, child_with_all_descriptors():
+        for _ in range(2):  # a refused start does not unlock it
+            with pytest.raises(ringbus.Error, match="in use by another server"):
+                ringbus.Server(store_dir=folder, shards=1)
+        server.shutdown()
+        ringbus.Server(store_dir=folder, shards=1).shutdown()
