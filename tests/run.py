@@ -32,7 +32,7 @@ SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 GATE_SCRATCH_BYTES = 4 << 30
 
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
-PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards long faults takeover observers".split()
+PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers".split()
 
 # The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
 GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring")
@@ -273,6 +273,7 @@ SUITES = {
         "replicas": (["release"], replicas),
         "stalls": (["release"], stalls),
         "package": (["package"], lambda: [Job("package", ["tests/deploy/package.sh", "build/package"], summary=True)]),
+        "systemd": (["package"], lambda: [pytest("systemd", "systemd", str(ROOT / "build-package/ringbus"))]),
         "platforms": ([], lambda: [Job(name, ["tests/platforms/run.sh", name]) for name in PLATFORMS]),
         "cards": (["dpdk"], lambda: [pytest("cards", "cards", str(ROOT / "build-dpdk/ringbus"))]),
         "observers": (["release"], lambda: [pytest("observers", "observers", RELEASE, env=with_nats_server())]),
