@@ -115,7 +115,7 @@ static enum rb_err write_ports(struct rb_running *running, const struct rb_confi
 static void log_no_effect(struct rb_log *log, const struct rb_config_lists *lists)
 {
     for (uint32_t i = 0; i < lists->tuning_count; i++) {
-        rb_log_inf(log, RB_CONFIG_TUNING_TEXT, lists->tuning[i].name, lists->tuning[i].why);
+        rb_log_wrn(log, RB_CONFIG_TUNING_TEXT, lists->tuning[i].name, lists->tuning[i].why);
     }
     for (uint32_t i = 0; lists->cluster != NULL && i < lists->cluster->route_count; i++) {
         const char *url = lists->cluster->routes[i].shown;
