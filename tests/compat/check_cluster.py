@@ -20,7 +20,7 @@ def observe(cluster, name, users):
     def read(user):
         with cluster.client(name, user, 5) as c:
             seen = check_store.observe(c)
-        errors = [source["error"]["description"] for one in seen.values() for source in one.get("sources", []) if "error" in source]
+        errors = [source["error"]["description"] for one in seen.values() for source in [one.get("mirror", {}), *one.get("sources", [])] if "error" in source]
         expect(not any("temporarily unavailable" in text for text in errors), "a source still waits for its origin's leader")
         return seen
 

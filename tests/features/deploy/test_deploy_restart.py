@@ -17,7 +17,7 @@ import pytest
 
 import check_store
 import kit
-from harness import ROOT, TESTS, natsclient
+from harness import ROOT, TESTS, natsclient, timing
 from harness import server as servers
 from harness.compare import Running
 from harness.fake_ssh import health
@@ -191,6 +191,13 @@ def check_stored(cluster, publisher, before):
         while api(cluster, "STREAM.INFO." + name, {})["cluster"].get("leader") not in NAMES[1:]:
             assert time.monotonic() < limit, "%s has no leader" % name
             time.sleep(0.05)
+
+    def has_origins(name):
+        """A copy whose leader is elected before its origin's shows an error until it asks again."""
+        info = api(cluster, "STREAM.INFO." + name, {})
+        return not any("error" in source for source in [info.get("mirror", {}), *info.get("sources", [])])
+
+    assert timing.until(lambda: all(map(has_origins, before))), "a mirror or source does not find its origin"
     after = stored(cluster.ports["n2"])
     old, new = before.pop(LOADED), after.pop(LOADED)
     assert new["state"]["messages"] == old["state"]["messages"] + publisher.count, "%d messages were there, %d were acknowledged, %d are there" % (
