@@ -57,6 +57,7 @@ def test_restore_is_announced_first(binary: str, replicas: int) -> None:
         api.client.sub("told", "$JS.EVENT.ADVISORY.STREAM.>")
         settle([api.client, other.client])
         api.until("STREAM.RESTORE.S", {"config": {"name": "S", "num_replicas": replicas}})
+        expect(api.client.wait(lambda _: len(api.client.got.get("told", ())) > replicas), "an advisory is missing")
         kinds = [subject.split(".")[4] for subject, _, _ in api.client.got["told"][:1 + replicas]]
         expect(kinds == ["RESTORE_CREATE", "CREATED", "LEADER_ELECTED"][:1 + replicas], repr(kinds))
 

@@ -70,7 +70,7 @@ def test_only_the_journal_gets_priorities(binary: str, folder: pathlib.Path, con
     for journal, wanted in ((folder / "output", priorities), (folder, {""})):
         with (folder / "output").open("w") as output:
             env = os.environ | {"JOURNAL_STREAM": "%d:%d" % (journal.stat().st_dev, journal.stat().st_ino)}
-            subprocess.run([binary, "-c", "server.conf"], cwd=folder, env=env, stderr=output, timeout=timing.LIMIT, check=False)
+            subprocess.run([binary, "-a", "127.0.0.1", "-p", "-1", "-c", "server.conf"], cwd=folder, env=env, stderr=output, timeout=timing.LIMIT, check=False)
         text = (folder / "output").read_text()
         expect(set(re.findall(r"(?m)^(?:<(\d)>|.)", text)) == wanted, text)
 

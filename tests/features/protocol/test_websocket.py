@@ -8,7 +8,6 @@ import time
 
 import pytest
 
-from harness.ports import free_ports
 from harness import natsclient, timing, wire, wsclient
 from harness import server as servers
 from harness.checks import expect
