@@ -317,7 +317,7 @@ def stores_of_earlier_releases_are_exported(binary, top):
     expect(archives, "no archives in %s" % COMPAT)
     (top / "key.conf").write_text('jetstream { key: "no secret" }')
     for archive in archives:
-        keys = ("-c", top / "key.conf") if "keys" in archive.name else ()
+        keys = ("-c", top / "key.conf") if re.search("keys|aes|chacha", archive.name) else ()
         with tarfile.open(archive) as packed:
             packed.extractall(top / archive.name)
         for lock in (top / archive.name).rglob("jetstream/lock"):
