@@ -13,30 +13,33 @@ static const struct {
     const char *local, *behind_domain;
 } spaces[SPACE_COUNT] = { { "$KV.>", "$KV.>" }, { "$OBJ.>", "$OBJ.>" }, { "$JS.API.>", ">" } };
 
-/* Empty: none. The configuration refuses one for an account with JetStream, except for "$G". */
-static struct rb_slice default_domain(const struct rb_account *account)
-{
-    const struct rb_core_settings *settings = account->core->settings;
-    uint32_t index = (uint32_t)(account->policy - account->source->accounts);
-    for (uint32_t i = 0; i < settings->js_domain_count; i++) {
-        if (rb_slice_equal(settings->js_domain_accounts[i], account->name) &&
-            !(account->core->options.info.jetstream &&
-              rb_policy_jetstream_of(account->source, index) != NULL)) {
-            return settings->js_domains[i];
-        }
-    }
-    return RB_S("");
-}
-
-bool rb_domain_is_open(const struct rb_account *account)
+/* The account's entry of default_js_domain. NULL: it has none. */
+static const struct rb_slice *configured_domain(const struct rb_account *account)
 {
     const struct rb_core_settings *const settings = account->core->settings;
     for (uint32_t i = 0; i < settings->js_domain_count; i++) {
         if (rb_slice_equal(settings->js_domain_accounts[i], account->name)) {
-            return settings->js_domains[i].len == 0;
+            return &settings->js_domains[i];
         }
     }
-    return false;
+    return NULL;
+}
+
+/* Empty: none. The configuration refuses one for an account with JetStream, except for "$G". */
+static struct rb_slice default_domain(const struct rb_account *account)
+{
+    const struct rb_slice *const domain = configured_domain(account);
+    const uint32_t index = (uint32_t)(account->policy - account->source->accounts);
+    return domain == NULL || (account->core->options.info.jetstream &&
+                              rb_policy_jetstream_of(account->source, index) != NULL)
+               ? RB_S("")
+               : *domain;
+}
+
+bool rb_domain_is_open(const struct rb_account *account)
+{
+    const struct rb_slice *const domain = configured_domain(account);
+    return domain != NULL && domain->len == 0;
 }
 
 uint32_t rb_domain_mapping_count(const struct rb_account *account)
