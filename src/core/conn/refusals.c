@@ -1,13 +1,11 @@
 /* refusals.c - see refusals.h. Requests and their publishers are entries of one table, by the hashes of their subjects. */
 #include "core/conn/refusals.h"
 
-#include "base/duration.h"
 #include "base/number.h"
 #include "core/account/account.h"
 #include "ringbus/check.h"
 
-#define KEPT_NS (5 * RB_SECOND_NS) /* nats.go repeats after 250 ms */
-#define ENTRIES_MAX 8192u          /* and has at most 4,000 publishes in flight */
+#define ENTRIES_MAX 8192u /* nats.go has at most 4,000 publishes in flight */
 
 struct entry {
     struct rb_list link; /* in `by_age` */
@@ -107,7 +105,7 @@ static struct entry *renew(struct rb_conn *conn, uint64_t key)
             return NULL;
         }
     }
-    entry->expires_ns = conn->core->now_ns + KEPT_NS;
+    entry->expires_ns = conn->core->now_ns + RB_REPEAT_NS;
     rb_list_append(&conn->refusals->by_age, &entry->link);
     return entry;
 }

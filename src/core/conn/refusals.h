@@ -11,7 +11,11 @@
  */
 #pragma once
 
+#include "base/duration.h"
 #include "core/conn/conn.h"
+
+/** So long after "no responders" a repeat may arrive; nats.go repeats after 250 ms. */
+#define RB_REPEAT_NS (5 * RB_SECOND_NS)
 
 /** True if `msg` repeats a refused request, and a later request of its publisher was delivered or has replaced its body. */
 bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_account *account,
