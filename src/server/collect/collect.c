@@ -203,8 +203,11 @@ static bool begin_subs(struct rb_report *report, struct rb_collect *collect,
 static uint32_t copy_open(struct rb_report *report, struct rb_collect *collect,
                           const struct rb_conn *conn)
 {
-    if (conn->state >= RB_CONN_ENDING || conn->end_reason != RB_CLOSE_NONE ||
-        !wanted(&report->request, conn->cid, conn->account->id)) {
+    /* One that is about to end is not among the closed ones yet, and a list of all must have it. */
+    const bool is_open = (report->request.conns & RB_CONNS_CLOSED) != 0
+                             ? conn->state < RB_CONN_ENDING
+                             : rb_conn_open(conn);
+    if (!is_open || !wanted(&report->request, conn->cid, conn->account->id)) {
         return 1;
     }
     struct rb_report_conn *out =

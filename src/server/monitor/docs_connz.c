@@ -229,6 +229,19 @@ static bool check_options(const struct rb_doc_options *options, struct rb_doc_er
     return true;
 }
 
+/* A connection that ends while its shard collects is in the report as open and as closed. Returns the new count. */
+static uint32_t drop_duplicates(const struct rb_report_conn **list, uint32_t count)
+{
+    qsort_r(list, count, sizeof(*list), compare, &(struct order){ .sort = RB_SORT_CID });
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (kept == 0 || list[kept - 1]->cid != list[i]->cid) {
+            list[kept++] = list[i];
+        }
+    }
+    return kept;
+}
+
 /* Selects the connections that the options ask for, in order. False: no memory. */
 static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                          const struct rb_report_conn ***ret_list, uint32_t *ret_count)
@@ -243,6 +256,9 @@ static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc
     for (uint32_t i = 0; i < total; i++) {
         list[count] = rb_report_conn_at(report, i);
         count += wanted(list[count], options);
+    }
+    if (options->state == 2) {
+        count = drop_duplicates(list, count);
     }
     struct order order = { .sort = options->sort, .now_ns = view->now_wall_ns };
     qsort_r(list, count, sizeof(*list), compare, &order);
