@@ -12,18 +12,14 @@
  *    The message's flags say so, provided that the next leader is in this cluster, and new. It is new if a majority
  *    has confirmed this one's lead a moment ago.
  * 5. Consumers deliver nothing once the leader has withdrawn, and the transfer waits until their state is applied.
- * 6. An election breaks the interest, so a nats-server says "no responders", and nats.go repeats an object's chunk with
- *    the bytes of a later one. An elected leader at first refuses chunks that may be such repeats.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/duration.h"
-#include "core/conn/refusals.h"
 #include "js/consumer/consumer.h"
 #include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
-#include "proto/subject.h"
 
 #define NEW_NS (30 * RB_SECOND_NS)       /* longer than a message is under way */
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
@@ -44,19 +40,6 @@ bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
            stream->account->js->now_ns < handover->until_ns;
 }
 
-/* Invariant 6. A put begins with a request that only a leader answers, so an object without earlier chunks is taken. */
-static bool may_be_repeated_chunk(const struct rb_js_stream *stream, const struct rb_msg *msg)
-{
-    const struct rb_js *const js = stream->account->js;
-    struct rb_msgstore_subject chunks;
-    return stream->traits.objects && js->now_ns < stream->handover->repeats_until_ns &&
-           msg->reply.len > 0 && msg->origin.kind != RB_ORIGIN_CLIENT &&
-           (js->core->beyond_cluster || (msg->flags & RB_MSG_UNCHECKED) != 0) &&
-           rb_subject_match(RB_S("$O.*.C.*"), msg->subject) &&
-           rb_msgstore_subject(stream->store, msg->subject, &chunks) &&
-           chunks.first_seq <= stream->handover->inherited_seq;
-}
-
 /* `rivals`: the flags which say that another replica claims the lead. */
 static bool take(struct rb_js_stream *stream, const struct rb_msg *msg, uint8_t rivals)
 {
@@ -74,13 +57,6 @@ static bool take(struct rb_js_stream *stream, const struct rb_msg *msg, uint8_t 
     if (handover != NULL && handover->stage == RB_JS_HANDOVER_WITHDRAWN && doubtful &&
         msg->reply.len > 0) {
         handover->doubts = true;
-    }
-    if (handover != NULL && may_be_repeated_chunk(stream, msg)) {
-        if ((msg->flags & rivals) == 0) {
-            rb_js_stream_reject(stream, msg->reply, RB_JS_E_STORE,
-                                "an election has interrupted this object: put it again");
-        }
-        return true;
     }
     /* A deposed leader may not know it yet, and must not refuse for lack of room what the next one stores. */
     stream->contested = (msg->flags & rivals) != 0 && (handover == NULL || is_near(stream));
@@ -252,12 +228,6 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
                        RB_LEAD_QUEUE_PREFIX "%012" PRIx64 "%s", rb_env_random(js->env) >> 16,
                        stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
         handover->queue_until_ns = js->now_ns + NEW_NS;
-        if (rb_js_group_status(&stream->group).given_ns == 0) {
-            struct rb_msgstore_state state;
-            rb_msgstore_state(stream->store, &state);
-            handover->inherited_seq = state.last_seq;
-            handover->repeats_until_ns = js->now_ns + RB_REPEAT_NS;
-        }
     }
     set_stage(stream, RB_JS_HANDOVER_LEADS, handover->queue_until_ns);
     return RB_OK;

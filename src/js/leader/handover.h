@@ -21,8 +21,6 @@ struct rb_js_handover {
     uint64_t until_ns; /* of the stage */
     char queue[32];    /* the queue group of its lead; empty: it takes each message that arrives */
     uint64_t queue_until_ns;
-    /* After an election: so long repeats may come, and the last message of earlier leaders. */
-    uint64_t repeats_until_ns, inherited_seq;
     struct rb_js_read read; /* sets `confirmed` */
     bool confirmed;         /* a majority has confirmed the lead since it withdrew */
     bool doubts;    /* another leader may have any of the messages that it has not proposed */

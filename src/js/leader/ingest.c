@@ -224,6 +224,11 @@ bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg)
         rb_js_stream_refuse(stream, msg->reply, no_space ? RB_ERR_SPACE : RB_ERR_FULL);
         return true;
     }
+    if (stream->traits.objects && !rb_js_uploads_admit(stream->leader, msg)) {
+        rb_js_stream_reject(stream, msg->reply, RB_JS_E_STORE,
+                            "an election has interrupted this object: put it again");
+        return true;
+    }
     subject = rb_js_stream_map(stream, subject, mapped);
     if (msg->trace != NULL) {
         admit_traced(stream, subject, msg);

@@ -12,6 +12,7 @@ enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream)
     rb_list_init(&leader->brake.link);
     rb_timer_init(&leader->alarm.timer, RB_JS_TIMER_STREAM);
     leader->alarm.owner = leader->stream = stream;
+    rb_js_uploads_init(leader);
     if (!stream->account->hidden) {
         stream->epoch = 1 + (uint32_t)rb_env_below(js->env, UINT32_MAX);
         leader->owes_epoch = true;
@@ -38,6 +39,7 @@ void rb_js_leader_release(struct rb_js_stream *stream)
     struct rb_budget *const budget = stream->account->js->budget;
     rb_js_leader_stop(stream);
     if (leader != NULL) {
+        rb_js_uploads_drop(leader);
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
         rb_free(budget, leader, sizeof(*leader));
     }

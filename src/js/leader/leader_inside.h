@@ -41,6 +41,10 @@ struct rb_js_leader {
     struct rb_list batches; /* struct rb_js_batch, longest silent first */
     uint32_t batch_count;
     struct rb_js_passed *passed; /* mqtt_fence.c; may be NULL */
+    /* uploads.c */
+    struct rb_list uploads;
+    uint32_t upload_count;
+    uint64_t repeats_until_ns; /* 0: it is the first leader, or was given the lead */
 };
 
 /* listen.c */
@@ -56,6 +60,13 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
 /* ingest.c */
 /** Takes a message on one of the stream's subjects. False: the stream takes none now. */
 bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
+
+/* uploads.c */
+/** Call after rb_js_handover_lead(). */
+void rb_js_uploads_init(struct rb_js_leader *leader);
+/** Sees a message for an object store. False: refuse it, since its object may have a wrong chunk. */
+bool rb_js_uploads_admit(struct rb_js_leader *leader, const struct rb_msg *msg);
+void rb_js_uploads_drop(struct rb_js_leader *leader);
 
 /* propose.c */
 /** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
