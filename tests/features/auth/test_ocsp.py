@@ -401,12 +401,14 @@ def test_crowd(binary, ca):
 
 def test_no_descriptors(binary, ca):
     """With all of them taken the spare one serves. Without that one too, nobody gets in."""
-    def gets_in_with(server, cert, limit_of):
+    def gets_in_with(server, cert, limit=None):
         before = resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE)
         with servers.connect(server.address) as plain, contextlib.ExitStack() as stack:
             plain.makefile("rb").readline()
-            taken = set(map(int, os.listdir("/proc/%d/fd" % server.process.pid)))
-            resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (limit_of(set(range(len(taken) + 1)) - taken), before[1]))
+            # The limit bounds the numbers of descriptors, so connections fill the gaps below the spare one.
+            while max(taken := set(map(int, os.listdir("/proc/%d/fd" % server.process.pid)))) >= len(taken):
+                stack.enter_context(servers.connect(server.address)).recv(1)
+            resource.prlimit(server.process.pid, resource.RLIMIT_NOFILE, (limit or len(taken), before[1]))
             stack.callback(resource.prlimit, server.process.pid, resource.RLIMIT_NOFILE, before)
             with contextlib.suppress(OSError), ca.context(cert).wrap_socket(plain, server_hostname="localhost") as secure:
                 secure.sendall(b"CONNECT {}\r\nPING\r\n")
@@ -415,9 +417,9 @@ def test_no_descriptors(binary, ca):
     good, bad = ca.issue("good"), ca.issue("bad", url=ca.url.replace("127.0.0.1", "localhost"))
     bad.status = "revoked"
     with checking(binary, ca, LENIENT, cache="type: none") as server:
-        expect(gets_in_with(server, good, min) and good.requests == 1, server.log())
+        expect(gets_in_with(server, good) and good.requests == 1, server.log())
         server.reload(server.config.replace(PATIENT, "ca_timeout: 0.1"))
-        expect(not any(gets_in_with(server, cert, lambda free: 3) for cert in (good, bad)), server.log())
+        expect(not any(gets_in_with(server, cert, 3) for cert in (good, bad)), server.log())
         logged(server, "exhausted OCSP responders")
 
 
