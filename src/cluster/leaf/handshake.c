@@ -267,6 +267,9 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
         return false;
     }
     set_state(leaf, RB_LEAF_UP);
+    if (leaf->end.spoke) { /* a hub may dial, too */
+        atomic_store(&conn->core->account_table->has_hub, true);
+    }
     rb_list_remove(&conn->link_all);
     conn->leaf = &leaf->end;
     conn->connected = true;

@@ -173,6 +173,7 @@ static void start(struct rb_route *route, const struct rb_info *info)
         rb_conn_log(&link->conn, RB_LOG_INF, "Route connection created");
     }
     set_state(route, RB_HANDSHAKE_REGISTERED);
+    rb_route_set_read(route, 1); /* the peer may have registered it long before */
     link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
     link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;

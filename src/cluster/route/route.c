@@ -76,6 +76,19 @@ uint32_t rb_route_ping(struct rb_route *route)
     return ++route->pings;
 }
 
+void rb_route_set_read(struct rb_route *route, uint64_t read_ns)
+{
+    const struct rb_core *const core = route->routes->core;
+    uint64_t oldest_ns = 0;
+    route->read_ns = read_ns;
+    for (const struct rb_route *one = NULL; (one = rb_route_next(route->routes, one)) != NULL;) {
+        if (one->read_ns != 0 && (oldest_ns == 0 || one->read_ns < oldest_ns)) {
+            oldest_ns = one->read_ns;
+        }
+    }
+    atomic_store(&core->account_table->routes_read_ns[core->options.shard_index], oldest_ns);
+}
+
 void rb_route_unlist(const struct rb_route *route)
 {
     struct rb_route **entry = &route->routes->table[route->id.ref.peer][route->id.slot];
@@ -114,6 +127,9 @@ static void step_registered(struct rb_route *route, const struct rb_route_op *op
         rb_route_advance(route, RB_HANDSHAKE_CONFIRMED);
         if (++route->pongs == route->final_ping) {
             rb_members_confirm(route->members, &route->id);
+        }
+        if (route->pongs == route->barrier_ping) {
+            rb_route_set_read(route, route->barrier_ns);
         }
         rb_move_heard(route);
     } else if ((op->kind == RB_ROUTE_SUB || op->kind == RB_ROUTE_UNSUB) && rb_route_serves(route)) {
@@ -183,6 +199,10 @@ static void tick(struct rb_route *route)
             return;
         }
         route->pings++;
+        if (route->pongs >= route->barrier_ping) {
+            route->barrier_ping = route->pings;
+            route->barrier_ns = conn->core->now_ns;
+        }
     }
     rb_link_arm(&route->link, options->ping_interval_ns);
 }
@@ -225,6 +245,7 @@ static void end_route(struct rb_link *link)
     if (!rb_route_is_registered(route)) {
         return;
     }
+    rb_route_set_read(route, 0);
     rb_replay_stop(&route->link);
     rb_move_end(route);
     rb_route_unlist(route);

@@ -3,7 +3,8 @@
  * A message goes to each server with a subscriber, so both leaders may get it, at different times.
  *
  * 1. At most one leader stores it. A new leader joins a queue group with a name of its own, and at first takes only
- *    messages that name that group. These were sent when no former leader could commit any more.
+ *    messages that name that group. These were sent when no former leader could commit any more. It leaves the
+ *    group when no earlier message can be under way.
  * 2. Only the server at which a message enters the cluster says "no responders": it tells all receivers not to store
  *    the message, and keeps the repeat in order (core/deliver/repeats.h). A leader that withdraws asks for that by
  *    RB_REFUSING_QUEUE, and the next one overrides it by RB_LEADING_QUEUE.
@@ -21,7 +22,7 @@
 #include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
 
-#define NEW_NS (30 * RB_SECOND_NS)       /* longer than a message is under way */
+#define MAIL_NS (5 * RB_SECOND_NS) /* longer than a message takes between the shards of a server */
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
 #define FORWARD_NS UINT64_C(2000000)
 
@@ -227,7 +228,8 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
         (void)snprintf(handover->queue, sizeof(handover->queue),
                        RB_LEAD_QUEUE_PREFIX "%012" PRIx64 "%s", rb_env_random(js->env) >> 16,
                        stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
-        handover->queue_until_ns = js->now_ns + NEW_NS;
+        handover->barrier_ns = js->now_ns + 2 * MAIL_NS;
+        handover->queue_until_ns = handover->barrier_ns;
     }
     set_stage(stream, RB_JS_HANDOVER_LEADS, handover->queue_until_ns);
     return RB_OK;
@@ -284,10 +286,39 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
     }
 }
 
+static bool routes_have_read(const struct rb_core *core, uint64_t time_ns)
+{
+    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
+        const uint64_t read_ns = atomic_load(&core->account_table->routes_read_ns[shard]);
+        if (read_ns != 0 && read_ns < time_ns) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Invariant 1. A message takes one route, so a PONG on each route proves that the earlier ones have arrived. Nothing
+ * proves it for copies whose ways part outside this cluster: at a hub, or towards a former leader in another one. */
+static void stay_in_queue(struct rb_js_stream *stream)
+{
+    struct rb_js_handover *const handover = stream->handover;
+    const struct rb_js *const js = stream->account->js;
+    const bool for_good = !rb_queue_is_near_lead(rb_slice_text(handover->queue)) ||
+                          atomic_load(&js->core->account_table->has_hub);
+    handover->until_ns = handover->queue_until_ns = for_good ? UINT64_MAX : js->now_ns + MAIL_NS;
+    if (routes_have_read(js->core, handover->barrier_ns)) {
+        handover->barrier_ns = 0;
+    }
+}
+
 void rb_js_handover_timer(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->handover;
     struct rb_js *const js = stream->account->js;
+    if (handover->stage == RB_JS_HANDOVER_LEADS && handover->barrier_ns != 0 &&
+        js->now_ns >= handover->until_ns) {
+        stay_in_queue(stream);
+    }
     const bool withdrawn = handover->stage == RB_JS_HANDOVER_WITHDRAWN;
     const bool is_over = js->now_ns >= handover->until_ns;
     if (is_over && (withdrawn || handover->stage == RB_JS_HANDOVER_HANDED_OVER)) {
@@ -300,7 +331,9 @@ void rb_js_handover_timer(struct rb_js_stream *stream)
         rb_js_handover_end(stream);
     } else {
         rb_js_consumers_rest(stream, withdrawn);
-        rb_wheel_arm(&js->wheel, &handover->alarm.timer, handover->until_ns);
+        if (handover->until_ns != UINT64_MAX) {
+            rb_wheel_arm(&js->wheel, &handover->alarm.timer, handover->until_ns);
+        }
     }
 }
 

@@ -80,17 +80,18 @@ static void start(struct world *w, struct server *server)
         len += (size_t)snprintf(routes + len, sizeof(routes) - len,
                                 " \"nats-route://10.0.0.%u:%u\",", i + 1, ROUTE_PORT);
     }
-    (void)snprintf(
-        config, sizeof(config),
-        "server_name: %s\n"
-        "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
-        "accounts {\n"
-        "  %s { jetstream: enabled, users [{ user: user, password: secret }] }\n"
-        "  SYS { users [{ user: admin, password: secret }] }\n"
-        "}\n"
-        "system_account: SYS\n"
-        "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, routes [%s ] }\n",
-        server->name, keys, w->account, ROUTE_PORT, routes);
+    (void)snprintf(config, sizeof(config),
+                   "server_name: %s\n"
+                   "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
+                   "accounts {\n"
+                   "  %s { jetstream: enabled, users [{ user: user, password: secret }] }\n"
+                   "  SYS { users [{ user: admin, password: secret }] }\n"
+                   "}\n"
+                   "system_account: SYS\n"
+                   "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, ping_max: %u,"
+                   " routes [%s ] }\n",
+                   server->name, keys, w->account, ROUTE_PORT,
+                   seed_has_late_links(server->node.seed_number) ? 100u : 2u, routes);
     if (w->edge.link != EDGE_NONE) {
         edge_configure(w, server, config, sizeof(config));
     }

@@ -204,6 +204,42 @@ static void change_leader(struct world *w)
     }
 }
 
+/* A listener draws messages to the next leader, which gets them long after the former one has stored them. */
+static void change_with_late_link(struct world *w)
+{
+    struct uploads *u = w->uploads;
+    const uint32_t leader = leader_of(w);
+    uint32_t next;
+    do {
+        next = seed_below(&w->seed, w->server_count);
+    } while (next == leader || check_replica(w, next, UPLOADS_STREAM) == NULL);
+    uint32_t sender;
+    do {
+        sender = host_beside(w, leader);
+    } while (sender == next);
+    seed_trace(&w->seed, "the lead goes from n%u to n%u, and n%u is late", leader, next, sender);
+    u->upload_count += w->server_count + 1;
+    client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
+    client_say(&w->servers[next].client, "SUB u.* %u\r\n", SID_LISTENER);
+    servers_run(w, SECOND);
+    set_link(w, sender, next, (struct rb_sim_link){ .delay_ns = 45 * SECOND });
+    uploads_send(w, sender);
+    servers_run(w, 100 * MS);
+    faults_heal(w);
+    uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM,
+                "{\"placement\":{\"preferred\":\"%s\"}}", w->servers[next].name);
+    servers_run(w, 55 * SECOND);
+    settle(w);
+    u->first_chunk = w->ledger.entry_count;
+    upload(w, 100, 50);
+    settle(w);
+    check_answers(w);
+    if (!w->seed.failed && w->edge.link != EDGE_HUB &&
+        check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
+        seed_fail(&w->seed, "the leader stays in its queue group after all routes have caught up");
+    }
+}
+
 void uploads_scenario(struct world *w)
 {
     w->uploads = calloc(1, sizeof(*w->uploads));
@@ -223,7 +259,11 @@ void uploads_scenario(struct world *w)
     }
     settle(w);
     for (uint32_t i = 0; i < CHANGE_COUNT && !w->seed.failed; i++) {
-        change_leader(w);
+        if (seed_has_late_links(w->servers[0].node.seed_number)) {
+            change_with_late_link(w);
+        } else {
+            change_leader(w);
+        }
     }
     free(w->uploads);
     w->uploads = NULL;

@@ -296,6 +296,11 @@ static inline bool seed_has_uploads(uint64_t number)
 {
     return number / 1000000 == 5;
 }
+/** Of those: a link is late by most of a minute, and stays open. */
+static inline bool seed_has_late_links(uint64_t number)
+{
+    return number / 100000 == 51;
+}
 /** Begins and ends at a quiet point. */
 void uploads_scenario(struct world *w);
 void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
