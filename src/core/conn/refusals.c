@@ -1,11 +1,16 @@
 /* refusals.c - see refusals.h. Requests and their publishers are entries of one table, by the hashes of their subjects. */
 #include "core/conn/refusals.h"
 
+#include "base/duration.h"
 #include "base/number.h"
 #include "core/account/account.h"
 #include "ringbus/check.h"
 
 #define ENTRIES_MAX 8192u /* nats.go has at most 4,000 publishes in flight */
+
+/* nats.go repeats after 250 ms. On a thin line the repeat of a chunk waits behind megabytes of later ones. */
+enum kind { PLAIN, OF_OBJECT, KIND_COUNT };
+static const uint64_t lifetimes_ns[KIND_COUNT] = { 5 * RB_SECOND_NS, 3600 * RB_SECOND_NS };
 
 struct entry {
     struct rb_list link; /* in `by_age` */
@@ -23,7 +28,7 @@ struct entry {
 
 struct rb_refusals {
     struct rb_map entries;
-    struct rb_list by_age;
+    struct rb_list by_age[KIND_COUNT];
     uint64_t last_place;
 };
 
@@ -60,6 +65,11 @@ static bool has_order(const struct rb_msg *msg)
            !rb_slice_starts(msg->subject, RB_S("$SYS."));
 }
 
+static enum kind kind_of(const struct rb_msg *msg)
+{
+    return rb_slice_starts(msg->subject, RB_S("$O.")) ? OF_OBJECT : PLAIN;
+}
+
 static struct entry *find(const struct rb_conn *conn, uint64_t key)
 {
     return rb_map_find(&conn->refusals->entries, key, rb_slice_of(&key, sizeof(key)));
@@ -77,11 +87,16 @@ static void remove_entry(struct rb_conn *conn, struct entry *entry)
 static void trim(struct rb_conn *conn, uint32_t count_max)
 {
     struct rb_refusals *const refusals = conn->refusals;
-    RB_LIST_EACH_SAFE (struct entry, entry, &refusals->by_age, link) {
-        if (entry->expires_ns > conn->core->now_ns && refusals->entries.count <= count_max) {
-            return;
+    for (uint32_t kind = 0; kind < KIND_COUNT; kind++) {
+        RB_LIST_EACH_SAFE (struct entry, entry, &refusals->by_age[kind], link) {
+            if (entry->expires_ns > conn->core->now_ns && refusals->entries.count <= count_max) {
+                break;
+            }
+            remove_entry(conn, entry);
         }
-        remove_entry(conn, entry);
+    }
+    if (refusals->entries.count > 0) {
+        return;
     }
     rb_map_deinit(&refusals->entries);
     rb_free(conn->core->budget, refusals, sizeof(*refusals));
@@ -89,7 +104,7 @@ static void trim(struct rb_conn *conn, uint32_t count_max)
 }
 
 /* Finds or adds an entry, and makes it the newest. NULL: memory was refused. */
-static struct entry *renew(struct rb_conn *conn, uint64_t key)
+static struct entry *renew(struct rb_conn *conn, uint64_t key, enum kind kind)
 {
     struct entry *entry = find(conn, key);
     if (entry != NULL) {
@@ -105,8 +120,8 @@ static struct entry *renew(struct rb_conn *conn, uint64_t key)
             return NULL;
         }
     }
-    entry->expires_ns = conn->core->now_ns + RB_REPEAT_NS;
-    rb_list_append(&conn->refusals->by_age, &entry->link);
+    entry->expires_ns = conn->core->now_ns + lifetimes_ns[kind];
+    rb_list_append(&conn->refusals->by_age[kind], &entry->link);
     return entry;
 }
 
@@ -125,8 +140,7 @@ bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_accoun
         return false;
     }
     /* Another body alone may be the next request of a client that has only one reply subject. */
-    const bool has_successor =
-        publisher->last_sent > request->place || rb_slice_starts(msg->subject, RB_S("$O."));
+    const bool has_successor = publisher->last_sent > request->place || kind_of(msg) == OF_OBJECT;
     return publisher->last_delivered > request->place ||
            (has_successor && request->body_hash != rb_slice_hash(rb_msg_body(msg)));
 }
@@ -155,11 +169,17 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
             return false;
         }
         rb_map_init(&conn->refusals->entries, conn->core->budget, 0, entry_equal, entry_hash);
-        rb_list_init(&conn->refusals->by_age);
+        rb_list_init(&conn->refusals->by_age[PLAIN]);
+        rb_list_init(&conn->refusals->by_age[OF_OBJECT]);
     }
-    struct entry *const request = renew(conn, key_of(account, msg->reply));
+    /* Chunks take at most half of the room, so that trim() displaces none of them. */
+    const enum kind kind = kind_of(msg);
+    if (kind == OF_OBJECT && conn->refusals->entries.count >= ENTRIES_MAX / 2) {
+        return false;
+    }
+    struct entry *const request = renew(conn, key_of(account, msg->reply), kind);
     struct entry *const publisher =
-        request == NULL ? NULL : renew(conn, publisher_key(account, msg));
+        request == NULL ? NULL : renew(conn, publisher_key(account, msg), kind);
     if (publisher != NULL && !repeats(request, msg)) {
         request->subject_hash = rb_slice_hash(msg->subject);
         request->body_hash = rb_slice_hash(rb_msg_body(msg));

@@ -11,18 +11,14 @@
  */
 #pragma once
 
-#include "base/duration.h"
 #include "core/conn/conn.h"
-
-/** So long after "no responders" a repeat may arrive; nats.go repeats after 250 ms. */
-#define RB_REPEAT_NS (5 * RB_SECOND_NS)
 
 /** True if `msg` repeats a refused request, and a later request of its publisher was delivered or has replaced its body. */
 bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_account *account,
                               const struct rb_msg *msg);
 /** True if one more request could displace the oldest before its time. */
 bool rb_refusals_is_full(struct rb_conn *conn);
-/** Notes that a request got "no responders". False: memory was refused. */
+/** Notes that a request got "no responders". False: there is no room for it. */
 bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
                      const struct rb_msg *msg);
 /** Notes that a request was delivered. Call it while conn->refusals is not NULL. */

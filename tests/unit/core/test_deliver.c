@@ -801,6 +801,33 @@ static void refusals_of_a_link_last(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
+/* Neither a thin line nor other refusals make the server forget a chunk. */
+static void refused_chunks_last(void **state)
+{
+    static struct rb_budget budget = { .limit_bytes = 1u << 30 };
+    static struct rb_core core = { .budget = &budget };
+    static const struct rb_account account = { .id = 1 };
+    struct rb_conn conn = { .core = &core };
+    struct rb_msg chunk = { .subject = RB_S("$O.f.C.x"),
+                            .reply = RB_S("put.0"),
+                            .payload = RB_S("a") };
+    assert_true(rb_refusals_add(&conn, &account, &chunk));
+    for (int i = 0; i < 10000; i++) {
+        char reply[32];
+        (void)snprintf(reply, sizeof(reply), "in.%d", i);
+        const struct rb_msg other = { .subject = RB_S("s"), .reply = rb_slice_text(reply) };
+        assert_true(rb_refusals_add(&conn, &account, &other));
+    }
+    const struct rb_msg next = { .subject = chunk.subject, .reply = RB_S("put.1") };
+    assert_false(rb_refusals_add(&conn, &account, &next));
+    core.now_ns += UINT64_C(600000000000);
+    assert_true(rb_refusals_add(&conn, &account, &next));
+    chunk.payload = RB_S("b");
+    assert_true(rb_refusals_is_overtaken(&conn, &account, &chunk));
+    rb_refusals_drop(&conn);
+    assert_int_equal(budget.used_bytes, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -819,6 +846,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(refused_while_a_lead_moves, setup, teardown),
         cmocka_unit_test_setup_teardown(overtaken_repeat_is_marked, setup, teardown),
         cmocka_unit_test(refusals_of_a_link_last),
+        cmocka_unit_test(refused_chunks_last),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
