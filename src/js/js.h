@@ -356,6 +356,7 @@ enum rb_js_wait_tag {
     RB_JS_WAIT_CONSUMER = 1,
     RB_JS_WAIT_API,
     RB_JS_WAIT_STREAM,
+    RB_JS_WAIT_UPLOAD,
     RB_JS_WAIT_SCHEDULE,
     RB_JS_WAIT_META,
 };

@@ -32,6 +32,8 @@ static void loaded(struct rb_js *js, struct rb_msgstore_wait *wait)
         rb_js_api_loaded(js, wait);
     } else if (wait->tag == RB_JS_WAIT_SCHEDULE) {
         rb_js_schedule_timer(wait->owner);
+    } else if (wait->tag == RB_JS_WAIT_UPLOAD) {
+        rb_js_upload_resume(wait->owner);
     }
 }
 

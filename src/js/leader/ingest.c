@@ -19,6 +19,9 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
 {
     struct rb_js_replier *replier = RB_CONTAINER(waiter, struct rb_js_replier, waiter);
     struct rb_js_stream *stream = replier->ctx;
+    if (stream->traits.objects && stream->leader != NULL) {
+        rb_js_uploads_applied(stream->leader);
+    }
     if (err != RB_OK) {
         rb_js_stream_refuse(stream, replier->reply, err);
         return;
@@ -26,8 +29,8 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
 }
 
-static enum rb_err propose(struct rb_js_stream *stream, struct rb_command *command,
-                           struct rb_slice reply)
+enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream, struct rb_command *command,
+                                 struct rb_slice reply)
 {
     if (rb_js_staging_pays(stream, command->text.len, stream->group.pending_bytes)) {
         stream->wants_staging = true;
@@ -57,9 +60,10 @@ static bool fits_batch(struct rb_js_stream *stream, const struct rb_command *com
 }
 
 /* Proposes a message, or adds it to its batch. `headers` NULL: it has none. */
-static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct rb_slice reply,
+static void admit(struct rb_js_stream *stream, struct rb_slice subject, const struct rb_msg *msg,
                   struct rb_slice payload, uint32_t header_len, const struct rb_js_headers *headers)
 {
+    const struct rb_slice reply = msg->reply;
     struct rb_command command = {
         .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
     };
@@ -85,7 +89,8 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, struct r
         rb_js_batch_add(stream, &command, reply, headers);
     } else if (err == RB_OK && (headers == NULL || !stream->traits.mqtt ||
                                 !rb_js_mqtt_propose(stream, &command, reply, &err))) {
-        err = propose(stream, &command, reply);
+        err = stream->traits.objects ? rb_js_uploads_propose(stream->leader, &command, msg)
+                                     : rb_js_ingest_propose(stream, &command, reply);
     }
     if (err != RB_OK) {
         rb_js_stream_refuse(stream, reply, err);
@@ -117,7 +122,7 @@ static void admit_headers(struct rb_js_stream *stream, struct rb_slice subject,
             rb_js_headers_scan(rb_slice_of(copy, len), &headers);
         }
     }
-    admit(stream, subject, msg->reply, payload, header_len, &headers);
+    admit(stream, subject, msg, payload, header_len, &headers);
     if (copy != NULL) {
         rb_js_pools_give(&js->pools, copy, msg->payload.len);
     }
@@ -224,18 +229,13 @@ bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg)
         rb_js_stream_refuse(stream, msg->reply, no_space ? RB_ERR_SPACE : RB_ERR_FULL);
         return true;
     }
-    if (stream->traits.objects && !rb_js_uploads_admit(stream->leader, msg)) {
-        rb_js_stream_reject(stream, msg->reply, RB_JS_E_STORE,
-                            "an election has interrupted this object: put it again");
-        return true;
-    }
     subject = rb_js_stream_map(stream, subject, mapped);
     if (msg->trace != NULL) {
         admit_traced(stream, subject, msg);
     } else if (msg->header_len > 0) {
         admit_headers(stream, subject, msg);
     } else {
-        admit(stream, subject, msg->reply, msg->payload, 0, NULL);
+        admit(stream, subject, msg, msg->payload, 0, NULL);
     }
     rb_js_brake_publisher(stream, msg);
     return true;

@@ -29,6 +29,7 @@ void rb_js_leader_stop(struct rb_js_stream *stream)
         rb_js_stream_unlisten(stream);
         rb_js_schedules_stop(stream);
         rb_js_batches_drop(stream);
+        rb_js_uploads_drop(stream->leader);
         rb_wheel_disarm(&stream->account->js->wheel, &stream->leader->alarm.timer);
     }
 }
@@ -39,7 +40,6 @@ void rb_js_leader_release(struct rb_js_stream *stream)
     struct rb_budget *const budget = stream->account->js->budget;
     rb_js_leader_stop(stream);
     if (leader != NULL) {
-        rb_js_uploads_drop(leader);
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
         rb_free(budget, leader, sizeof(*leader));
     }

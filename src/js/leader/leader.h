@@ -14,6 +14,7 @@
 #include "js/stream/stream.h"
 
 struct rb_js_schedule;
+struct rb_js_upload;
 
 /** Sets stream->leader. RB_ERR_MEMORY. */
 RB_MUST_CHECK enum rb_err rb_js_leader_acquire(struct rb_js_stream *stream);
@@ -39,6 +40,8 @@ void rb_js_schedules_open(struct rb_js_stream *stream);
 void rb_js_leader_restoring(struct rb_js_stream *stream, bool restoring);
 /** The epochs of a stream that leads. The last is its own, also before its first message. */
 struct rb_js_epochs rb_js_stream_epochs(const struct rb_js_stream *stream);
+/** Call when a chunk of the object is loaded. */
+void rb_js_upload_resume(struct rb_js_upload *upload);
 
 /* Timers */
 

@@ -44,7 +44,8 @@ struct rb_js_leader {
     /* uploads.c */
     struct rb_list uploads;
     uint32_t upload_count;
-    uint64_t repeats_until_ns; /* 0: it is the first leader, or was given the lead */
+    uint64_t chunk_index;   /* of the last chunk that it has proposed for one of them */
+    uint64_t unchecked_seq; /* chunks up to this one may belong to a put that is not among them */
 };
 
 /* listen.c */
@@ -60,12 +61,19 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
 /* ingest.c */
 /** Takes a message on one of the stream's subjects. False: the stream takes none now. */
 bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
+/** Proposes a single message, whose publisher then gets the outcome. Errors as of rb_js_group_propose(). */
+RB_MUST_CHECK enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
+                                               struct rb_command *command, struct rb_slice reply);
 
 /* uploads.c */
-/** Call after rb_js_handover_lead(). */
 void rb_js_uploads_init(struct rb_js_leader *leader);
-/** Sees a message for an object store. False: refuse it, since its object may have a wrong chunk. */
-bool rb_js_uploads_admit(struct rb_js_leader *leader, const struct rb_msg *msg);
+/** As rb_js_ingest_propose(), for an object store. It may hold an object's metadata back, and propose or refuse it later. */
+RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
+                                                struct rb_command *command,
+                                                const struct rb_msg *msg);
+/** Call when a proposed message is stored, or has failed. */
+void rb_js_uploads_applied(struct rb_js_leader *leader);
+/** Metadata that waits gets no answer. */
 void rb_js_uploads_drop(struct rb_js_leader *leader);
 
 /* propose.c */

@@ -1,10 +1,15 @@
-/* uploads.c - checks the objects that are put right after an election.
+/* uploads.c - stores the metadata of an object from beyond the cluster only if its chunks have its digest.
  *
- * An election breaks the stream's interest, so a nats-server behind a link says "no responders". nats.go then repeats
- * a chunk with the bytes of a later one, and nothing marks the repeat. So while repeats may arrive:
+ * A nats-server behind a link says "no responders" by itself. nats.go then repeats a chunk with the bytes of a later
+ * one, and nothing marks the repeat. The servers of this cluster mark those of their own clients (deliver/repeats.h).
  *
- * 1. The leader hashes each object that begins, and refuses its metadata unless the digest agrees.
- * 2. It refuses further chunks of an object that an earlier leader began, which it would have to read to hash it.
+ *   the first chunk --> hashes what is proposed --the metadata agrees--> (stored)
+ *                            | the metadata differs, or a chunk is large
+ *   a later chunk ----> reads the store --the metadata waits until all is read--> (stored or refused)
+ *
+ * 1. Only the stored chunks decide against an object: the state may have refused one, or found it a duplicate.
+ * 2. So the leader may forget an upload, and the next leader needs nothing from it.
+ * 3. Metadata that waits is never stored behind later metadata of the same name.
  */
 #include <openssl/evp.h>
 #include <openssl/sha.h>
@@ -12,159 +17,358 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "core/conn/refusals.h"
+#include "base/duration.h"
+#include "base/number.h"
 #include "js/leader/leader_inside.h"
+#include "json/syntax.h"
 #include "proto/subject.h"
 
 #define UPLOADS_MAX 1024u
+#define HASHED_AT_ONCE (1u << 20)
+#define STEP_BYTES 256u
+#define PUT_PAUSE_NS (3600 * RB_SECOND_NS) /* later metadata only renames or describes an object */
+#define WRONG_DIGEST_BYTES (256u << 20)
 #define DIGEST_PREFIX RB_S("SHA-256=")
 
-/* Lasts until the object's metadata comes, or the lead ends. */
-struct upload {
-    struct rb_list link; /* in leader->uploads */
-    uint64_t subject_hash;
+struct rb_js_upload {
+    struct rb_list link; /* in leader->uploads, the newest first */
+    struct rb_js_leader *leader;
+    struct rb_slice subject; /* of its chunks; allocated */
     EVP_MD_CTX *digest;
+    uint64_t index; /* of its last chunk's command */
+    uint64_t seq;   /* it reads the store from here; 0: it hashes what is proposed */
+    size_t offset;  /* in that chunk */
+    struct rb_chore chore;
+    struct rb_msgstore_wait wait;
+    struct {
+        struct rb_slice subject, reply, payload; /* allocated; empty: no metadata waits */
+        uint32_t header_len;
+        bool contested, replaced;
+        uint8_t digest[SHA256_DIGEST_LENGTH];
+    } held;
 };
 
 struct object_info {
-    struct rb_slice bucket, nuid, digest;
-    uint64_t chunks;
+    struct rb_slice nuid, digest, mtime;
+    uint64_t chunks, size;
 };
+#define DOC struct object_info
 static const struct rb_doc_field info_fields[] = {
-    { "bucket", RB_DOC_STRING, 0, offsetof(struct object_info, bucket) },
-    { "nuid", RB_DOC_STRING, 0, offsetof(struct object_info, nuid) },
-    { "digest", RB_DOC_STRING, 0, offsetof(struct object_info, digest) },
-    { "chunks", RB_DOC_U64, 0, offsetof(struct object_info, chunks) },
+    RB_DOC_FIELD("nuid", STRING, 0, nuid),   RB_DOC_FIELD("digest", STRING, 0, digest),
+    RB_DOC_FIELD("mtime", STRING, 0, mtime), RB_DOC_FIELD("chunks", U64, 0, chunks),
+    RB_DOC_FIELD("size", U64, 0, size),
 };
-static const struct rb_doc_type info_type =
-    RB_DOC_TYPE("ObjectInfo", struct object_info, info_fields);
+static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_fields);
 
-static struct upload *find(struct rb_js_leader *leader, struct rb_slice subject)
+static void drop(struct rb_js_upload *upload)
 {
-    const uint64_t hash = rb_slice_hash(subject);
-    RB_LIST_EACH (struct upload, upload, &leader->uploads, link) {
-        if (upload->subject_hash == hash) {
+    struct rb_budget *const budget = upload->leader->stream->account->js->budget;
+    rb_list_remove(&upload->link);
+    upload->leader->upload_count--;
+    if (rb_chore_waits(&upload->chore)) {
+        rb_chore_cancel(&upload->chore);
+    }
+    rb_msgstore_forget(&upload->wait);
+    EVP_MD_CTX_free(upload->digest);
+    rb_slice_free(budget, &upload->subject);
+    rb_slice_free(budget, &upload->held.subject);
+    rb_slice_free(budget, &upload->held.reply);
+    rb_slice_free(budget, &upload->held.payload);
+    rb_free(budget, upload, sizeof(*upload));
+}
+
+/* Invariant 2: any chunk so far may belong to an object that nobody has checked. */
+static void doubt_all(struct rb_js_leader *leader)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(leader->stream->store, &state);
+    leader->unchecked_seq = state.last_seq + leader->stream->group.pending_count;
+}
+
+/* Proposes the metadata that waits, or refuses it for the reason `why`. The answer may cause further publishes. */
+static void finish(struct rb_js_upload *upload, const char *why)
+{
+    struct rb_js_stream *const stream = upload->leader->stream;
+    struct rb_slice reply = upload->held.reply;
+    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
+                                  .subject = upload->held.subject,
+                                  .text = upload->held.payload,
+                                  .header_len = upload->held.header_len };
+    enum rb_err err = RB_OK;
+    if (why == NULL && (err = rb_js_stream_may_store(stream)) == RB_OK) {
+        err = rb_js_ingest_propose(stream, &command, reply);
+    }
+    stream->contested = upload->held.contested;
+    upload->held.reply = rb_slice_of(NULL, 0);
+    drop(upload);
+    if (why != NULL) {
+        doubt_all(stream->leader);
+        rb_js_stream_reject(stream, reply, RB_JS_E_STORE, why);
+    } else if (err != RB_OK) {
+        rb_js_stream_refuse(stream, reply, err);
+    }
+    stream->contested = false;
+    rb_slice_free(stream->account->js->budget, &reply);
+}
+
+/* ---------------------------------------------------------------- digests */
+
+static bool ends_with_digest(const struct rb_js_upload *upload, const uint8_t *given)
+{
+    uint8_t own[SHA256_DIGEST_LENGTH];
+    return EVP_DigestFinal(upload->digest, own, NULL) == 1 && memcmp(given, own, sizeof(own)) == 0;
+}
+
+static bool read_some(struct rb_chore *chore, uint32_t steps)
+{
+    struct rb_js_upload *const upload = RB_CONTAINER(chore, struct rb_js_upload, chore);
+    const struct rb_js_stream *const stream = upload->leader->stream;
+    if (stream->phase != RB_JS_STREAM_SERVING) {
+        return false;
+    }
+    if (upload->held.replaced) {
+        finish(upload, "a later change of the object has replaced this one");
+        return false;
+    }
+    const uint64_t seq = rb_msgstore_first(stream->store, &upload->subject, 1, upload->seq);
+    if (seq == 0) {
+        if (upload->held.reply.len > 0 &&
+            (stream->group.applied >= upload->index || !rb_js_group_busy(&stream->group))) {
+            finish(upload, ends_with_digest(upload, upload->held.digest)
+                               ? NULL
+                               : "the object's chunks do not have its digest: put it again");
+        }
+        return false;
+    }
+    struct rb_message chunk;
+    const enum rb_err err = rb_msgstore_get(stream->store, seq, &upload->wait, &chunk);
+    if (err == RB_ERR_BUSY) {
+        return false;
+    }
+    if (err == RB_OK) {
+        const size_t from =
+            seq == upload->seq && upload->offset > 0 ? upload->offset : chunk.header_len;
+        const size_t len = rb_min(chunk.payload.len - from, (size_t)steps * STEP_BYTES);
+        if (EVP_DigestUpdate(upload->digest, chunk.payload.ptr + from, len) == 1) {
+            upload->offset = from + len < chunk.payload.len ? from + len : 0;
+            upload->seq = seq + (upload->offset == 0);
+            return true;
+        }
+    }
+    finish(upload, "a chunk of the object cannot be read: put it again");
+    return false;
+}
+
+void rb_js_upload_resume(struct rb_js_upload *upload)
+{
+    rb_chores_add(&upload->leader->stream->account->js->core->chores, &upload->chore);
+}
+
+/* False: memory was refused. */
+static bool read_store(struct rb_js_upload *upload)
+{
+    const bool reads = upload->seq != 0;
+    upload->seq += !reads;
+    rb_js_upload_resume(upload);
+    return reads || EVP_DigestInit(upload->digest, EVP_sha256()) == 1;
+}
+
+/* ---------------------------------------------------------------- messages */
+
+static struct rb_js_upload *find(struct rb_js_leader *leader, struct rb_slice subject)
+{
+    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
+        if (rb_slice_equal(upload->subject, subject)) {
+            rb_list_remove(&upload->link);
+            rb_list_append(leader->uploads.next, &upload->link);
             return upload;
         }
     }
     return NULL;
 }
 
-static void drop(struct rb_js_leader *leader, struct upload *upload)
-{
-    rb_list_remove(&upload->link);
-    leader->upload_count--;
-    EVP_MD_CTX_free(upload->digest);
-    rb_free(leader->stream->account->js->budget, upload, sizeof(*upload));
-}
-
-/* NULL: there are too many, or memory was refused. */
-static struct upload *add(struct rb_js_leader *leader, struct rb_slice subject)
+/* Displaces the upload that has been silent longest. NULL: memory was refused, or that one's metadata waits. */
+static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice subject)
 {
     struct rb_budget *const budget = leader->stream->account->js->budget;
-    struct upload *const upload =
-        leader->upload_count < UPLOADS_MAX ? rb_alloc(budget, sizeof(*upload)) : NULL;
+    if (leader->upload_count == UPLOADS_MAX) {
+        struct rb_js_upload *const oldest =
+            RB_CONTAINER(leader->uploads.prev, struct rb_js_upload, link);
+        if (oldest->held.reply.len > 0) {
+            return NULL;
+        }
+        drop(oldest);
+        doubt_all(leader);
+    }
+    struct rb_js_upload *const upload = rb_alloc(budget, sizeof(*upload));
     if (upload == NULL) {
         return NULL;
     }
-    rb_list_append(&leader->uploads, &upload->link);
+    rb_list_append(leader->uploads.next, &upload->link);
     leader->upload_count++;
-    upload->subject_hash = rb_slice_hash(subject);
+    upload->leader = leader;
+    upload->index = leader->chunk_index;
+    upload->wait = (struct rb_msgstore_wait){ .owner = upload, .tag = RB_JS_WAIT_UPLOAD };
+    rb_chore_init(&upload->chore, "verifying an object", read_some);
     upload->digest = EVP_MD_CTX_new();
-    if (upload->digest == NULL || EVP_DigestInit(upload->digest, EVP_sha256()) != 1) {
-        drop(leader, upload);
+    struct rb_msgstore_subject chunks;
+    if (upload->digest == NULL || !rb_slice_set(budget, &upload->subject, subject) ||
+        !(rb_msgstore_subject(leader->stream->store, subject, &chunks)
+              ? read_store(upload)
+              : EVP_DigestInit(upload->digest, EVP_sha256()) == 1)) {
+        drop(upload);
         return NULL;
     }
     return upload;
 }
 
-static bool is_stored(const struct rb_js_leader *leader, struct rb_slice subject)
+static void hash_chunk(struct rb_js_leader *leader, struct rb_slice subject, struct rb_slice body)
 {
-    struct rb_msgstore_subject chunks;
-    return rb_msgstore_subject(leader->stream->store, subject, &chunks);
-}
-
-/* The servers of this cluster mark the repeats of their own clients (core/deliver/repeats.h). */
-static bool may_be_repeat(const struct rb_js_leader *leader, const struct rb_msg *msg)
-{
-    const struct rb_js *const js = leader->stream->account->js;
-    return js->now_ns < leader->repeats_until_ns && msg->reply.len > 0 &&
-           msg->origin.kind != RB_ORIGIN_CLIENT &&
-           (js->core->beyond_cluster || (msg->flags & RB_MSG_UNCHECKED) != 0);
-}
-
-static bool admit_chunk(struct rb_js_leader *leader, const struct rb_msg *msg)
-{
-    const struct upload *upload = find(leader, msg->subject);
-    if (upload == NULL) {
-        if (!may_be_repeat(leader, msg)) {
-            return true;
-        }
-        upload = is_stored(leader, msg->subject) ? NULL : add(leader, msg->subject);
+    struct rb_js_upload *upload = find(leader, subject);
+    leader->chunk_index = rb_js_group_newest(&leader->stream->group);
+    if (upload == NULL && (upload = add(leader, subject)) == NULL) {
+        doubt_all(leader);
+        return;
     }
-    const struct rb_slice body = rb_msg_body(msg);
-    return upload != NULL && EVP_DigestUpdate(upload->digest, body.ptr, body.len) == 1;
+    upload->index = leader->chunk_index;
+    if (upload->seq == 0 &&
+        !(body.len <= HASHED_AT_ONCE ? EVP_DigestUpdate(upload->digest, body.ptr, body.len) == 1
+                                     : read_store(upload))) {
+        drop(upload);
+        doubt_all(leader);
+    }
 }
 
-/* A digest in another form than that of nats.go passes. */
-static bool has_digest(const struct upload *upload, struct rb_slice text)
+/* False: there is nothing to compare. nats.js before 2025 has wrong digests for large objects, and reads them all the
+ * same; unlike nats.go it gives a time. */
+static bool read_digest(const struct object_info *info, uint8_t out[SHA256_DIGEST_LENGTH])
 {
-    uint8_t given[SHA256_DIGEST_LENGTH], own[SHA256_DIGEST_LENGTH];
     size_t len = 0;
-    const bool readable =
-        rb_slice_starts(text, DIGEST_PREFIX) &&
-        sodium_base642bin(given, sizeof(given), (const char *)text.ptr + DIGEST_PREFIX.len,
-                          text.len - DIGEST_PREFIX.len, NULL, &len, NULL,
-                          sodium_base64_VARIANT_URLSAFE) == 0 &&
-        len == sizeof(given);
-    return !readable ||
-           (EVP_DigestFinal(upload->digest, own, NULL) == 1 && memcmp(given, own, len) == 0);
+    return info->chunks > 0 &&
+           (info->size < WRONG_DIGEST_BYTES || !rb_slice_starts(info->mtime, RB_S("2"))) &&
+           rb_slice_starts(info->digest, DIGEST_PREFIX) &&
+           sodium_base642bin(out, SHA256_DIGEST_LENGTH,
+                             (const char *)info->digest.ptr + DIGEST_PREFIX.len,
+                             info->digest.len - DIGEST_PREFIX.len, NULL, &len, NULL,
+                             sodium_base64_VARIANT_URLSAFE) == 0 &&
+           len == SHA256_DIGEST_LENGTH;
 }
 
-static bool admit_info(struct rb_js_leader *leader, const struct rb_msg *msg,
-                       const struct object_info *info)
+/* For metadata without an upload. It may also have overtaken all its chunks. */
+static bool may_end_put(const struct rb_js_leader *leader, struct rb_slice subject)
 {
-    char text[RB_MSGSTORE_SUBJECT_MAX];
-    (void)snprintf(text, sizeof(text), "$O.%.*s.C.%.*s", RB_S_ARG(info->bucket),
+    const struct rb_js_stream *const stream = leader->stream;
+    struct rb_msgstore_subject chunks;
+    struct rb_msgstore_entry last;
+    return !rb_msgstore_subject(stream->store, subject, &chunks) ||
+           (chunks.last_seq <= leader->unchecked_seq &&
+            rb_msgstore_find(stream->store, chunks.last_seq, &last) &&
+            last.time_ns + PUT_PAUSE_NS > stream->account->js->wall_ns);
+}
+
+static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *command,
+                                struct rb_slice reply, const struct object_info *info)
+{
+    struct rb_js_stream *const stream = leader->stream;
+    struct rb_budget *const budget = stream->account->js->budget;
+    const uint8_t *const bucket = command->subject.ptr + strlen("$O.");
+    const uint8_t *const dot = memchr(bucket, '.', command->subject.len - strlen("$O."));
+    char text[RB_MSGSTORE_SUBJECT_MAX + 1];
+    uint8_t digest[SHA256_DIGEST_LENGTH];
+    (void)snprintf(text, sizeof(text), "$O.%.*s.C.%.*s", (int)(dot - bucket), (const char *)bucket,
                    RB_S_ARG(info->nuid));
-    struct upload *const upload = find(leader, rb_slice_text(text));
-    if (upload == NULL) { /* it may have overtaken all its chunks */
-        return info->chunks == 0 || !may_be_repeat(leader, msg) ||
-               is_stored(leader, rb_slice_text(text));
+    const struct rb_slice subject = rb_slice_text(text);
+    struct rb_js_upload *upload = find(leader, subject);
+    const bool has_digest = read_digest(info, digest) && rb_subject_valid_literal(subject);
+    if (upload != NULL && upload->held.reply.len > 0) {
+        return has_digest ? RB_ERR_FULL : rb_js_ingest_propose(stream, command, reply);
     }
-    const bool whole = has_digest(upload, info->digest);
-    drop(leader, upload);
-    return whole;
+    if (!has_digest || (upload == NULL ? !may_end_put(leader, subject)
+                                       : upload->seq == 0 && ends_with_digest(upload, digest))) {
+        if (upload != NULL) {
+            drop(upload);
+        }
+        return rb_js_ingest_propose(stream, command, reply);
+    }
+    if (upload == NULL && (upload = add(leader, subject)) == NULL) {
+        return leader->upload_count == UPLOADS_MAX ? RB_ERR_FULL : RB_ERR_MEMORY;
+    }
+    memcpy(upload->held.digest, digest, sizeof(digest));
+    upload->held.header_len = command->header_len;
+    upload->held.contested = stream->contested;
+    if (!read_store(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
+        !rb_slice_set(budget, &upload->held.payload, command->text) ||
+        !rb_slice_set(budget, &upload->held.reply, reply)) {
+        drop(upload);
+        doubt_all(leader);
+        return RB_ERR_MEMORY;
+    }
+    return RB_OK;
 }
 
-bool rb_js_uploads_admit(struct rb_js_leader *leader, const struct rb_msg *msg)
+static bool may_be_repeat(const struct rb_js_stream *stream, const struct rb_msg *msg)
 {
-    if (leader->upload_count == 0 && !may_be_repeat(leader, msg)) {
-        return true;
+    return msg->reply.len > 0 && !stream->config->no_ack && msg->origin.kind != RB_ORIGIN_CLIENT &&
+           (stream->account->js->core->beyond_cluster || (msg->flags & RB_MSG_UNCHECKED) != 0);
+}
+
+enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command *command,
+                                  const struct rb_msg *msg)
+{
+    struct rb_js_stream *const stream = leader->stream;
+    const bool checked = may_be_repeat(stream, msg);
+    const struct rb_slice body = rb_msg_body(msg);
+    if (!rb_subject_match(RB_S("$O.*.M.>"), command->subject)) {
+        const enum rb_err err = rb_js_ingest_propose(stream, command, msg->reply);
+        if (err == RB_OK && checked && rb_subject_match(RB_S("$O.*.C.*"), command->subject) &&
+            rb_subject_valid_literal(command->subject)) {
+            hash_chunk(leader, command->subject, body);
+        }
+        return err;
     }
-    if (rb_subject_match(RB_S("$O.*.C.*"), msg->subject)) {
-        return admit_chunk(leader, msg);
+    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
+        if (rb_slice_equal(upload->held.subject, command->subject)) { /* invariant 3 */
+            upload->held.replaced = true;
+            rb_js_upload_resume(upload);
+        }
     }
-    struct object_info info = { .bucket = RB_S(""), .nuid = RB_S("") };
-    struct rb_arena *const texts = rb_doc_parse(&info_type, rb_msg_body(msg), &info);
-    const bool admitted = texts == NULL || admit_info(leader, msg, &info);
+    char error[RB_GOJSON_ERROR_MAX];
+    if (!checked || !rb_gojson_valid(body, error)) {
+        return rb_js_ingest_propose(stream, command, msg->reply);
+    }
+    struct object_info info = { .nuid = RB_S("") };
+    struct rb_arena *const texts = rb_doc_parse(&info_type, body, &info);
+    if (texts == NULL) {
+        rb_js_stream_reject(stream, msg->reply, RB_JS_E_STORE,
+                            "the object's metadata has a wrong type, or memory was refused");
+        return RB_OK;
+    }
+    const enum rb_err err = propose_info(leader, command, msg->reply, &info);
     rb_arena_destroy(texts);
-    return admitted;
+    return err;
+}
+
+void rb_js_uploads_applied(struct rb_js_leader *leader)
+{
+    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
+        if (upload->seq != 0 &&
+            (upload->held.reply.len > 0 || upload->index >= leader->stream->group.applied)) {
+            rb_js_upload_resume(upload);
+        }
+    }
 }
 
 void rb_js_uploads_init(struct rb_js_leader *leader)
 {
-    const struct rb_js_stream *const stream = leader->stream;
     rb_list_init(&leader->uploads);
-    if (stream->handover != NULL && stream->replicated &&
-        rb_js_group_status(&stream->group).given_ns == 0) {
-        leader->repeats_until_ns = stream->account->js->now_ns + RB_REPEAT_NS;
+    if (leader->stream->traits.objects) {
+        doubt_all(leader);
     }
 }
 
 void rb_js_uploads_drop(struct rb_js_leader *leader)
 {
-    RB_LIST_EACH_SAFE (struct upload, upload, &leader->uploads, link) {
-        drop(leader, upload);
+    RB_LIST_EACH_SAFE (struct rb_js_upload, upload, &leader->uploads, link) {
+        drop(upload);
     }
 }

@@ -1,7 +1,10 @@
-"""Puts of objects through a leaf node while the bucket's leader changes."""
+"""Puts of objects through a leaf node, behind which a client may repeat a chunk with wrong bytes."""
 
 import base64
 import hashlib
+import itertools
+import json
+import random
 import signal
 import tempfile
 
@@ -11,53 +14,132 @@ from harness import timing
 from harness.checks import expect
 from harness.js_sites import ACCOUNTS, Api, wait_meta
 from harness.leaves import Site, block, cluster, remote
-from harness.superclusters import settle
+
+REFUSED = 10077
+_inboxes = itertools.count()
 
 
-def code_of(answer):
-    return answer.get("error", {}).get("err_code")
+def chunks(nuid, *bodies):
+    return [("$O.f.C." + nuid, body) for body in bodies]
 
 
-def put(api, nuid, *chunks):
-    """Sends these chunks, then the metadata of an object with the chunks 1 and 2. Returns the error code for that."""
-    for chunk in chunks:
-        expect(code_of(api.ask("$O.f.C." + nuid, chunk)) is None, "a chunk of %s is refused" % nuid)
-    digest = base64.urlsafe_b64encode(hashlib.sha256(b"12").digest()).decode()
-    return code_of(api.ask("$O.f.M.name", {"bucket": "f", "nuid": nuid, "chunks": 2, "digest": "SHA-256=" + digest}))
+def metadata(nuid, content=b"12", name=None, **more):
+    digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).decode()
+    return [("$O.f.M." + (name or nuid), json.dumps({"nuid": nuid, "chunks": 2, "digest": "SHA-256=" + digest, **more}).encode())]
 
 
-@pytest.mark.timed
+def send(api, messages):
+    """Publishes all without waiting, and returns their answers in that order."""
+    inbox = "put.%d" % next(_inboxes)
+    api.client.sub(inbox, inbox + ".*")
+    for at, (subject, body) in enumerate(messages):
+        api.client.pub(subject, body, "%s.%05d" % (inbox, at))
+    expect(api.client.wait(lambda _: len(api.client.got.get(inbox, ())) == len(messages)), "a publish has no answer")
+    return [json.loads(answer[2]) for answer in sorted(api.client.got[inbox])]
+
+
+def ends_with(code, api, messages):
+    """All are stored, except that the last gets the error `code`."""
+    codes = [answer.get("error", {}).get("err_code") for answer in send(api, messages)]
+    expect(codes == [None] * (len(messages) - 1) + [code], "%s: %r" % (messages[-1][0], codes))
+
+
+def store_block(site):
+    return 'jetstream { store_dir: "%s" }\n' % site.enter_context(tempfile.TemporaryDirectory())
+
+
+@pytest.fixture(name="bucket")
+def bucket_at_hub(binary):
+    with Site() as site:
+        hub = site.node(binary, "hub", "max_payload: 4MB\n" + store_block(site) + block(site.ports[0]), ACCOUNTS)
+        own = Api(site, hub)
+        own.create("OBJ_f", subjects=["$O.f.>"], max_msg_size=3 << 20)
+        edge = Api(site, site.node(binary, "edge", "max_payload: 4MB\n" + block(remotes=[remote(site.ports[0])])))
+        edge.until("$O.f.M.empty")
+        yield hub, own, edge
+
+
+def test_digest_decides(bucket):
+    _, own, edge = bucket
+    ends_with(None, edge, chunks("whole", b"1", b"", b"2") + metadata("whole"))
+    ends_with(None, edge, metadata("whole", name="renamed"))
+    ends_with(REFUSED, edge, chunks("wrong", b"2", b"2") + metadata("wrong"))
+    ends_with(REFUSED, edge, metadata("wrong"))
+    ends_with(REFUSED, edge, chunks("swapped", b"2", b"1") + metadata("swapped"))
+    ends_with(REFUSED, edge, metadata("early"))
+    ends_with(REFUSED, edge, metadata("whole", chunks="two"))
+    ends_with(REFUSED, edge, chunks("go", b"2") + metadata("go", size=1 << 30, mtime="0001-01-01T00:00:00Z"))
+    ends_with(None, edge, chunks("js", b"2") + metadata("js", size=1 << 30, mtime="2024-01-01T00:00:00Z"))
+    ends_with(None, edge, metadata("deleted", chunks=0))
+    ends_with(None, own, chunks("own", b"2") + metadata("own"))
+    names = own.until("STREAM.INFO.OBJ_f", {"subjects_filter": "$O.f.M.*"})["state"]["subjects"]
+    expect(sorted(names) == ["$O.f.M." + name for name in ("deleted", "empty", "js", "own", "renamed", "whole")], repr(names))
+
+
+def test_only_stored_chunks_count(bucket):
+    _, _, edge = bucket
+    large = random.Random(1).randbytes(2 << 20)
+    ends_with(10054, edge, chunks("large", b"1", large + large[:3 << 19]))
+    ends_with(None, edge, chunks("large", large, b"2") + metadata("large", b"1" + large + b"2"))
+
+
+def test_waiting_metadata_does_not_undo_a_deletion(bucket):
+    """It is stored first, or refused with the sequence 0."""
+    _, _, edge = bucket
+    large = bytes(2 << 20)
+    _, put, deletion = send(edge, chunks("x", large) + metadata("x", large) + metadata("x", chunks=0))
+    expect(put["seq"] < deletion["seq"], repr((put, deletion)))
+
+
+def test_more_puts_than_the_leader_follows(bucket):
+    _, _, edge = bucket
+    ends_with(None, edge, chunks("whole", b"1", b"2") + chunks("wrong", b"2", b"2") + [("$O.f.C.%d" % at, b"1") for at in range(1100)])
+    ends_with(REFUSED, edge, metadata("wrong"))
+    ends_with(None, edge, metadata("whole") + chunks("0", b"2") + metadata("0"))
+
+
+def test_put_across_a_restart(bucket):
+    """The leader reads the chunks from its disk."""
+    hub, _, edge = bucket
+    bodies = [random.Random(at).randbytes(128 << 10) for at in range(32)]
+    ends_with(None, edge, chunks("whole", *bodies) + chunks("wrong", b"2", b"2"))
+    hub.stop()
+    hub.start()
+    hub.wait_leafs(1)
+    edge.until("$O.f.M.empty")
+    ends_with(REFUSED, edge, metadata("wrong"))
+    ends_with(None, edge, chunks("whole", b"2") + metadata("whole", b"".join(bodies) + b"2"))
+
+
 @pytest.mark.parametrize("planned", [False, True])
-def test_chunks_after_a_change_of_leader(binary, planned):
-    """After an election a chunk may be a repeat with wrong bytes. Whole new objects and the leader's own clients pass."""
+def test_put_across_a_change_of_leader(binary, planned):
     with Site(6) as site:
         ports = dict(zip("abc", site.ports[3:], strict=True))
-        store = 'jetstream { store_dir: "%s/%%s" }\n' % site.enter_context(tempfile.TemporaryDirectory())
-        hubs = {name: site.node(binary, name, store % name + cluster("C", site.ports[:3], at) + block(ports[name]), ACCOUNTS)
+        hubs = {name: site.node(binary, name, store_block(site) + cluster("C", site.ports[:3], at) + block(ports[name]), ACCOUNTS)
                 for at, name in enumerate(ports)}
         wait_meta(list(hubs.values()))
-        apis = {name: Api(site, node) for name, node in hubs.items()}
-        former = apis["a"].create("OBJ_f", subjects=["$O.f.>"], num_replicas=3)["cluster"]["leader"]
-        others = [name for name in hubs if name != former]
-        edges = [Api(site, site.node(binary, "edge" + name, block(remotes=[remote(ports[name])]))) for name in others]
-        edges[0].until("$O.f.C.begun")
-        edges[1].until("$O.f.M.name")
+        former = Api(site, hubs["a"]).create("OBJ_f", subjects=["$O.f.>"], num_replicas=3)["cluster"]["leader"]
+        edges = {name: Api(site, site.node(binary, "edge" + name, block(remotes=[remote(ports[name])]))) for name in hubs if name != former}
+        for name, edge in edges.items():
+            edge.until("$O.f.M.empty")
+            ends_with(None, edge, chunks("whole" + name, b"1") + chunks("wrong" + name, b"2") + chunks("ended" + name, b"2", b"2"))
         if planned:
-            apis[former].until("STREAM.LEADER.STEPDOWN.OBJ_f")
+            Api(site, hubs[former]).until("STREAM.LEADER.STEPDOWN.OBJ_f")
         else:
             hubs[former].stop(signal.SIGKILL)
 
         def leads(name):
             return hubs[name].page("/jsz?streams=1")["account_details"][0]["stream_detail"][0]["cluster"].get("leader") == name
-        leader = timing.until(lambda: next(filter(leads, others), None))
-        apis[leader].until("$O.f.C.begun")
-        settle([api.client for api in (apis[leader], *edges)])
-        refused = None if planned else 10077
-        for at, edge in enumerate(edges):
-            codes = [code_of(edge.ask("$O.f.C.begun")), put(edge, "whole%d" % at, 1, 2), put(edge, "wrong%d" % at, 2, 2), put(edge, "early%d" % at)]
-            expect(codes == [refused, None, refused, refused], repr(codes))
-        apis[leader].holds("OBJ_f", 19 if planned else 13)
-        edges[0].until("$O.f.C.slow", 2)
-        edges[0].until("$O.f.C.begun")
-        expect(put(edges[0], "slow", 2) == refused, "the check has ended before the put")
-        expect(put(edges[0], "late", 2, 2) is None, "the leader still checks new objects")
+
+        def is_stored(client):
+            """A publish in the change may get no answer."""
+            client.pub("$O.f.M.empty", b"", "probe")
+            client.flush()
+            return any(answer[2].startswith('{"stream"') for answer in client.got.get("probe", ()))
+        expect(timing.until(lambda: any(map(leads, edges))), "no other server leads")
+        for name, edge in edges.items():
+            edge.client.sub("probe", "probe")
+            expect(timing.until(lambda client=edge.client: is_stored(client)), "the next leader stores nothing")
+            ends_with(REFUSED, edge, metadata("ended" + name))
+            ends_with(REFUSED, edge, chunks("wrong" + name, b"2") + metadata("wrong" + name))
+            ends_with(None, edge, chunks("whole" + name, b"2") + metadata("whole" + name))
