@@ -7,6 +7,14 @@
 
 /** Most clients wait this long for an acknowledgement. */
 #define STILL_NS (5 * UINT64_C(1000000000))
+#define UNHASHED_BYTES_MAX (4u << 20)
+
+/* As rb_js_group_waits(). A put must not outrun its verification either, or its metadata would time out. */
+static bool is_behind(const struct rb_js_stream *stream, uint32_t part)
+{
+    return rb_js_group_waits(&stream->group, part) ||
+           stream->leader->unhashed_bytes > UNHASHED_BYTES_MAX / part;
+}
 
 /* Number of commands that no longer wait. */
 static uint64_t written(const struct rb_js_stream *stream)
@@ -47,8 +55,7 @@ void rb_js_brake_publisher(struct rb_js_stream *stream, const struct rb_msg *msg
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_brake *brake = &stream->leader->brake;
-    if (!rb_js_group_waits(&stream->group, 1) || js->core->gates == NULL ||
-        msg->origin.kind == RB_ORIGIN_SERVER) {
+    if (!is_behind(stream, 1) || js->core->gates == NULL || msg->origin.kind == RB_ORIGIN_SERVER) {
         return;
     }
     if (rb_list_empty(&brake->link)) {
@@ -90,7 +97,7 @@ void rb_js_brakes_turn(struct rb_js *js)
     RB_LIST_EACH_SAFE (struct rb_js_brake, brake, &js->braking, link) {
         struct rb_js_stream *stream = RB_CONTAINER(brake, struct rb_js_leader, brake)->stream;
         bool moved = brake->written != written(stream);
-        if (!rb_js_group_waits(&stream->group, 2) || (brake->still && moved)) {
+        if (!is_behind(stream, 2) || (brake->still && moved)) {
             rb_js_brake_release(stream);
         } else if (moved) {
             brake->written = written(stream);
@@ -105,6 +112,9 @@ uint64_t rb_js_brakes_due(const struct rb_js *js)
 {
     uint64_t due = UINT64_MAX;
     RB_LIST_EACH (const struct rb_js_brake, brake, &js->braking, link) {
+        if (!is_behind(RB_CONTAINER(brake, const struct rb_js_leader, brake)->stream, 2)) {
+            return js->now_ns; /* a chore has caught up */
+        }
         if (!brake->still && brake->moved_ns + STILL_NS < due) {
             due = brake->moved_ns + STILL_NS;
         }

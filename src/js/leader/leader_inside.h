@@ -44,8 +44,10 @@ struct rb_js_leader {
     /* uploads.c */
     struct rb_list uploads;
     uint32_t upload_count;
-    uint64_t chunk_index;   /* of the last chunk that it has proposed for one of them */
-    uint64_t unchecked_seq; /* chunks up to this one may belong to a put that is not among them */
+    uint64_t new_until_ns;   /* so long it verifies each of them */
+    uint64_t unhashed_bytes; /* by which they have outrun their verification */
+    uint64_t chunk_index;    /* of the last chunk that it has proposed for one of them */
+    uint64_t unchecked_seq;  /* chunks up to this one may belong to a put that is not among them */
 };
 
 /* listen.c */
@@ -66,6 +68,7 @@ RB_MUST_CHECK enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
                                                struct rb_command *command, struct rb_slice reply);
 
 /* uploads.c */
+/** Call after rb_js_handover_lead(). */
 void rb_js_uploads_init(struct rb_js_leader *leader);
 /** As rb_js_ingest_propose(), for an object store. It may hold an object's metadata back, and propose or refuse it later. */
 RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,

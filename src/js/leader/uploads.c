@@ -1,11 +1,12 @@
-/* uploads.c - stores the metadata of an object from beyond the cluster only if its chunks have its digest.
+/* uploads.c - stores the metadata of a suspect object only if its chunks have its digest.
  *
- * A nats-server behind a link says "no responders" by itself. nats.go then repeats a chunk with the bytes of a later
- * one, and nothing marks the repeat. The servers of this cluster mark those of their own clients (deliver/repeats.h).
+ * A nats-server behind a link says "no responders" by itself, in an election or while its link is down. nats.go then
+ * repeats a chunk, and nothing marks the repeat. The servers of this cluster mark those of their own clients
+ * (core/deliver/repeats.h). SHA-256 costs more than all else in a put, so the leader hashes only suspect ones.
  *
- *   the first chunk --> hashes what is proposed --the metadata agrees--> (stored)
- *                            | the metadata differs, or a chunk is large
- *   a later chunk ----> reads the store --the metadata waits until all is read--> (stored or refused)
+ *   the first chunk --> watched --the metadata has as many chunks--> (stored)
+ *                          | is_suspect(), or it has another count
+ *   a later chunk ----> verified --the metadata waits until all is hashed--> (stored or refused)
  *
  * 1. Only the stored chunks decide against an object: the state may have refused one, or found it a duplicate.
  * 2. So the leader may forget an upload, and the next leader needs nothing from it.
@@ -24,7 +25,9 @@
 #include "proto/subject.h"
 
 #define UPLOADS_MAX 1024u
-#define HASHED_AT_ONCE (1u << 20)
+#define NEW_LEADER_NS (5 * RB_SECOND_NS)
+#define SILENCE_NS (RB_SECOND_NS / 4) /* a server waits longer before it dials a lost link again */
+#define REPEAT_BYTES (256u << 20)     /* nats.go sends less in the 250 ms before a repeat */
 #define STEP_BYTES 256u
 #define PUT_PAUSE_NS (3600 * RB_SECOND_NS) /* later metadata only renames or describes an object */
 #define WRONG_DIGEST_BYTES (256u << 20)
@@ -34,10 +37,15 @@ struct rb_js_upload {
     struct rb_list link; /* in leader->uploads, the newest first */
     struct rb_js_leader *leader;
     struct rb_slice subject; /* of its chunks; allocated */
-    EVP_MD_CTX *digest;
-    uint64_t index; /* of its last chunk's command */
-    uint64_t seq;   /* it reads the store from here; 0: it hashes what is proposed */
-    size_t offset;  /* in that chunk */
+    uint64_t index;          /* of its last chunk's command */
+    uint64_t chunk_count, bytes, heard_ns;
+    uint64_t silent_bytes; /* `bytes` at its last silence */
+    uint8_t head[8];       /* of its last chunk */
+    size_t head_len;
+    EVP_MD_CTX *digest;      /* NULL: it is only watched */
+    uint64_t unhashed_bytes; /* its part of the leader's */
+    uint64_t seq;            /* it reads the store from here */
+    size_t offset;           /* in that chunk */
     struct rb_chore chore;
     struct rb_msgstore_wait wait;
     struct {
@@ -60,11 +68,19 @@ static const struct rb_doc_field info_fields[] = {
 };
 static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_fields);
 
+static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
+{
+    const uint64_t counted = rb_min(bytes, upload->unhashed_bytes);
+    upload->unhashed_bytes -= counted;
+    upload->leader->unhashed_bytes -= counted;
+}
+
 static void drop(struct rb_js_upload *upload)
 {
     struct rb_budget *const budget = upload->leader->stream->account->js->budget;
     rb_list_remove(&upload->link);
     upload->leader->upload_count--;
+    count_hashed(upload, UINT64_MAX);
     if (rb_chore_waits(&upload->chore)) {
         rb_chore_cancel(&upload->chore);
     }
@@ -113,10 +129,11 @@ static void finish(struct rb_js_upload *upload, const char *why)
 
 /* ---------------------------------------------------------------- digests */
 
-static bool ends_with_digest(const struct rb_js_upload *upload, const uint8_t *given)
+static bool is_whole(const struct rb_js_upload *upload)
 {
     uint8_t own[SHA256_DIGEST_LENGTH];
-    return EVP_DigestFinal(upload->digest, own, NULL) == 1 && memcmp(given, own, sizeof(own)) == 0;
+    return EVP_DigestFinal(upload->digest, own, NULL) == 1 &&
+           memcmp(upload->held.digest, own, sizeof(own)) == 0;
 }
 
 static bool read_some(struct rb_chore *chore, uint32_t steps)
@@ -132,9 +149,10 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
     }
     const uint64_t seq = rb_msgstore_first(stream->store, &upload->subject, 1, upload->seq);
     if (seq == 0) {
+        count_hashed(upload, UINT64_MAX);
         if (upload->held.reply.len > 0 &&
             (stream->group.applied >= upload->index || !rb_js_group_busy(&stream->group))) {
-            finish(upload, ends_with_digest(upload, upload->held.digest)
+            finish(upload, is_whole(upload)
                                ? NULL
                                : "the object's chunks do not have its digest: put it again");
         }
@@ -152,6 +170,7 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
         if (EVP_DigestUpdate(upload->digest, chunk.payload.ptr + from, len) == 1) {
             upload->offset = from + len < chunk.payload.len ? from + len : 0;
             upload->seq = seq + (upload->offset == 0);
+            count_hashed(upload, len / 2); /* so it gains on the put */
             return true;
         }
     }
@@ -165,12 +184,15 @@ void rb_js_upload_resume(struct rb_js_upload *upload)
 }
 
 /* False: memory was refused. */
-static bool read_store(struct rb_js_upload *upload)
+static bool verify(struct rb_js_upload *upload)
 {
-    const bool reads = upload->seq != 0;
-    upload->seq += !reads;
     rb_js_upload_resume(upload);
-    return reads || EVP_DigestInit(upload->digest, EVP_sha256()) == 1;
+    if (upload->digest != NULL) {
+        return true;
+    }
+    upload->seq = 1;
+    upload->digest = EVP_MD_CTX_new();
+    return upload->digest != NULL && EVP_DigestInit(upload->digest, EVP_sha256()) == 1;
 }
 
 /* ---------------------------------------------------------------- messages */
@@ -210,19 +232,35 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
     upload->index = leader->chunk_index;
     upload->wait = (struct rb_msgstore_wait){ .owner = upload, .tag = RB_JS_WAIT_UPLOAD };
     rb_chore_init(&upload->chore, "verifying an object", read_some);
-    upload->digest = EVP_MD_CTX_new();
     struct rb_msgstore_subject chunks;
-    if (upload->digest == NULL || !rb_slice_set(budget, &upload->subject, subject) ||
-        !(rb_msgstore_subject(leader->stream->store, subject, &chunks)
-              ? read_store(upload)
-              : EVP_DigestInit(upload->digest, EVP_sha256()) == 1)) {
+    if (!rb_slice_set(budget, &upload->subject, subject) ||
+        (rb_msgstore_subject(leader->stream->store, subject, &chunks) && !verify(upload))) {
         drop(upload);
         return NULL;
     }
     return upload;
 }
 
-static void hash_chunk(struct rb_js_leader *leader, struct rb_slice subject, struct rb_slice body)
+/* Notes a chunk. A put survives a lost link only if no chunk was in flight, so repeats follow its start or a silence.
+ * nats.go has one buffer for all chunks, so a repeat with wrong bytes begins like the chunk before or after it. */
+static bool is_suspect(struct rb_js_upload *upload, struct rb_slice body)
+{
+    const struct rb_js *const js = upload->leader->stream->account->js;
+    const bool follows = upload->chunk_count++ > 0;
+    const bool was_silent = follows && js->now_ns - upload->heard_ns >= SILENCE_NS;
+    const bool is_alike =
+        follows && memcmp(upload->head, body.ptr, rb_min(upload->head_len, body.len)) == 0;
+    upload->silent_bytes = was_silent ? upload->bytes : upload->silent_bytes;
+    upload->bytes += body.len;
+    upload->heard_ns = js->now_ns;
+    upload->head_len = rb_min(sizeof(upload->head), body.len);
+    memcpy(upload->head, body.ptr, upload->head_len);
+    return js->now_ns < upload->leader->new_until_ns ||
+           (was_silent && upload->bytes < REPEAT_BYTES) ||
+           (is_alike && upload->bytes - upload->silent_bytes < REPEAT_BYTES);
+}
+
+static void watch_chunk(struct rb_js_leader *leader, struct rb_slice subject, struct rb_slice body)
 {
     struct rb_js_upload *upload = find(leader, subject);
     leader->chunk_index = rb_js_group_newest(&leader->stream->group);
@@ -231,9 +269,12 @@ static void hash_chunk(struct rb_js_leader *leader, struct rb_slice subject, str
         return;
     }
     upload->index = leader->chunk_index;
-    if (upload->seq == 0 &&
-        !(body.len <= HASHED_AT_ONCE ? EVP_DigestUpdate(upload->digest, body.ptr, body.len) == 1
-                                     : read_store(upload))) {
+    if (upload->digest == NULL && !is_suspect(upload, body)) {
+        return;
+    }
+    upload->unhashed_bytes += body.len;
+    leader->unhashed_bytes += body.len;
+    if (!verify(upload)) {
         drop(upload);
         doubt_all(leader);
     }
@@ -283,8 +324,9 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     if (upload != NULL && upload->held.reply.len > 0) {
         return has_digest ? RB_ERR_FULL : rb_js_ingest_propose(stream, command, reply);
     }
-    if (!has_digest || (upload == NULL ? !may_end_put(leader, subject)
-                                       : upload->seq == 0 && ends_with_digest(upload, digest))) {
+    if (!has_digest ||
+        (upload == NULL ? !may_end_put(leader, subject)
+                        : upload->digest == NULL && upload->chunk_count == info->chunks)) {
         if (upload != NULL) {
             drop(upload);
         }
@@ -296,7 +338,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     memcpy(upload->held.digest, digest, sizeof(digest));
     upload->held.header_len = command->header_len;
     upload->held.contested = stream->contested;
-    if (!read_store(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
+    if (!verify(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
         !rb_slice_set(budget, &upload->held.payload, command->text) ||
         !rb_slice_set(budget, &upload->held.reply, reply)) {
         drop(upload);
@@ -322,7 +364,7 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
         const enum rb_err err = rb_js_ingest_propose(stream, command, msg->reply);
         if (err == RB_OK && checked && rb_subject_match(RB_S("$O.*.C.*"), command->subject) &&
             rb_subject_valid_literal(command->subject)) {
-            hash_chunk(leader, command->subject, body);
+            watch_chunk(leader, command->subject, body);
         }
         return err;
     }
@@ -351,7 +393,7 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
 void rb_js_uploads_applied(struct rb_js_leader *leader)
 {
     RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
-        if (upload->seq != 0 &&
+        if (upload->digest != NULL &&
             (upload->held.reply.len > 0 || upload->index >= leader->stream->group.applied)) {
             rb_js_upload_resume(upload);
         }
@@ -361,6 +403,9 @@ void rb_js_uploads_applied(struct rb_js_leader *leader)
 void rb_js_uploads_init(struct rb_js_leader *leader)
 {
     rb_list_init(&leader->uploads);
+    if (leader->stream->handover != NULL) {
+        leader->new_until_ns = leader->stream->account->js->now_ns + NEW_LEADER_NS;
+    }
     if (leader->stream->traits.objects) {
         doubt_all(leader);
     }

@@ -7,6 +7,7 @@ import json
 import random
 import signal
 import tempfile
+import time
 
 import pytest
 
@@ -65,15 +66,30 @@ def test_digest_decides(bucket):
     ends_with(None, edge, metadata("whole", name="renamed"))
     ends_with(REFUSED, edge, chunks("wrong", b"2", b"2") + metadata("wrong"))
     ends_with(REFUSED, edge, metadata("wrong"))
-    ends_with(REFUSED, edge, chunks("swapped", b"2", b"1") + metadata("swapped"))
+    ends_with(REFUSED, edge, chunks("short", b"1") + metadata("short"))
     ends_with(REFUSED, edge, metadata("early"))
+    ends_with(REFUSED, edge, chunks("torn", b"second chunk, first", b"second chunk") + metadata("torn"))
+    ends_with(None, edge, chunks("alike", b"1", b"1") + metadata("alike", b"11"))
     ends_with(REFUSED, edge, metadata("whole", chunks="two"))
     ends_with(REFUSED, edge, chunks("go", b"2") + metadata("go", size=1 << 30, mtime="0001-01-01T00:00:00Z"))
     ends_with(None, edge, chunks("js", b"2") + metadata("js", size=1 << 30, mtime="2024-01-01T00:00:00Z"))
     ends_with(None, edge, metadata("deleted", chunks=0))
     ends_with(None, own, chunks("own", b"2") + metadata("own"))
     names = own.until("STREAM.INFO.OBJ_f", {"subjects_filter": "$O.f.M.*"})["state"]["subjects"]
-    expect(sorted(names) == ["$O.f.M." + name for name in ("deleted", "empty", "js", "own", "renamed", "whole")], repr(names))
+    expect(sorted(names) == ["$O.f.M." + name for name in ("alike", "deleted", "empty", "js", "own", "renamed", "whole")], repr(names))
+
+
+@pytest.mark.timed
+def test_only_suspect_puts_are_verified(bucket):
+    _, _, edge = bucket
+    ends_with(None, edge, chunks("quick", b"2", b"1") + metadata("quick") + chunks("paused", b"2"))
+    time.sleep(0.5)
+    ends_with(REFUSED, edge, chunks("paused", b"1") + metadata("paused"))
+
+
+def test_put_waits_for_its_verification(bucket):
+    _, _, edge = bucket
+    ends_with(None, edge, chunks("zeroes", *[bytes(1 << 20)] * 32) + metadata("zeroes", bytes(32 << 20), chunks=32))
 
 
 def test_only_stored_chunks_count(bucket):
@@ -141,5 +157,5 @@ def test_put_across_a_change_of_leader(binary, planned):
             edge.client.sub("probe", "probe")
             expect(timing.until(lambda client=edge.client: is_stored(client)), "the next leader stores nothing")
             ends_with(REFUSED, edge, metadata("ended" + name))
-            ends_with(REFUSED, edge, chunks("wrong" + name, b"2") + metadata("wrong" + name))
+            ends_with(REFUSED, edge, chunks("wrong" + name, b"1") + metadata("wrong" + name))
             ends_with(None, edge, chunks("whole" + name, b"2") + metadata("whole" + name))
