@@ -239,6 +239,7 @@ void rb_leaf_leave(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
     rb_leaf_end_announcing(leaf);
+    rb_leaf_barrier_end(leaf);
     rb_leaf_withdraw_link(leaf);
     rb_leaf_withdraw_binding(leaf);
     (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
@@ -267,9 +268,7 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
         return false;
     }
     set_state(leaf, RB_LEAF_UP);
-    if (leaf->end.spoke) { /* a hub may dial, too */
-        atomic_store(&conn->core->account_table->has_hub, true);
-    }
+    rb_leaf_barrier_begin(leaf);
     rb_list_remove(&conn->link_all);
     conn->leaf = &leaf->end;
     conn->connected = true;

@@ -117,6 +117,7 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         rb_link_write(link, RB_WIRE_PONG);
         break;
     case RB_ROUTE_PONG:
+        rb_leaf_barrier_pong(leaf);
         if (link->conn.pings_out > 0) {
             rb_link_pong(link);
         }
@@ -164,6 +165,7 @@ static void fire_timer(struct rb_link *link)
     } else if (!rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
         rb_counter_add(&conn->core->stats.stale_leafs, 1);
     } else {
+        rb_leaf_barrier_pinged(leaf);
         bool expires = conn->expires_ns != 0 && conn->expires_ns - now_ns < wait_ns;
         rb_link_arm(link, expires ? conn->expires_ns - now_ns : wait_ns);
     }

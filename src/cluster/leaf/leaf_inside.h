@@ -65,6 +65,12 @@ struct rb_leaf {
     struct rb_list in_audience, in_origin;
     uint64_t told;                 /* changes of the audience that were sent */
     struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
+    /* barrier.c; of a spoke */
+    struct rb_list in_spokes;
+    uint64_t read_ns;    /* it has read all that the hub sent before */
+    uint64_t barrier_ns; /* the next `read_ns`, after so many PONGs: */
+    uint32_t barrier_pongs, open_pings;
+    bool owes_barrier;
     /* imports.c */
     struct rb_internal_sub link_notice;
     bool tells_link;
@@ -85,6 +91,7 @@ struct rb_leafs {
     struct rb_members *members;
     struct rb_map conns;           /* those that are up, by cid */
     struct rb_list remotes;        /* remote.c */
+    struct rb_list spokes;         /* barrier.c */
     const struct rb_policy *users; /* made of leafnodes.authorization when needed; holds a count */
     bool stopping, relieved;
     bool has_ended_remotes;
@@ -239,6 +246,15 @@ void rb_leaf_end_announcing(struct rb_leaf *leaf);
 void rb_leaf_catch_up(struct rb_leaf *leaf);
 /** Announces the account's mappings as they are after a reload; once for each reload. */
 void rb_leaf_announce_mappings(struct rb_leaf *leaf);
+
+/* barrier.c - for connections that are up */
+void rb_leaf_barrier_begin(struct rb_leaf *leaf);
+void rb_leaf_barrier_end(struct rb_leaf *leaf);
+/** Lets `read_ns` of a spoke reach the present time, in at most two round trips. */
+void rb_leaf_barrier_send(struct rb_leaf *leaf);
+/** Call for each PING that was sent, and each PONG that was read. */
+void rb_leaf_barrier_pinged(struct rb_leaf *leaf);
+void rb_leaf_barrier_pong(struct rb_leaf *leaf);
 
 /* imports.c */
 /** Subscribes `notice`, of which only routes tell. False: no memory, and the connection ends. */

@@ -246,8 +246,11 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
                           out, MAPPED_MAX, &len);
     if (mapped == RB_MAPPED) {
         way->unmapped = msg->subject;
-        way->all_groups =
-            way->queue_count == 0; /* the other side knows only the mapping's source */
+        way->read_ns = rb_leaf_of(conn)->read_ns;
+        way->all_groups = true; /* the other side knows only the mapping's source */
+        for (uint32_t i = 0; i < way->queue_count; i++) {
+            way->all_groups &= rb_queue_is_lead(way->queues[i]);
+        }
         msg->subject = rb_slice_of(out, len);
     }
     rb_counter_add(&conn->core->stats.mapping_dropped, mapped == RB_MAPPED_DROPPED);

@@ -303,9 +303,6 @@ void rb_remote_discover(const struct rb_leaf *leaf, const struct rb_info *info)
 
 static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
 {
-    if (!rb_leafs_options(leafs)->remotes[index].hub) {
-        atomic_store(&leafs->core->account_table->has_hub, true);
-    }
     struct rb_core *core = leafs->core;
     struct remote *remote = rb_alloc(core->budget, sizeof(*remote));
     if (remote != NULL) {

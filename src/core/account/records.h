@@ -52,10 +52,9 @@ struct rb_account_table {
     _Atomic bool beyond_cluster; /* as in each core, from its next turn on */
     /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
     _Atomic uint64_t refuses_until_ns[RB_DESTS_MAX];
-    _Atomic bool leaves;  /* this server gives its leads away because it is about to stop */
-    _Atomic bool has_hub; /* this server is a leaf node, or has been one since its start */
-    /** The routes of each shard have read all that their peers sent before this time. 0: it has none. */
-    _Atomic uint64_t routes_read_ns[RB_SHARDS_MAX];
+    _Atomic bool leaves; /* this server gives its leads away because it is about to stop */
+    /** Each shard's routes, and links to hubs, have read all that was sent before this time. 0: it has none. */
+    _Atomic uint64_t routes_read_ns[RB_SHARDS_MAX], hubs_read_ns[RB_SHARDS_MAX];
 };
 
 /** The index of an account in tables. */

@@ -631,6 +631,19 @@ static void give_up(struct rb_delivery *d, const struct rb_match *match, struct 
     }
 }
 
+/* True if a hub may have sent the message before that lead began, so that the former leader has a copy. */
+static bool may_precede_lead(const struct rb_way *way, struct rb_slice queue)
+{
+    uint64_t begin_ms;
+    const size_t at = RB_S(RB_LEAD_QUEUE_PREFIX).len;
+    return way->unmapped.len > 0 && rb_queue_is_lead(queue) &&
+           !is_named(way->queues, way->queue_count, queue) &&
+           queue.len >= at + RB_LEAD_QUEUE_DIGITS &&
+           rb_slice_decimal(rb_slice_of(queue.ptr + at, RB_LEAD_QUEUE_DIGITS), RB_LEAD_QUEUE_DIGITS,
+                            &begin_ms) &&
+           way->read_ns / 1000000 < begin_ms;
+}
+
 /* Invariants 6 and 7, after the server's own groups. */
 static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
                          bool traced)
@@ -643,8 +656,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
         if (way->from == RB_FROM_HUB && rb_queue_kind(group->queue) == RB_QUEUE_LOCAL) {
             rb_delivery_note_from_hub(d, group);
         } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
-                   (is_for_group(way, group->queue) ||
-                    (way->unmapped.len > 0 && rb_queue_is_lead(group->queue))) &&
+                   is_for_group(way, group->queue) && !may_precede_lead(way, group->queue) &&
                    choose_here(d, group, routed, traced)) {
             note_served(way->in_cluster, group);
         }

@@ -146,7 +146,8 @@ static inline bool is_named(const struct rb_slice *queues, uint32_t queue_count,
 /* `way` may be NULL. */
 static inline bool is_for_group(const struct rb_way *way, struct rb_slice queue)
 {
-    return way == NULL || way->all_groups || is_named(way->queues, way->queue_count, queue);
+    return way == NULL || way->all_groups || is_named(way->queues, way->queue_count, queue) ||
+           (way->unmapped.len > 0 && rb_queue_is_lead(queue));
 }
 
 static inline void begin_served(struct rb_served *served, const struct rb_match *match)

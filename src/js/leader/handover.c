@@ -23,6 +23,7 @@
 #include "js/replica/replica.h"
 
 #define MAIL_NS (5 * RB_SECOND_NS) /* longer than a message takes between the shards of a server */
+#define HUB_NS (90 * RB_SECOND_NS) /* a hub closes its own routes if they stall so long */
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
 #define FORWARD_NS UINT64_C(2000000)
 
@@ -226,7 +227,8 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
     }
     if (succeeds) {
         (void)snprintf(handover->queue, sizeof(handover->queue),
-                       RB_LEAD_QUEUE_PREFIX "%012" PRIx64 "%s", rb_env_random(js->env) >> 16,
+                       RB_LEAD_QUEUE_PREFIX "%0*" PRIu64 "%08" PRIx32 "%s", RB_LEAD_QUEUE_DIGITS,
+                       js->now_ns / 1000000, (uint32_t)rb_env_random(js->env),
                        stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
         handover->barrier_ns = js->now_ns + 2 * MAIL_NS;
         handover->queue_until_ns = handover->barrier_ns;
@@ -286,10 +288,11 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
     }
 }
 
-static bool routes_have_read(const struct rb_core *core, uint64_t time_ns)
+static bool links_have_read(const struct rb_core *core, const _Atomic uint64_t *times_ns,
+                            uint64_t time_ns)
 {
     for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
-        const uint64_t read_ns = atomic_load(&core->account_table->routes_read_ns[shard]);
+        const uint64_t read_ns = atomic_load(&times_ns[shard]);
         if (read_ns != 0 && read_ns < time_ns) {
             return false;
         }
@@ -297,16 +300,17 @@ static bool routes_have_read(const struct rb_core *core, uint64_t time_ns)
     return true;
 }
 
-/* Invariant 1. A message takes one route, so a PONG on each route proves that the earlier ones have arrived. Nothing
- * proves it for copies whose ways part outside this cluster: at a hub, or towards a former leader in another one. */
+/* Invariant 1. A PONG on each route and link to a hub proves that the earlier messages have arrived. Nothing proves it
+ * if the former leader is in another cluster. */
 static void stay_in_queue(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->handover;
     const struct rb_js *const js = stream->account->js;
-    const bool for_good = !rb_queue_is_near_lead(rb_slice_text(handover->queue)) ||
-                          atomic_load(&js->core->account_table->has_hub);
+    const struct rb_account_table *const table = js->core->account_table;
+    const bool for_good = !rb_queue_is_near_lead(rb_slice_text(handover->queue));
     handover->until_ns = handover->queue_until_ns = for_good ? UINT64_MAX : js->now_ns + MAIL_NS;
-    if (routes_have_read(js->core, handover->barrier_ns)) {
+    if (links_have_read(js->core, table->routes_read_ns, handover->barrier_ns) &&
+        links_have_read(js->core, table->hubs_read_ns, handover->barrier_ns + HUB_NS)) {
         handover->barrier_ns = 0;
     }
 }

@@ -3,7 +3,7 @@
 
 #include "js/stream/stream.h"
 
-/*   takes the lead, but not as the first --> LEADS --all routes catch up--> (none)
+/*   takes the lead, but not as the first --> LEADS --all links catch up--> (none)
  *   LEADS or (none) --planned change--> WITHDRAWN --the transfer fails--> as before
  *                                           `--loses the lead--> HANDED_OVER --1 s--> FORWARDS --> (none)
  *   the only voter closes --> HANDED_OVER
@@ -19,9 +19,9 @@ struct rb_js_handover {
     struct rb_js_alarm alarm;
     enum rb_js_handover_stage stage;
     uint64_t until_ns; /* of the stage */
-    char queue[32];    /* the queue group of its lead; empty: it takes each message that arrives */
+    char queue[40];    /* the queue group of its lead; empty: it takes each message that arrives */
     uint64_t queue_until_ns;
-    uint64_t barrier_ns;    /* it keeps `queue` until the routes have read this far; 0: they have */
+    uint64_t barrier_ns;    /* it keeps `queue` until the links have read this far; 0: they have */
     struct rb_js_read read; /* sets `confirmed` */
     bool confirmed;         /* a majority has confirmed the lead since it withdrew */
     bool doubts;    /* another leader may have any of the messages that it has not proposed */

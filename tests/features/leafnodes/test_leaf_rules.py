@@ -256,6 +256,21 @@ def test_violations(binaries):
         expect([subject for subject, _, _ in own.got["1"]] == ["other", "down"], "the client got %r" % own.got)
 
 
+def test_mapping_beside_a_new_leader(binary):
+    """The queue group of a stream's new leader and those of clients do not hide each other behind a mapping."""
+    with Site() as site:
+        hub = site.node(binary, "hub", block(site.ports[0]), "accounts { A { users: [{ user: a, password: a }], mappings { old: new } } }\n")
+        worker, leader, sender = site.client(hub), site.raw(site.ports[0], name="leader"), site.raw(site.ports[0], name="sender")
+        worker.sub("w", "new", "workers")
+        worker.flush()
+        leader.send(b"LS+ new _rb_lead_1_ 1\r\n")
+        leader.lines()
+        sender.send(b"LMSG old | _rb_lead_1_ 1\r\na\r\nLMSG old | workers 1\r\nb\r\n")
+        expect(worker.wait(lambda _: "b" in bodies(worker, "w")) and bodies(worker, "w") == ["a", "b"], repr(worker.got))
+        leader.receive_until(lambda stream: b"\r\nb\r\n" in stream)
+        expect(leader.stream.count(b"| _rb_lead_1_ 1") == 2, repr(leader.stream))
+
+
 def test_mapped_replies(binary):
     """A gateway's prefix gets no subject past the permissions, in either direction."""
     rights = limited('publish: "up", subscribe: "down", allow_responses: true').replace("{", "{ S {},", 1) + "system_account: S\n"

@@ -73,6 +73,8 @@ static void start(struct world *w, struct server *server)
 {
     char routes[256], keys[KEYS_BYTES] = "", config[CONFIG_BYTES];
     size_t len = 0;
+    const bool maps =
+        seed_has_late_links(server->node.seed_number) && server->node.index < w->server_count;
     if (seed_has_keys(server->node.seed_number)) {
         draw_keys(w, server, keys);
     }
@@ -84,14 +86,14 @@ static void start(struct world *w, struct server *server)
                    "server_name: %s\n"
                    "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
                    "accounts {\n"
-                   "  %s { jetstream: enabled, users [{ user: user, password: secret }] }\n"
+                   "  %s { jetstream: enabled, users [{ user: user, password: secret }]%s }\n"
                    "  SYS { users [{ user: admin, password: secret }] }\n"
                    "}\n"
                    "system_account: SYS\n"
                    "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, ping_max: %u,"
                    " routes [%s ] }\n",
-                   server->name, keys, w->account, ROUTE_PORT,
-                   seed_has_late_links(server->node.seed_number) ? 100u : 2u, routes);
+                   server->name, keys, w->account, maps ? ", mappings { \"m.*\": \"u.$1\" }" : "",
+                   ROUTE_PORT, seed_has_late_links(server->node.seed_number) ? 100u : 2u, routes);
     if (w->edge.link != EDGE_NONE) {
         edge_configure(w, server, config, sizeof(config));
     }

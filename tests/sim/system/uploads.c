@@ -27,7 +27,7 @@ static void publish(struct world *w, uint32_t number)
     char subject[16], body[16];
     (void)snprintf(body, sizeof(body), "%u",
                    chunk->upload % 3 == 0 ? w->uploads->newest[chunk->host] : number);
-    (void)snprintf(subject, sizeof(subject), "u.%u", number);
+    (void)snprintf(subject, sizeof(subject), "%c.%u", w->uploads->mapped ? 'm' : 'u', number);
     client_request(w, chunk->host, subject, REQUEST_UPLOAD, chunk->upload, number, body);
 }
 

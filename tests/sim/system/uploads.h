@@ -39,6 +39,7 @@ struct uploads {
     uint32_t worker_host;
     uint64_t stored_count; /* messages that the worker has got */
     bool planned;
+    bool mapped; /* publishers use a subject that only the cluster maps */
     struct chunk chunks[LEDGER_ENTRIES_MAX]; /* by their numbers in the ledger */
     struct listing listing;
 };

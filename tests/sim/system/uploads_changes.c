@@ -222,21 +222,26 @@ static void change_with_late_link(struct world *w)
     client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
     client_say(&w->servers[next].client, "SUB u.* %u\r\n", SID_LISTENER);
     servers_run(w, SECOND);
-    set_link(w, sender, next, (struct rb_sim_link){ .delay_ns = 45 * SECOND });
+    const bool from_hub = w->edge.link == EDGE_HUB && sender == w->server_count;
+    const uint64_t delay_ns = (from_hub ? 130 : 45) * SECOND;
+    u->mapped = w->edge.link != EDGE_GATEWAY && seed_chance(&w->seed, 500);
+    set_link(w, sender, next, (struct rb_sim_link){ .delay_ns = delay_ns });
     uploads_send(w, sender);
     servers_run(w, 100 * MS);
     faults_heal(w);
     uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM,
                 "{\"placement\":{\"preferred\":\"%s\"}}", w->servers[next].name);
-    servers_run(w, 55 * SECOND);
+    servers_run(w, delay_ns + 10 * SECOND);
     settle(w);
     u->first_chunk = w->ledger.entry_count;
     upload(w, 100, 50);
     settle(w);
     check_answers(w);
-    if (!w->seed.failed && w->edge.link != EDGE_HUB &&
-        check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
-        seed_fail(&w->seed, "the leader stays in its queue group after all routes have caught up");
+    if (w->edge.link == EDGE_HUB) {
+        servers_run(w, 180 * SECOND);
+    }
+    if (!w->seed.failed && check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
+        seed_fail(&w->seed, "the leader stays in its queue group after all links have caught up");
     }
 }
 

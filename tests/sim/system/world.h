@@ -296,7 +296,7 @@ static inline bool seed_has_uploads(uint64_t number)
 {
     return number / 1000000 == 5;
 }
-/** Of those: a link is late by most of a minute, and stays open. */
+/** Of those: a link is late by a minute or two, and stays open. */
 static inline bool seed_has_late_links(uint64_t number)
 {
     return number / 100000 == 51;
