@@ -53,6 +53,8 @@ struct rb_account_table {
     /** Until when each destination's part in RB_REFUSING_QUEUE counts: one that hangs never ends it. */
     _Atomic uint64_t refuses_until_ns[RB_DESTS_MAX];
     _Atomic bool leaves; /* this server gives its leads away because it is about to stop */
+    _Atomic bool
+        unmarked_repeats; /* a peer since the start does not mark them (deliver/repeats.h) */
     /** Each shard's routes, and links to hubs, have read all that was sent before this time. 0: it has none. */
     _Atomic uint64_t routes_read_ns[RB_SHARDS_MAX], hubs_read_ns[RB_SHARDS_MAX];
 };

@@ -1,7 +1,7 @@
 /* uploads.c - stores the metadata of a suspect object only if its chunks have its digest.
  *
- * A nats-server behind a link says "no responders" by itself, in an election or while its link is down. nats.go then
- * repeats a chunk, and nothing marks the repeat. The servers of this cluster mark those of their own clients
+ * A nats-server or older release says "no responders" by itself, in an election or while its link is down. nats.go
+ * then repeats a chunk, and nothing marks the repeat. The servers of this cluster mark those of their own clients
  * (core/deliver/repeats.h). SHA-256 costs more than all else in a put, so the leader hashes only suspect ones.
  *
  *   the first chunk --> watched --the metadata has as many chunks--> (stored)
@@ -350,8 +350,9 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
 
 static bool may_be_repeat(const struct rb_js_stream *stream, const struct rb_msg *msg)
 {
+    const struct rb_core *const core = stream->account->js->core;
     return msg->reply.len > 0 && !stream->config->no_ack && msg->origin.kind != RB_ORIGIN_CLIENT &&
-           (stream->account->js->core->beyond_cluster || (msg->flags & RB_MSG_UNCHECKED) != 0);
+           (core->beyond_cluster || atomic_load(&core->account_table->unmarked_repeats));
 }
 
 enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command *command,

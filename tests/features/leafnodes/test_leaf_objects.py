@@ -15,6 +15,7 @@ from harness import timing
 from harness.checks import expect
 from harness.js_sites import ACCOUNTS, Api, wait_meta
 from harness.leaves import Site, block, cluster, remote
+from harness.server import find_oracle
 
 REFUSED = 10077
 _inboxes = itertools.count()
@@ -125,6 +126,18 @@ def test_put_across_a_restart(bucket):
     edge.until("$O.f.M.empty")
     ends_with(REFUSED, edge, metadata("wrong"))
     ends_with(None, edge, chunks("whole", b"2") + metadata("whole", b"".join(bodies) + b"2"))
+
+
+@pytest.mark.live
+def test_put_through_a_route_of_nats_server(binary):
+    with Site(3) as site:
+        own = [site.node(binary, name, store_block(site) + cluster("C", site.ports[:2], at), ACCOUNTS) for at, name in enumerate("ab")]
+        wait_meta(own)
+        Api(site, own[0]).create("OBJ_f", subjects=["$O.f.>"])
+        other = Api(site, site.node(find_oracle(), "other", cluster("C", site.ports, 2), ACCOUNTS))
+        other.until("$O.f.M.empty")
+        ends_with(REFUSED, other, chunks("wrong", b"2", b"2") + metadata("wrong"))
+        ends_with(None, other, chunks("whole", b"1", b"2") + metadata("whole"))
 
 
 @pytest.mark.parametrize("planned", [False, True])
