@@ -90,9 +90,8 @@ static void send(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice 
     if (!rb_slice_equal(wide, subject)) {
         send_line(leaf, subject, queue, weight);
     }
-    if (leaf->end.spoke && weight > 0 && rb_queue_is_lead(queue) &&
-        rb_conn_open(&leaf->link.conn)) {
-        rb_leaf_barrier_send(leaf); /* a message to a mapping's source cannot name that group */
+    if (leaf->end.spoke && rb_queue_is_lead(queue) && rb_conn_open(&leaf->link.conn)) {
+        rb_leaf_barrier_announced(leaf, queue, weight);
     }
 }
 

@@ -66,7 +66,7 @@ struct rb_leaf {
     uint64_t told;                 /* changes of the audience that were sent */
     struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
     /* barrier.c; of a spoke */
-    struct rb_list in_spokes;
+    struct rb_list in_spokes, sources;
     uint64_t read_ns;    /* it has read all that the hub sent before */
     uint64_t barrier_ns; /* the next `read_ns`, after so many PONGs: */
     uint32_t barrier_pongs, open_pings;
@@ -250,8 +250,10 @@ void rb_leaf_announce_mappings(struct rb_leaf *leaf);
 /* barrier.c - for connections that are up */
 void rb_leaf_barrier_begin(struct rb_leaf *leaf);
 void rb_leaf_barrier_end(struct rb_leaf *leaf);
-/** Lets `read_ns` of a spoke reach the present time, in at most two round trips. */
-void rb_leaf_barrier_send(struct rb_leaf *leaf);
+/** Call when a spoke has announced the queue group of a lead, or with `weight` 0 its end. */
+void rb_leaf_barrier_announced(struct rb_leaf *leaf, struct rb_slice queue, uint32_t weight);
+/** Says in `way` how old a message to the source of a mapping may be. */
+void rb_leaf_barrier_date(const struct rb_leaf *leaf, const struct rb_msg *msg, struct rb_way *way);
 /** Call for each PING that was sent, and each PONG that was read. */
 void rb_leaf_barrier_pinged(struct rb_leaf *leaf);
 void rb_leaf_barrier_pong(struct rb_leaf *leaf);

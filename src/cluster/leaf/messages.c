@@ -246,7 +246,7 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
                           out, MAPPED_MAX, &len);
     if (mapped == RB_MAPPED) {
         way->unmapped = msg->subject;
-        way->read_ns = rb_leaf_of(conn)->read_ns;
+        rb_leaf_barrier_date(rb_leaf_of(conn), msg, way);
         way->all_groups = true; /* the other side knows only the mapping's source */
         for (uint32_t i = 0; i < way->queue_count; i++) {
             way->all_groups &= rb_queue_is_lead(way->queues[i]);

@@ -22,8 +22,8 @@
 #include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
 
-#define MAIL_NS (5 * RB_SECOND_NS) /* longer than a message takes between the shards of a server */
-#define HUB_NS (90 * RB_SECOND_NS) /* a hub closes its own routes if they stall so long */
+#define MAIL_NS (5 * RB_SECOND_NS)  /* longer than a message takes between the shards of a server */
+#define HUB_NS (110 * RB_SECOND_NS) /* a hub closes its own routes if they stall for 90 s */
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
 #define FORWARD_NS UINT64_C(2000000)
 

@@ -7,7 +7,6 @@ import json
 import random
 import signal
 import tempfile
-import time
 
 import pytest
 
@@ -84,7 +83,7 @@ def test_digest_decides(bucket):
 def test_only_suspect_puts_are_verified(bucket):
     _, _, edge = bucket
     ends_with(None, edge, chunks("quick", b"2", b"1") + metadata("quick") + chunks("paused", b"2"))
-    time.sleep(0.5)
+    timing.pause(0.5)
     ends_with(REFUSED, edge, chunks("paused", b"1") + metadata("paused"))
 
 
