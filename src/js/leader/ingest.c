@@ -20,7 +20,7 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     struct rb_js_replier *replier = RB_CONTAINER(waiter, struct rb_js_replier, waiter);
     struct rb_js_stream *stream = replier->ctx;
     if (stream->traits.objects && stream->leader != NULL) {
-        rb_js_uploads_applied(stream->leader);
+        rb_js_uploads_applied(stream->leader, err == RB_OK ? outcome : NULL);
     }
     if (err != RB_OK) {
         rb_js_stream_refuse(stream, replier->reply, err);

@@ -41,6 +41,7 @@ void rb_js_leader_release(struct rb_js_stream *stream)
     rb_js_leader_stop(stream);
     if (leader != NULL) {
         rb_free(budget, leader->passed, RB_JS_PASSED_COUNT * sizeof(*leader->passed));
+        rb_free(budget, leader->refusal, sizeof(*leader->refusal));
         rb_free(budget, leader, sizeof(*leader));
     }
     stream->leader = NULL;

@@ -44,6 +44,8 @@ struct rb_js_leader {
     /* uploads.c */
     struct rb_list uploads;
     uint32_t upload_count;
+    struct rb_js_outcome *refusal; /* the last one of a proposed message; may be NULL */
+    uint64_t refusal_ns;
     uint64_t new_until_ns;   /* so long it verifies each of them */
     uint64_t unhashed_bytes; /* by which they have outrun their verification */
     uint64_t chunk_index;    /* of the last chunk that it has proposed for one of them */
@@ -74,8 +76,8 @@ void rb_js_uploads_init(struct rb_js_leader *leader);
 RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
                                                 struct rb_command *command,
                                                 const struct rb_msg *msg);
-/** Call when a proposed message is stored, or has failed. */
-void rb_js_uploads_applied(struct rb_js_leader *leader);
+/** Call when a proposed message has an outcome; NULL: the log has failed. */
+void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome);
 /** Metadata that waits gets no answer. */
 void rb_js_uploads_drop(struct rb_js_leader *leader);
 

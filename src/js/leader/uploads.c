@@ -38,7 +38,7 @@ struct rb_js_upload {
     struct rb_js_leader *leader;
     struct rb_slice subject; /* of its chunks; allocated */
     uint64_t index;          /* of its last chunk's command */
-    uint64_t chunk_count, bytes, heard_ns;
+    uint64_t chunk_count, hashed_count, bytes, begin_ns, heard_ns;
     uint64_t silent_bytes; /* `bytes` at its last silence */
     uint8_t head[8];       /* of its last chunk */
     size_t head_len;
@@ -51,6 +51,7 @@ struct rb_js_upload {
     struct {
         struct rb_slice subject, reply, payload; /* allocated; empty: no metadata waits */
         uint32_t header_len;
+        uint64_t chunk_count;
         bool contested, replaced;
         uint8_t digest[SHA256_DIGEST_LENGTH];
     } held;
@@ -110,8 +111,12 @@ static void finish(struct rb_js_upload *upload, const char *why)
                                   .subject = upload->held.subject,
                                   .text = upload->held.payload,
                                   .header_len = upload->held.header_len };
-    enum rb_err err = RB_OK;
-    if (why == NULL && (err = rb_js_stream_may_store(stream)) == RB_OK) {
+    /* nats.go reports a put's last error, which must not hide a full bucket or disk. */
+    const bool has_cause = stream->leader->refusal != NULL &&
+                           upload->hashed_count < upload->held.chunk_count &&
+                           stream->leader->refusal_ns >= upload->begin_ns;
+    enum rb_err err = rb_js_stream_may_store(stream);
+    if (why == NULL && err == RB_OK) {
         err = rb_js_ingest_propose(stream, &command, reply);
     }
     stream->contested = upload->held.contested;
@@ -119,9 +124,13 @@ static void finish(struct rb_js_upload *upload, const char *why)
     drop(upload);
     if (why != NULL) {
         doubt_all(stream->leader);
-        rb_js_stream_reject(stream, reply, RB_JS_E_STORE, why);
-    } else if (err != RB_OK) {
+    }
+    if (err != RB_OK) {
         rb_js_stream_refuse(stream, reply, err);
+    } else if (why != NULL && has_cause) {
+        rb_js_stream_answer(stream, reply, stream->leader->refusal, RB_S(""), 0);
+    } else if (why != NULL) {
+        rb_js_stream_reject(stream, reply, RB_JS_E_STORE, why);
     }
     stream->contested = false;
     rb_slice_free(stream->account->js->budget, &reply);
@@ -170,6 +179,7 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
         if (EVP_DigestUpdate(upload->digest, chunk.payload.ptr + from, len) == 1) {
             upload->offset = from + len < chunk.payload.len ? from + len : 0;
             upload->seq = seq + (upload->offset == 0);
+            upload->hashed_count += upload->offset == 0;
             count_hashed(upload, len / 2); /* so it gains on the put */
             return true;
         }
@@ -229,6 +239,7 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
     rb_list_append(leader->uploads.next, &upload->link);
     leader->upload_count++;
     upload->leader = leader;
+    upload->begin_ns = leader->stream->account->js->now_ns;
     upload->index = leader->chunk_index;
     upload->wait = (struct rb_msgstore_wait){ .owner = upload, .tag = RB_JS_WAIT_UPLOAD };
     rb_chore_init(&upload->chore, "verifying an object", read_some);
@@ -337,6 +348,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     }
     memcpy(upload->held.digest, digest, sizeof(digest));
     upload->held.header_len = command->header_len;
+    upload->held.chunk_count = info->chunks;
     upload->held.contested = stream->contested;
     if (!verify(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
         !rb_slice_set(budget, &upload->held.payload, command->text) ||
@@ -391,8 +403,15 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
     return err;
 }
 
-void rb_js_uploads_applied(struct rb_js_leader *leader)
+void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome)
 {
+    const struct rb_js *const js = leader->stream->account->js;
+    if (outcome != NULL && outcome->error.code != 0 &&
+        (leader->refusal != NULL ||
+         (leader->refusal = rb_alloc(js->budget, sizeof(*outcome))) != NULL)) {
+        leader->refusal->error = outcome->error;
+        leader->refusal_ns = js->now_ns;
+    }
     RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
         if (upload->digest != NULL &&
             (upload->held.reply.len > 0 || upload->index >= leader->stream->group.applied)) {

@@ -99,6 +99,13 @@ def test_only_stored_chunks_count(bucket):
     ends_with(None, edge, chunks("large", large, b"2") + metadata("large", b"1" + large + b"2"))
 
 
+def test_full_bucket_is_named(bucket):
+    _, own, edge = bucket
+    own.until("STREAM.UPDATE.OBJ_f", {"name": "OBJ_f", "subjects": ["$O.f.>"], "max_bytes": 3000, "discard": "new"})
+    _, chunk, last = send(edge, chunks("x", bytes(2000), bytes(2000)) + metadata("x", bytes(4000)))
+    expect(chunk == last and last["error"]["description"] == "maximum bytes exceeded", repr((chunk, last)))
+
+
 def test_waiting_metadata_does_not_undo_a_deletion(bucket):
     """It is stored first, or refused with the sequence 0."""
     _, _, edge = bucket
