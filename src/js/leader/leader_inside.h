@@ -42,8 +42,8 @@ struct rb_js_leader {
     uint32_t batch_count;
     struct rb_js_passed *passed; /* mqtt_fence.c; may be NULL */
     /* uploads.c */
-    struct rb_list uploads;
-    uint32_t upload_count;
+    struct rb_list uploads, busy_uploads;
+    struct rb_map uploads_by_subject;
     struct rb_js_outcome *refusal; /* the last one of a proposed message; may be NULL */
     uint64_t refusal_ns;
     uint64_t new_until_ns;   /* so long it verifies each of them */

@@ -35,6 +35,7 @@
 
 struct rb_js_upload {
     struct rb_list link; /* in leader->uploads, the newest first */
+    struct rb_list busy; /* in leader->busy_uploads while it is verified and awaits commands */
     struct rb_js_leader *leader;
     struct rb_slice subject; /* of its chunks; allocated */
     uint64_t index;          /* of its last chunk's command */
@@ -69,6 +70,16 @@ static const struct rb_doc_field info_fields[] = {
 };
 static const struct rb_doc_type info_type = RB_DOC_TYPE("ObjectInfo", DOC, info_fields);
 
+static bool has_subject(const void *item, struct rb_slice subject)
+{
+    return rb_slice_equal(((const struct rb_js_upload *)item)->subject, subject);
+}
+
+static uint64_t hash_subject(const void *item)
+{
+    return rb_slice_hash(((const struct rb_js_upload *)item)->subject);
+}
+
 static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
 {
     const uint64_t counted = rb_min(bytes, upload->unhashed_bytes);
@@ -80,7 +91,8 @@ static void drop(struct rb_js_upload *upload)
 {
     struct rb_budget *const budget = upload->leader->stream->account->js->budget;
     rb_list_remove(&upload->link);
-    upload->leader->upload_count--;
+    rb_list_remove(&upload->busy);
+    (void)rb_map_remove(&upload->leader->uploads_by_subject, hash_subject(upload), upload);
     count_hashed(upload, UINT64_MAX);
     if (rb_chore_waits(&upload->chore)) {
         rb_chore_cancel(&upload->chore);
@@ -197,6 +209,8 @@ void rb_js_upload_resume(struct rb_js_upload *upload)
 static bool verify(struct rb_js_upload *upload)
 {
     rb_js_upload_resume(upload);
+    rb_list_remove(&upload->busy);
+    rb_list_append(&upload->leader->busy_uploads, &upload->busy);
     if (upload->digest != NULL) {
         return true;
     }
@@ -209,21 +223,20 @@ static bool verify(struct rb_js_upload *upload)
 
 static struct rb_js_upload *find(struct rb_js_leader *leader, struct rb_slice subject)
 {
-    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
-        if (rb_slice_equal(upload->subject, subject)) {
-            rb_list_remove(&upload->link);
-            rb_list_append(leader->uploads.next, &upload->link);
-            return upload;
-        }
+    struct rb_js_upload *const upload =
+        rb_map_find(&leader->uploads_by_subject, rb_slice_hash(subject), subject);
+    if (upload != NULL) {
+        rb_list_remove(&upload->link);
+        rb_list_append(leader->uploads.next, &upload->link);
     }
-    return NULL;
+    return upload;
 }
 
 /* Displaces the upload that has been silent longest. NULL: memory was refused, or that one's metadata waits. */
 static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice subject)
 {
     struct rb_budget *const budget = leader->stream->account->js->budget;
-    if (leader->upload_count == UPLOADS_MAX) {
+    if (leader->uploads_by_subject.count == UPLOADS_MAX) {
         struct rb_js_upload *const oldest =
             RB_CONTAINER(leader->uploads.prev, struct rb_js_upload, link);
         if (oldest->held.reply.len > 0) {
@@ -237,7 +250,7 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
         return NULL;
     }
     rb_list_append(leader->uploads.next, &upload->link);
-    leader->upload_count++;
+    rb_list_init(&upload->busy);
     upload->leader = leader;
     upload->begin_ns = leader->stream->account->js->now_ns;
     upload->index = leader->chunk_index;
@@ -245,6 +258,7 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
     rb_chore_init(&upload->chore, "verifying an object", read_some);
     struct rb_msgstore_subject chunks;
     if (!rb_slice_set(budget, &upload->subject, subject) ||
+        rb_map_insert(&leader->uploads_by_subject, hash_subject(upload), upload) != RB_OK ||
         (rb_msgstore_subject(leader->stream->store, subject, &chunks) && !verify(upload))) {
         drop(upload);
         return NULL;
@@ -344,7 +358,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
         return rb_js_ingest_propose(stream, command, reply);
     }
     if (upload == NULL && (upload = add(leader, subject)) == NULL) {
-        return leader->upload_count == UPLOADS_MAX ? RB_ERR_FULL : RB_ERR_MEMORY;
+        return leader->uploads_by_subject.count == UPLOADS_MAX ? RB_ERR_FULL : RB_ERR_MEMORY;
     }
     memcpy(upload->held.digest, digest, sizeof(digest));
     upload->held.header_len = command->header_len;
@@ -381,7 +395,7 @@ enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command
         }
         return err;
     }
-    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
+    RB_LIST_EACH (struct rb_js_upload, upload, &leader->busy_uploads, busy) {
         if (rb_slice_equal(upload->held.subject, command->subject)) { /* invariant 3 */
             upload->held.replaced = true;
             rb_js_upload_resume(upload);
@@ -412,10 +426,11 @@ void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outco
         leader->refusal->error = outcome->error;
         leader->refusal_ns = js->now_ns;
     }
-    RB_LIST_EACH (struct rb_js_upload, upload, &leader->uploads, link) {
-        if (upload->digest != NULL &&
-            (upload->held.reply.len > 0 || upload->index >= leader->stream->group.applied)) {
+    RB_LIST_EACH_SAFE (struct rb_js_upload, upload, &leader->busy_uploads, busy) {
+        if (upload->held.reply.len > 0 || upload->index >= leader->stream->group.applied) {
             rb_js_upload_resume(upload);
+        } else {
+            rb_list_remove(&upload->busy);
         }
     }
 }
@@ -423,6 +438,9 @@ void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outco
 void rb_js_uploads_init(struct rb_js_leader *leader)
 {
     rb_list_init(&leader->uploads);
+    rb_list_init(&leader->busy_uploads);
+    rb_map_init(&leader->uploads_by_subject, leader->stream->account->js->budget, 0, has_subject,
+                hash_subject);
     if (leader->stream->handover != NULL) {
         leader->new_until_ns = leader->stream->account->js->now_ns + NEW_LEADER_NS;
     }
@@ -436,4 +454,5 @@ void rb_js_uploads_drop(struct rb_js_leader *leader)
     RB_LIST_EACH_SAFE (struct rb_js_upload, upload, &leader->uploads, link) {
         drop(upload);
     }
+    rb_map_deinit(&leader->uploads_by_subject);
 }

@@ -237,6 +237,31 @@ static void many_small_ones(void **state)
     rb_sim_disk_hold(f->rig->disk, false);
 }
 
+/* Chunks of zeroes begin alike, so the leader verifies them. The log has room for all. */
+static void put_outruns_its_verification(void **state)
+{
+    static const uint8_t body[128 << 10];
+    struct fixture *f = *state;
+    const struct rb_msg msg = { .subject = RB_S("$O.f.C.x"),
+                                .reply = RB_S("ack"),
+                                .payload = rb_slice_of(body, sizeof(body)),
+                                .origin = {
+                                    .kind = RB_ORIGIN_ROUTE, .cid = CID, .shard = FAR_SHARD } };
+    js_rig_close(f->rig);
+    f->rig->settings.max_buffered_bytes = 64 * BUFFERED;
+    js_rig_open(f->rig);
+    js_rig_make(f->rig, "{\"name\":\"OBJ_f\",\"subjects\":[\"$O.f.>\"]}");
+    f->rig->core.account_table->unmarked_repeats = true;
+    for (uint32_t i = 0; i < 34; i++) {
+        assert_int_equal(rb_gates_ask(f->gates, FAR_SHARD, CID), 0);
+        js_rig_begin(f->rig);
+        rb_deliver_mail(f->rig->account, &msg, NULL, 0);
+    }
+    assert_int_not_equal(rb_gates_ask(f->gates, FAR_SHARD, CID), 0);
+    js_rig_settle(f->rig);
+    assert_int_equal(rb_gates_ask(f->gates, FAR_SHARD, CID), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -247,6 +272,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(the_server_stops, setup, teardown),
         cmocka_unit_test_setup_teardown(the_disk_stands_still, setup, teardown),
         cmocka_unit_test_setup_teardown(many_small_ones, setup, teardown),
+        cmocka_unit_test_setup_teardown(put_outruns_its_verification, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
