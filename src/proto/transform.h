@@ -44,6 +44,12 @@ RB_MUST_CHECK enum rb_err rb_transform_expand(uint8_t *subject, size_t *len,
  * has functions that lose something. */
 RB_MUST_CHECK enum rb_err rb_transform_reverse(const struct rb_transform *transform,
                                                struct rb_transform **ret_reverse);
+/**
+ * Returns the source, narrowed in `out` where that is possible, so that it covers all subjects which become one of
+ * `pattern`. Empty: there are none.
+ */
+struct rb_slice rb_transform_preimage(const struct rb_transform *transform, struct rb_slice pattern,
+                                      uint8_t *out, size_t cap);
 struct rb_slice rb_transform_source(const struct rb_transform *transform);
 struct rb_slice rb_transform_destination(const struct rb_transform *transform);
 /** The n-th "*" token of `pattern` as "$n", so that it can stand in a destination. Returns the

@@ -1,5 +1,5 @@
-/* transform_reverse.c - the transform that leads back: from destination to source, for replies and
- * service imports. */
+/* transform_reverse.c - from a transform's destination back to its source: for replies, service imports
+ * and the interest behind a mapping. */
 #include "proto/transform_inside.h"
 
 #include <stdlib.h>
@@ -143,4 +143,60 @@ enum rb_err rb_transform_reverse(const struct rb_transform *transform,
     }
     *ret_reverse = reverse;
     return RB_OK;
+}
+
+static bool splits(enum rb_transform_kind kind)
+{
+    return kind >= RB_STEP_SPLIT && kind <= RB_STEP_SLICE_RIGHT;
+}
+
+/* Replaces wildcards among the source's `tokens` by what `pattern` demands of them. False: nothing matches it. */
+static bool narrow(const struct rb_transform *transform, struct rb_slice pattern,
+                   struct rb_slice *tokens)
+{
+    struct rb_tokens walk = rb_tokens_over(pattern);
+    struct rb_slice token;
+    for (uint32_t i = 0; i < transform->step_count; i++) {
+        const struct rb_transform_step *const step = &transform->steps[i];
+        if (splits(step->kind)) {
+            return true;
+        }
+        if (!rb_tokens_next(&walk, &token)) {
+            return false;
+        }
+        if (rb_slice_equal(token, RB_S(">"))) {
+            return true;
+        }
+        if (step->kind == RB_STEP_REST) {
+            tokens[transform->token_count] = rb_slice_of(token.ptr, (size_t)(walk.end - token.ptr));
+            return true;
+        }
+        if (step->kind == RB_STEP_LITERAL && !rb_subject_match(token, step->text)) {
+            return false;
+        }
+        if (step->kind == RB_STEP_TOKEN && rb_transform_is_star(transform, step->token)) {
+            tokens[step->token] = token;
+        }
+    }
+    return !rb_tokens_next(&walk, &token);
+}
+
+struct rb_slice rb_transform_preimage(const struct rb_transform *transform, struct rb_slice pattern,
+                                      uint8_t *out, size_t cap)
+{
+    if (transform->identity) {
+        return rb_subject_overlap(transform->source, pattern) ? transform->source : RB_S("");
+    }
+    struct rb_slice tokens[RB_SUBJECT_TOKENS_MAX + 1];
+    memcpy(tokens, transform->tokens, transform->token_count * sizeof(*tokens));
+    tokens[transform->token_count] = RB_S(">");
+    if (!narrow(transform, pattern, tokens)) {
+        return RB_S("");
+    }
+    struct rb_writer writer = rb_writer_over(out, cap);
+    for (uint32_t i = 0; i < transform->token_count + transform->tail; i++) {
+        rb_write_slice(&writer, i > 0 ? RB_S(".") : RB_S(""));
+        rb_write_slice(&writer, tokens[i]);
+    }
+    return writer.ok ? rb_slice_of(out, rb_writer_len(&writer)) : transform->source;
 }

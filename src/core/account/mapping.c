@@ -19,6 +19,8 @@
 #include "proto/transform.h"
 #include "ringbus/check.h"
 
+#define SOURCE_MAX 1024 /* a longer pattern is not narrowed */
+
 struct choice {
     struct rb_transform *transform;
     uint32_t until; /* of 100; cumulative */
@@ -284,4 +286,20 @@ enum rb_mapped rb_mappings_apply(const struct rb_mappings *mappings, struct rb_s
     }
     *ret_len = len;
     return RB_MAPPED;
+}
+
+void rb_mappings_visit_sources(const struct rb_mappings *mappings, struct rb_slice pattern,
+                               void (*visit)(void *ctx, struct rb_slice source), void *ctx)
+{
+    for (uint32_t i = 0; i < rb_mappings_count(mappings); i++) {
+        const struct mapping *const mapping = &mappings->mappings[i];
+        for (uint32_t j = 0; j < mapping->choice_count; j++) {
+            uint8_t text[SOURCE_MAX];
+            const struct rb_slice source =
+                rb_transform_preimage(mapping->choices[j].transform, pattern, text, sizeof(text));
+            if (source.len > 0) {
+                visit(ctx, source);
+            }
+        }
+    }
 }

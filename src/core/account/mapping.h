@@ -49,3 +49,6 @@ enum rb_mapped {
  */
 enum rb_mapped rb_mappings_apply(const struct rb_mappings *mappings, struct rb_slice subject,
                                  uint64_t random, uint8_t *out, size_t cap, size_t *ret_len);
+/** Calls `visit` with patterns that cover all subjects which a mapping turns into one of `pattern`. NULL mappings: none. */
+void rb_mappings_visit_sources(const struct rb_mappings *mappings, struct rb_slice pattern,
+                               void (*visit)(void *ctx, struct rb_slice source), void *ctx);

@@ -510,6 +510,35 @@ static void functions_of_accounts_are_expanded(void **state)
     expect_refusals(RB_TRANSFORM_ANY, refusals, COUNT(refusals));
 }
 
+static void preimages_cover_the_sources(void **state)
+{
+    static const char *const rows[][4] = {
+        { "a", "b", "b", "a" },
+        { "a", "b", "c", "" },
+        { "a", "b", "b.>", "" },
+        { "a", "b.c", "*", "" },
+        { "a.*", "", "*.b", "a.*" },
+        { "a.*", "", "b.*", "" },
+        { "a.*.*", "b.$2.$1", "*.x.*", "a.*.x" },
+        { "a.*.*", "b.$2.$1", "b.x.>", "a.*.x" },
+        { "a.*.>", "b.$1.>", "b.x.y.*.>", "a.x.y.*.>" },
+        { "a.*.>", "b.$1.>", ">", "a.*.>" },
+        { "a.*.>", "b.$1.>", "b.x", "" },
+        { "a.*", "b.{{partition(3,1)}}.$1", "b.2.x", "a.x" },
+        { "a.*", "b.{{left(1,1)}}.c", "b.x.d", "" },
+        { "a.*", "b.{{split(1,-)}}.c", "b.x.y.c", "a.*" },
+        { "a.*", "b.{{slicefromright(1,1)}}", "b.x.y", "a.*" },
+        { "a.*", "b.$1", "b.longer-than-the-room", "a.*" },
+    };
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        uint8_t out[16];
+        struct rb_transform *transform = make(RB_TRANSFORM_ANY, rows[i][0], rows[i][1]);
+        expect(rb_transform_preimage(transform, rb_slice_text(rows[i][2]), out, sizeof(out)),
+               rows[i][3], rows[i][0], rows[i][1], rows[i][2]);
+        rb_transform_destroy(transform);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -522,6 +551,7 @@ int main(void)
         cmocka_unit_test(patterns_keep_their_wildcards),
         cmocka_unit_test(reverses_lead_back),
         cmocka_unit_test(lossy_transforms_have_no_reverse),
+        cmocka_unit_test(preimages_cover_the_sources),
         cmocka_unit_test(functions_of_accounts_are_expanded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
