@@ -148,6 +148,14 @@ struct rb_core {
         bool hub_names; /* JetStream names are a hub's */
         bool wakes;     /* this shard has made a change, for which all need a turn */
     } bindings;
+    struct { /* conn/watermark.h */
+        struct rb_list links;
+        struct rb_watermark_times {
+            uint64_t mail_ns, all_ns;
+        } seen, sure;
+        uint64_t hurried_ns, wakes;
+        bool changed; /* `links` or their times, in this turn */
+    } watermark;
     struct rb_interest_user interest;
     struct rb_withdrawal *withdrawals, *last_withdrawal; /* account/share.c */
     uint32_t withdrawal_count;

@@ -27,7 +27,7 @@ enum rb_route_op_kind {
     RB_ROUTE_MSG, /* RMSG, HMSG and LMSG: origin, account, subject, reply, queues, header_len, payload */
     RB_ROUTE_ACCOUNT, /* A+ and A-, which only gateways need: passed over */
     RB_ROUTE_PING,
-    RB_ROUTE_PONG,
+    RB_ROUTE_PONG, /* text: a ringbus's lag */
     RB_ROUTE_OK,
     RB_ROUTE_ERR, /* text: without the quotes */
 };

@@ -125,6 +125,7 @@ unit_tests = {
     'perms': [lib_core, []],
     'mapping': [lib_core, []],
     'trace': [lib_core, []],
+    'watermark': [lib_core, []],
     'deliver': [lib_server, []],
     'settle': [lib_server, []],
     'large': [lib_server, []],

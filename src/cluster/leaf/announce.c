@@ -71,8 +71,8 @@ static uint32_t view_of(const struct rb_leaf *leaf)
     return (leaf->end.spoke ? VIEW_SPOKE : 0) | (leaf->end.isolated ? VIEW_ISOLATED : 0);
 }
 
-static void send_line(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
-                      uint32_t weight)
+void rb_leaf_send_interest(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
+                           uint32_t weight)
 {
     if (rb_conn_open(&leaf->link.conn) && rb_leaf_may_announce(leaf, subject)) {
         rb_link_send_interest(&leaf->link, &(struct rb_link_line){ 0 }, subject, queue, weight);
@@ -83,15 +83,16 @@ static void send(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice 
                  uint32_t weight)
 {
     rb_steps_take(1);
+    if (leaf->end.spoke && rb_queue_is_lead(queue)) {
+        rb_leaf_leads_announce(leaf, subject, queue, weight > 0);
+        return;
+    }
     const struct rb_slice wide = rb_leaf_widen(leaf, subject, queue);
     if (wide.len > 0 && weight > 0) {
-        send_line(leaf, wide, queue, weight);
+        rb_leaf_send_interest(leaf, wide, queue, weight);
     }
     if (!rb_slice_equal(wide, subject)) {
-        send_line(leaf, subject, queue, weight);
-    }
-    if (leaf->end.spoke && rb_queue_is_lead(queue) && rb_conn_open(&leaf->link.conn)) {
-        rb_leaf_barrier_announced(leaf, queue, weight);
+        rb_leaf_send_interest(leaf, subject, queue, weight);
     }
 }
 
@@ -544,6 +545,7 @@ static bool set_extras(struct rb_leaf_audience *audience)
 void rb_leaf_announce_mappings(struct rb_leaf *leaf)
 {
     struct rb_leaf_audience *audience = leaf->audience;
+    rb_leaf_leads_remap(leaf);
     if (audience->settled_count != audience->account->settled_count) {
         audience->settled_count = audience->account->settled_count;
         if (!set_extras(audience)) {
@@ -614,6 +616,7 @@ bool rb_leaf_begin_announcing(struct rb_leaf *leaf)
         return false;
     }
     leaf->audience = audience;
+    rb_leaf_leads_begin(leaf);
     leaf->told = log_end(audience);
     rb_list_init(&leaf->in_audience);
     rb_list_init(&leaf->in_origin);
@@ -645,6 +648,7 @@ void rb_leaf_end_announcing(struct rb_leaf *leaf)
     }
     rb_list_remove(&leaf->in_audience);
     rb_list_remove(&leaf->in_origin);
+    rb_leaf_leads_end(leaf);
     leaf->audience = NULL;
     audience->counts[view_of(leaf)]--;
     if (--audience->count == 0) {

@@ -13,6 +13,7 @@
 #include "base/duration.h"
 #include "core/client/identity.h"
 #include "core/conn/codec.h"
+#include "proto/encode.h"
 #include "proto/node_hash.h"
 
 #define ANSWER_NS (2 * RB_SECOND_NS) /* for the INFO after CONNECT, beside the time for the first */
@@ -239,12 +240,18 @@ void rb_leaf_leave(struct rb_leaf *leaf)
 {
     struct rb_conn *conn = &leaf->link.conn;
     rb_leaf_end_announcing(leaf);
-    rb_leaf_barrier_end(leaf);
+    rb_watermark_remove(&leaf->mark);
     rb_leaf_withdraw_link(leaf);
     rb_leaf_withdraw_binding(leaf);
     (void)rb_map_remove(&leaf->leafs->conns, leaf->leafs->conns.hash(conn), conn);
     rb_leaf_table_leave(leaf->leafs->table, &leaf->seat);
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
+}
+
+static void send_ping(struct rb_watermark *mark)
+{
+    rb_link_write(&RB_CONTAINER(mark, struct rb_leaf, mark)->link, RB_WIRE_PING);
+    (void)rb_watermark_pinged(mark);
 }
 
 /* Binds the connection to its account. False: it is refused. */
@@ -268,7 +275,9 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
         return false;
     }
     set_state(leaf, RB_LEAF_UP);
-    rb_leaf_barrier_begin(leaf);
+    if (leaf->end.spoke) {
+        rb_watermark_add(conn->core, &leaf->mark, send_ping);
+    }
     rb_list_remove(&conn->link_all);
     conn->leaf = &leaf->end;
     conn->connected = true;
@@ -362,6 +371,7 @@ static void join_dialled(struct rb_leaf *leaf)
     } else if (join(leaf, account, rb_leaf_domain_of(info), info->remote_account)) {
         rb_remote_discover(leaf, info);
         leaf->translates = rb_account_is_system(account);
+        leaf->tells_lag = !leaf->end.spoke && info->ringbus_version.len > 0;
         leaf->remote_is_system = info->acc_is_sys;
         rb_remote_bind(leaf, rb_leaf_binding(leaf, info));
         rb_remote_connected(leaf);
@@ -551,6 +561,7 @@ static void join_accepted(struct rb_leaf *leaf, struct rb_account *account)
     } else if (join(leaf, account, connect->domain, connect->remote_account)) {
         leaf->translates =
             rb_account_is_system(account) && !(connect->translates && connect->ringbus_system);
+        leaf->tells_lag = !leaf->end.spoke && connect->translates;
         rb_leaf_tell_binding(leaf);
         answer_connect(leaf, account);
         start(leaf);

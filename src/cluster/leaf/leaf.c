@@ -114,10 +114,12 @@ static void step(struct rb_leaf *leaf, const struct rb_route_op *op, struct rb_s
         break;
     case RB_ROUTE_PING:
         rb_leaf_catch_up(leaf);
-        rb_link_write(link, RB_WIRE_PONG);
+        rb_link_answer_ping(link, leaf->tells_lag, leaf->leafs->members != NULL);
         break;
     case RB_ROUTE_PONG:
-        rb_leaf_barrier_pong(leaf);
+        rb_watermark_ponged(&leaf->mark, op->text,
+                            link->peer_cluster[0] != '\0' ? RB_WATERMARK_CLUSTER_NS
+                                                          : RB_WATERMARK_SERVER_NS);
         if (link->conn.pings_out > 0) {
             rb_link_pong(link);
         }
@@ -165,7 +167,7 @@ static void fire_timer(struct rb_link *link)
     } else if (!rb_link_ping(link, options->ping_max, conn->last_in_ns > conn->ping_sent_ns)) {
         rb_counter_add(&conn->core->stats.stale_leafs, 1);
     } else {
-        rb_leaf_barrier_pinged(leaf);
+        (void)rb_watermark_pinged(&leaf->mark);
         bool expires = conn->expires_ns != 0 && conn->expires_ns - now_ns < wait_ns;
         rb_link_arm(link, expires ? conn->expires_ns - now_ns : wait_ns);
     }

@@ -60,17 +60,16 @@ struct rb_leaf {
     uint32_t reloads, info_changes;         /* of `leafs`, as far as they were applied */
     struct rb_leaf_end end;
     struct rb_leaf_seat seat;
+    struct rb_watermark mark; /* counts if this is a spoke */
+    bool tells_lag;           /* this is the hub of a ringbus */
     /* announce.c */
     struct rb_leaf_audience *audience;
     struct rb_list in_audience, in_origin;
     uint64_t told;                 /* changes of the audience that were sent */
     struct rb_leaf_replay *replay; /* NULL: the first list of interest is complete */
-    /* barrier.c; of a spoke */
-    struct rb_list in_spokes, sources;
-    uint64_t read_ns;    /* it has read all that the hub sent before */
-    uint64_t barrier_ns; /* the next `read_ns`, after so many PONGs: */
-    uint32_t barrier_pongs, open_pings;
-    bool owes_barrier;
+    /* leads.c */
+    struct rb_map leads;
+    struct rb_list lead_groups;
     /* imports.c */
     struct rb_internal_sub link_notice;
     bool tells_link;
@@ -91,7 +90,6 @@ struct rb_leafs {
     struct rb_members *members;
     struct rb_map conns;           /* those that are up, by cid */
     struct rb_list remotes;        /* remote.c */
-    struct rb_list spokes;         /* barrier.c */
     const struct rb_policy *users; /* made of leafnodes.authorization when needed; holds a count */
     bool stopping, relieved;
     bool has_ended_remotes;
@@ -246,17 +244,23 @@ void rb_leaf_end_announcing(struct rb_leaf *leaf);
 void rb_leaf_catch_up(struct rb_leaf *leaf);
 /** Announces the account's mappings as they are after a reload; once for each reload. */
 void rb_leaf_announce_mappings(struct rb_leaf *leaf);
+/** Sends one line, if the permissions allow it. `weight` 0: the interest ends. */
+void rb_leaf_send_interest(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
+                           uint32_t weight);
 
-/* barrier.c - for connections that are up */
-void rb_leaf_barrier_begin(struct rb_leaf *leaf);
-void rb_leaf_barrier_end(struct rb_leaf *leaf);
-/** Call when a spoke has announced the queue group of a lead, or with `weight` 0 its end. */
-void rb_leaf_barrier_announced(struct rb_leaf *leaf, struct rb_slice queue, uint32_t weight);
-/** Says in `way` how old a message to the source of a mapping may be. */
-void rb_leaf_barrier_date(const struct rb_leaf *leaf, const struct rb_msg *msg, struct rb_way *way);
-/** Call for each PING that was sent, and each PONG that was read. */
-void rb_leaf_barrier_pinged(struct rb_leaf *leaf);
-void rb_leaf_barrier_pong(struct rb_leaf *leaf);
+static inline uint64_t rb_leaf_hash_names(struct rb_slice subject, struct rb_slice queue)
+{
+    return rb_slice_hash(subject) ^ (queue.len == 0 ? 0 : rb_slice_hash(queue) * 31);
+}
+
+/* leads.c - for connections that announce */
+void rb_leaf_leads_begin(struct rb_leaf *leaf);
+void rb_leaf_leads_end(struct rb_leaf *leaf);
+/** Tells a hub of a subject of a new leader's queue group, or of its end. */
+void rb_leaf_leads_announce(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
+                            bool wanted);
+/** Call when the account's mappings may have changed. */
+void rb_leaf_leads_remap(struct rb_leaf *leaf);
 
 /* imports.c */
 /** Subscribes `notice`, of which only routes tell. False: no memory, and the connection ends. */

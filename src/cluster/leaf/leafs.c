@@ -192,7 +192,6 @@ enum rb_err rb_leafs_create(struct rb_core *core, struct rb_leaf_table *table,
     leafs->members = members;
     rb_list_init(&leafs->port.anonymous);
     rb_list_init(&leafs->remotes);
-    rb_list_init(&leafs->spokes);
     rb_map_init(&leafs->conns, core->budget, 0, conn_equal, conn_hash);
     rb_chore_init(&leafs->review, "applying a change to leaf nodes", review_some);
     core->leafs = (struct rb_core_leafs){ .accept = accept_link,

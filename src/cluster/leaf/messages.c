@@ -44,15 +44,10 @@ static bool fits(struct rb_leaf *leaf, const struct rb_route_op *op)
 
 /* The other side's interest */
 
-static uint64_t hash_names(struct rb_slice subject, struct rb_slice queue)
-{
-    return rb_slice_hash(subject) ^ (queue.len == 0 ? 0 : rb_slice_hash(queue) * 31);
-}
-
 static uint64_t sub_hash(const void *item)
 {
     const struct rb_sub *sub = item;
-    return hash_names(rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
+    return rb_leaf_hash_names(rb_sublist_subject(&sub->ref), rb_sublist_queue(&sub->ref));
 }
 
 /* `key` is an operation. */
@@ -104,8 +99,8 @@ static bool check_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
 static void apply_interest(struct rb_leaf *leaf, const struct rb_route_op *op)
 {
     struct rb_conn *conn = &leaf->link.conn;
-    struct rb_sub *sub =
-        rb_map_find(&conn->subs, hash_names(op->subject, op->queue), rb_slice_of(op, sizeof(*op)));
+    struct rb_sub *sub = rb_map_find(&conn->subs, rb_leaf_hash_names(op->subject, op->queue),
+                                     rb_slice_of(op, sizeof(*op)));
     uint32_t weight = op->queue.len == 0                ? 1
                       : op->weight < RB_LEAF_WEIGHT_MAX ? op->weight
                                                         : RB_LEAF_WEIGHT_MAX;
@@ -246,7 +241,6 @@ static bool map_subject(struct rb_conn *conn, struct rb_msg *msg, struct rb_way 
                           out, MAPPED_MAX, &len);
     if (mapped == RB_MAPPED) {
         way->unmapped = msg->subject;
-        rb_leaf_barrier_date(rb_leaf_of(conn), msg, way);
         way->all_groups = true; /* the other side knows only the mapping's source */
         for (uint32_t i = 0; i < way->queue_count; i++) {
             way->all_groups &= rb_queue_is_lead(way->queues[i]);

@@ -30,6 +30,7 @@ struct remote {
     uint64_t logged[REASONS_MAX];
     uint32_t logged_count;
     struct rb_binding binding;
+    struct rb_watermark down;
 };
 
 static struct remote *remote_of(const struct rb_link_port *port)
@@ -121,6 +122,14 @@ void rb_remote_bind(const struct rb_leaf *leaf, struct rb_binding binding)
 
 /* Attempts */
 
+/* The next connection may bring the copies that are late within the hub's cluster. */
+static void hold_watermark(struct remote *remote)
+{
+    if (!options_of(remote)->hub) {
+        rb_watermark_add(remote->port.core, &remote->down, NULL);
+    }
+}
+
 static bool prepare(struct rb_dialer *dialer)
 {
     struct remote *remote = remote_of(dialer->port);
@@ -209,6 +218,7 @@ static void lost(struct rb_dialer *dialer, const struct rb_link *link)
     }
     remote->by_address = false;
     if (leaf->state == RB_LEAF_UP) {
+        hold_watermark(remote);
         remote->binding.up = false;
         rb_bindings_set(remote->port.core, &remote->binding);
         rb_leaf_table_set_remote(remote->leafs->table, remote->key, why);
@@ -238,6 +248,7 @@ void rb_remote_connected(const struct rb_leaf *leaf)
 {
     struct remote *remote = remote_of(leaf->link.port);
     remote->round.failed_count = remote->logged_count = 0;
+    rb_watermark_remove(&remote->down);
     rb_leaf_table_set_remote(remote->leafs->table, remote->key, NULL);
 }
 
@@ -326,7 +337,7 @@ static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
     rb_bindings_set(core, &remote->binding);
     rb_list_init(&remote->item);
     rb_list_append(&leafs->remotes, &remote->item);
-
+    hold_watermark(remote);
     rb_dialer_arm(remote->dialer, 0, 0);
 }
 
@@ -354,6 +365,7 @@ void rb_remotes_configure(struct rb_leafs *leafs)
             }
             rb_dialer_end(remote->dialer);
             remote->dialer = NULL;
+            rb_watermark_remove(&remote->down);
             rb_leaf_table_remove_remote(leafs->table, remote->key);
             if (!leafs->stopping) {
                 rb_bindings_set(leafs->core, &(struct rb_binding){ .key = remote->key });

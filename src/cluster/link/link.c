@@ -129,6 +129,12 @@ bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard)
     return true;
 }
 
+void rb_link_answer_ping(struct rb_link *link, bool with_lag, bool relays)
+{
+    char line[RB_WATERMARK_PONG_MAX];
+    rb_link_write(link, with_lag ? rb_watermark_pong(link->conn.core, relays, line) : RB_WIRE_PONG);
+}
+
 void rb_link_report_slow(struct rb_link *link, bool close)
 {
     struct rb_conn *conn = &link->conn;

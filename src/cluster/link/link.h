@@ -18,6 +18,7 @@
 #include "cluster/link/options.h"
 #include "cluster/link/replay.h"
 #include "core/conn/conn.h"
+#include "core/conn/watermark.h"
 #include "proto/route.h"
 #include "ringbus/check.h"
 
@@ -159,6 +160,8 @@ void rb_link_log_end(struct rb_link *link, bool unused);
  * may wait. False: `ping_max` are unanswered, and the link ends.
  */
 bool rb_link_ping(struct rb_link *link, uint32_t ping_max, bool heard);
+/** Sends a PONG, `with_lag` that of rb_watermark_pong(). */
+void rb_link_answer_ping(struct rb_link *link, bool with_lag, bool relays);
 /** Logs a missed write deadline. A slow link stays, unless it is to `close`. */
 void rb_link_report_slow(struct rb_link *link, bool close);
 /** Ends all links of a list, because the server stops. */

@@ -32,7 +32,7 @@ void rb_conflict_begin(const struct rb_route *route, struct rb_slice address)
 void rb_conflict_update(struct rb_route *route)
 {
     uint32_t probe = rb_members_probe(route->members, route->id.ref.peer);
-    if (probe != route->probe && probe != 0 && route->pings > 0 &&
+    if (probe != route->probe && probe != 0 && route->mark.pings > 0 &&
         rb_conn_open(&route->link.conn)) {
         (void)rb_route_ping(route); /* the first one is left to the end of the interest */
     }

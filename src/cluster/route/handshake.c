@@ -164,6 +164,11 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
     }
 }
 
+static void send_ping(struct rb_watermark *mark)
+{
+    (void)rb_route_ping(RB_CONTAINER(mark, struct rb_route, mark));
+}
+
 /* Puts a route to use that the members have registered. */
 static void start(struct rb_route *route, const struct rb_info *info)
 {
@@ -173,7 +178,7 @@ static void start(struct rb_route *route, const struct rb_info *info)
         rb_conn_log(&link->conn, RB_LOG_INF, "Route connection created");
     }
     set_state(route, RB_HANDSHAKE_REGISTERED);
-    rb_route_set_read(route, 1); /* the peer may have registered it long before */
+    rb_watermark_add(link->conn.core, &route->mark, send_ping);
     link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
     link->conn.headers = info->headers;
     route->peer.traces = info->headers && info->proto >= PROTO_TRACES;

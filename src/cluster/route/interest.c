@@ -118,7 +118,7 @@ static bool replay_some(struct rb_link *link, uint32_t steps)
     const bool more = (route->revises && (core->mail_tight || core->interest_behind != 0)) ||
                       rb_replay_accounts(link, carries, replay_one, steps);
     route->revises &= more;
-    if (!more && route->pings == 0 && rb_conn_open(&link->conn)) {
+    if (!more && route->mark.pings == 0 && rb_conn_open(&link->conn)) {
         link->conn.pings_out = 1; /* the peer takes the first PING as the end of the list */
         (void)rb_route_ping(route);
     }

@@ -357,7 +357,7 @@ void rb_move_heard(struct rb_route *route)
     if (route->move == RB_MOVE_EXPECTING && rb_conn_open(&route->link.conn)) {
         begin_forgetting(route, route->account_bit);
     }
-    if (route->fences != 0 && route->pongs == route->fence_ping) {
+    if (route->fences != 0 && route->mark.pongs == route->fence_ping) {
         atomic_fetch_and(&route->accounts->fenced, ~route->fences);
         route->fences = 0;
         rb_members_notify(route->members);

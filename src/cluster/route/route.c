@@ -22,9 +22,9 @@ static void check_registered(const struct rb_route *route)
               (!listed && !rb_members_is_there(route->members, route->id.ref)));
     rb_assert(route->retire != RB_RETIRE_RENEWING || link->dialer == NULL);
     /* The peer waits for the PING that ends the first list of interest. */
-    rb_assert(route->pings > 0 || rb_replay_runs(&route->link.replay) ||
+    rb_assert(route->mark.pings > 0 || rb_replay_runs(&route->link.replay) ||
               !rb_conn_open(&link->conn));
-    rb_assert(route->final_ping <= route->pings && route->fence_ping <= route->pings);
+    rb_assert(route->final_ping <= route->mark.pings && route->fence_ping <= route->mark.pings);
 }
 
 static void check_move(const struct rb_route *route)
@@ -47,7 +47,8 @@ static void check_route(const struct rb_link *link)
     if (rb_route_is_registered(route)) {
         check_registered(route);
     } else { /* invariant 1 */
-        rb_assert(route->retire == RB_RETIRE_SERVING && route->pings == 0 && route->probe == 0);
+        rb_assert(route->retire == RB_RETIRE_SERVING && route->mark.pings == 0 &&
+                  route->probe == 0);
         rb_assert(link->conn.in_msgs == 0 && link->conn.out_msgs == 0);
     }
     if (!rb_route_is_registered(route) || link->state == RB_LINK_ENDED) {
@@ -73,20 +74,7 @@ uint32_t rb_route_ping(struct rb_route *route)
 {
     route->link.conn.ping_sent_ns = route->link.conn.core->now_ns;
     rb_link_write(&route->link, RB_WIRE_PING);
-    return ++route->pings;
-}
-
-void rb_route_set_read(struct rb_route *route, uint64_t read_ns)
-{
-    const struct rb_core *const core = route->routes->core;
-    uint64_t oldest_ns = 0;
-    route->read_ns = read_ns;
-    for (const struct rb_route *one = NULL; (one = rb_route_next(route->routes, one)) != NULL;) {
-        if (one->read_ns != 0 && (oldest_ns == 0 || one->read_ns < oldest_ns)) {
-            oldest_ns = one->read_ns;
-        }
-    }
-    atomic_store(&core->account_table->routes_read_ns[core->options.shard_index], oldest_ns);
+    return rb_watermark_pinged(&route->mark);
 }
 
 void rb_route_unlist(const struct rb_route *route)
@@ -125,11 +113,9 @@ static void step_registered(struct rb_route *route, const struct rb_route_op *op
         rb_move_heard(route);
     } else if (op->kind == RB_ROUTE_PONG) {
         rb_route_advance(route, RB_HANDSHAKE_CONFIRMED);
-        if (++route->pongs == route->final_ping) {
+        rb_watermark_ponged(&route->mark, op->text, RB_WATERMARK_SERVER_NS);
+        if (route->final_ping != 0 && route->mark.pongs == route->final_ping) {
             rb_members_confirm(route->members, &route->id);
-        }
-        if (route->pongs == route->barrier_ping) {
-            rb_route_set_read(route, route->barrier_ns);
         }
         rb_move_heard(route);
     } else if ((op->kind == RB_ROUTE_SUB || op->kind == RB_ROUTE_UNSUB) && rb_route_serves(route)) {
@@ -160,7 +146,7 @@ static struct rb_slice read_input(struct rb_link *link, struct rb_slice input)
             rb_link_refuse_connect(link);
             break;
         case RB_ROUTE_PING:
-            rb_link_write(link, RB_WIRE_PONG);
+            rb_link_answer_ping(link, route->peer.ringbus, false);
             break;
         case RB_ROUTE_PONG:
             rb_link_pong(link);
@@ -198,11 +184,7 @@ static void tick(struct rb_route *route)
             rb_counter_add(&conn->core->stats.stale_routes, 1);
             return;
         }
-        route->pings++;
-        if (route->pongs >= route->barrier_ping) {
-            route->barrier_ping = route->pings;
-            route->barrier_ns = conn->core->now_ns;
-        }
+        (void)rb_watermark_pinged(&route->mark);
     }
     rb_link_arm(&route->link, options->ping_interval_ns);
 }
@@ -245,7 +227,7 @@ static void end_route(struct rb_link *link)
     if (!rb_route_is_registered(route)) {
         return;
     }
-    rb_route_set_read(route, 0);
+    rb_watermark_remove(&route->mark);
     rb_replay_stop(&route->link);
     rb_move_end(route);
     rb_route_unlist(route);

@@ -74,10 +74,7 @@ struct rb_route {
     uint32_t probe;             /* conflict.c: input ends this probe of the peer; 0: none */
     uint32_t ticks;             /* of the timer since the registration */
     uint64_t pinged_in_msgs;    /* conn.in_msgs at the last PING of the timer */
-    uint32_t pings, pongs;
-    uint64_t read_ns;    /* it has read all that the peer sent before; 0: it is not registered */
-    uint64_t barrier_ns; /* the next `read_ns`: when `barrier_ping` was sent */
-    uint32_t barrier_ping;
+    struct rb_watermark mark;
     uint32_t final_ping; /* retire.c: the one behind the last message; 0: not sent */
     /* interest.c */
 
@@ -195,8 +192,6 @@ bool rb_routes_forget(struct rb_account *account, const struct rb_interest_key *
 struct rb_account *rb_route_account(struct rb_route *route, const struct rb_route_op *op);
 /** Returns the number of the PING. */
 uint32_t rb_route_ping(struct rb_route *route);
-/** Sets route->read_ns, and shares the oldest of this shard with the leaders of streams. */
-void rb_route_set_read(struct rb_route *route, uint64_t read_ns);
 /** Takes the route out of the shard's table: it gets no more messages. */
 void rb_route_unlist(const struct rb_route *route);
 

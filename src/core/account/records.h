@@ -55,8 +55,11 @@ struct rb_account_table {
     _Atomic bool leaves; /* this server gives its leads away because it is about to stop */
     _Atomic bool
         unmarked_repeats; /* a peer since the start does not mark them (deliver/repeats.h) */
-    /** Each shard's routes, and links to hubs, have read all that was sent before this time. 0: it has none. */
-    _Atomic uint64_t routes_read_ns[RB_SHARDS_MAX], hubs_read_ns[RB_SHARDS_MAX];
+    /** conn/watermark.h. A time of 0 is none. */
+    struct rb_shard_watermark {
+        uint8_t apart[64]; /* each turn writes `turn_ns` */
+        _Atomic uint64_t turn_ns, links_ns, hurried_ns;
+    } watermarks[RB_SHARDS_MAX];
 };
 
 /** The index of an account in tables. */

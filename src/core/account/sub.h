@@ -105,12 +105,11 @@ static inline enum rb_queue_kind rb_queue_kind(struct rb_slice queue)
 #define RB_LEADING_QUEUE RB_S("_rb_leading_")
 #define RB_REFUSING_NS UINT64_C(2000000000) /* so long a member on another shard or server counts */
 /**
- * The queue group of one lead has this prefix, its begin in monotonic ms and a random number; all kinds of link
+ * The queue group of one lead has this prefix and a random number; all kinds of link
  * carry it. With the suffix, the former leader is in the same cluster, and the server at which a message enters
  * that cluster names the group.
  */
 #define RB_LEAD_QUEUE_PREFIX "_rb_lead_"
-#define RB_LEAD_QUEUE_DIGITS 13
 #define RB_LEAD_QUEUE_NEAR "_"
 
 /** True for the server's own groups. To other servers their members are plain interest. */

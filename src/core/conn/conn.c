@@ -275,6 +275,7 @@ void rb_conns_init(struct rb_core *core)
 {
     rb_list_init(&core->conns);
     rb_list_init(&core->stalled);
+    rb_list_init(&core->watermark.links);
     rb_list_init(&core->behind);
     rb_list_init(&core->gated);
     rb_list_init(&core->leaving);

@@ -631,27 +631,6 @@ static void give_up(struct rb_delivery *d, const struct rb_match *match, struct 
     }
 }
 
-/* True if a hub may have sent the message before that lead began, so that the former leader has a copy. */
-static bool may_precede_lead(const struct rb_delivery *d, const struct rb_match_group *group)
-{
-    const struct rb_way *const way = d->way;
-    const struct rb_slice queue = group->queue;
-    if (way->unmapped.len == 0 || !rb_queue_is_lead(queue) ||
-        is_named(way->queues, way->queue_count, queue)) {
-        return false;
-    }
-    if (way->ask_to_name != NULL && (group->sub_count > 0 || shards_of(group) != 0)) {
-        way->ask_to_name(d->msg->from, way->unmapped, queue);
-        return true;
-    }
-    uint64_t begin_ms;
-    const size_t at = RB_S(RB_LEAD_QUEUE_PREFIX).len;
-    return queue.len >= at + RB_LEAD_QUEUE_DIGITS &&
-           rb_slice_decimal(rb_slice_of(queue.ptr + at, RB_LEAD_QUEUE_DIGITS), RB_LEAD_QUEUE_DIGITS,
-                            &begin_ms) &&
-           way->read_ns / 1000000 < begin_ms;
-}
-
 /* Invariants 6 and 7, after the server's own groups. */
 static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, struct routed *routed,
                          bool traced)
@@ -664,8 +643,7 @@ static void serve_on_way(struct rb_delivery *d, const struct rb_match *match, st
         if (way->from == RB_FROM_HUB && rb_queue_kind(group->queue) == RB_QUEUE_LOCAL) {
             rb_delivery_note_from_hub(d, group);
         } else if (!rb_queue_is_internal(group->queue) && !rb_queue_is_handover(group->queue) &&
-                   is_for_group(way, group->queue) && !may_precede_lead(d, group) &&
-                   choose_here(d, group, routed, traced)) {
+                   is_for_group(way, group->queue) && choose_here(d, group, routed, traced)) {
             note_served(way->in_cluster, group);
         }
     }

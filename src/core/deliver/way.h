@@ -30,9 +30,6 @@ struct rb_way {
     struct rb_slice origin;     /* the leaf nodes' cluster that it has come from; empty: none */
     struct rb_match_hint *hint; /* of the connection; NULL: none */
     struct rb_slice unmapped; /* the subject before a mapping of the account; empty: none applied */
-    uint64_t read_ns;         /* with `unmapped`, from a hub: the hub has sent it after this time */
-    /** Not NULL: no time is known. Called for the queue group of each lead that the message fails to name. */
-    void (*ask_to_name)(struct rb_conn *from, struct rb_slice unmapped, struct rb_slice queue);
     /* From a hub: the subject of this server's link to it (cluster/leaf/imports.c); empty: there is none. */
     struct rb_slice link_subject;
     /* The delivery's own: */

@@ -18,12 +18,15 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/number.h"
+#include "core/conn/watermark.h"
 #include "js/consumer/consumer.h"
 #include "js/leader/leader_inside.h"
 #include "js/replica/replica.h"
 
-#define MAIL_NS (5 * RB_SECOND_NS)  /* longer than a message takes between the shards of a server */
-#define HUB_NS (110 * RB_SECOND_NS) /* a hub closes its own routes if they stall for 90 s */
+#define RIVAL_NS (5 * RB_SECOND_NS) /* so long a former leader may still refuse messages */
+#define HURRY_NS (3 * RB_WATERMARK_CLUSTER_NS / 2) /* later the links' regular PINGs will do */
+#define LOOK_MAX_NS (30 * RB_SECOND_NS)
 #define TRANSFER_NS UINT64_C(1100000000) /* a transfer that has not ended by then has failed */
 #define FORWARD_NS UINT64_C(2000000)
 
@@ -227,13 +230,11 @@ enum rb_err rb_js_handover_lead(struct rb_js_stream *stream)
     }
     if (succeeds) {
         (void)snprintf(handover->queue, sizeof(handover->queue),
-                       RB_LEAD_QUEUE_PREFIX "%0*" PRIu64 "%08" PRIx32 "%s", RB_LEAD_QUEUE_DIGITS,
-                       js->now_ns / 1000000, (uint32_t)rb_env_random(js->env),
+                       RB_LEAD_QUEUE_PREFIX "%016" PRIx64 "%s", rb_env_random(js->env),
                        stream->spans_clusters ? "" : RB_LEAD_QUEUE_NEAR);
-        handover->barrier_ns = js->now_ns + 2 * MAIL_NS;
-        handover->queue_until_ns = handover->barrier_ns;
+        handover->watermark_ns = js->now_ns + RIVAL_NS;
     }
-    set_stage(stream, RB_JS_HANDOVER_LEADS, handover->queue_until_ns);
+    set_stage(stream, RB_JS_HANDOVER_LEADS, handover->watermark_ns);
     return RB_OK;
 }
 
@@ -288,30 +289,19 @@ void rb_js_handover_begin(struct rb_js_stream *stream)
     }
 }
 
-static bool links_have_read(const struct rb_core *core, const _Atomic uint64_t *times_ns,
-                            uint64_t time_ns)
-{
-    for (uint32_t shard = 0; shard < core->options.shard_count; shard++) {
-        const uint64_t read_ns = atomic_load(&times_ns[shard]);
-        if (read_ns != 0 && read_ns < time_ns) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Invariant 1. A PONG on each route and link to a hub proves that the earlier messages have arrived. Nothing proves it
- * if the former leader is in another cluster. */
-static void stay_in_queue(struct rb_js_stream *stream)
+/* Invariant 1. No watermark covers a former leader in another cluster. */
+static void await_watermark(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->handover;
     const struct rb_js *const js = stream->account->js;
-    const struct rb_account_table *const table = js->core->account_table;
-    const bool for_good = !rb_queue_is_near_lead(rb_slice_text(handover->queue));
-    handover->until_ns = handover->queue_until_ns = for_good ? UINT64_MAX : js->now_ns + MAIL_NS;
-    if (links_have_read(js->core, table->routes_read_ns, handover->barrier_ns) &&
-        links_have_read(js->core, table->hubs_read_ns, handover->barrier_ns + HUB_NS)) {
-        handover->barrier_ns = 0;
+    if (!rb_queue_is_near_lead(rb_slice_text(handover->queue))) {
+        handover->until_ns = UINT64_MAX;
+    } else if (rb_watermark_read(js->core) < handover->watermark_ns) {
+        const uint64_t waited_ns = js->now_ns - handover->watermark_ns;
+        if (waited_ns < HURRY_NS) {
+            rb_watermark_hurry(js->core, handover->watermark_ns);
+        }
+        handover->until_ns = js->now_ns + rb_min(RB_SECOND_NS + waited_ns / 32, LOOK_MAX_NS);
     }
 }
 
@@ -319,15 +309,15 @@ void rb_js_handover_timer(struct rb_js_stream *stream)
 {
     struct rb_js_handover *const handover = stream->handover;
     struct rb_js *const js = stream->account->js;
-    if (handover->stage == RB_JS_HANDOVER_LEADS && handover->barrier_ns != 0 &&
+    if (handover->stage == RB_JS_HANDOVER_LEADS && handover->watermark_ns != 0 &&
         js->now_ns >= handover->until_ns) {
-        stay_in_queue(stream);
+        await_watermark(stream);
     }
     const bool withdrawn = handover->stage == RB_JS_HANDOVER_WITHDRAWN;
     const bool is_over = js->now_ns >= handover->until_ns;
     if (is_over && (withdrawn || handover->stage == RB_JS_HANDOVER_HANDED_OVER)) {
         set_stage(stream, withdrawn ? RB_JS_HANDOVER_LEADS : RB_JS_HANDOVER_FORWARDS,
-                  withdrawn ? handover->queue_until_ns : 0);
+                  withdrawn ? handover->watermark_ns : 0);
         (void)rb_js_handover_listen(stream);
     } else if (!withdrawn && rb_js_held_acks_forward(stream)) {
         rb_wheel_arm(&js->wheel, &handover->alarm.timer, js->now_ns + FORWARD_NS);

@@ -20,8 +20,7 @@ struct rb_js_handover {
     enum rb_js_handover_stage stage;
     uint64_t until_ns; /* of the stage */
     char queue[40];    /* the queue group of its lead; empty: it takes each message that arrives */
-    uint64_t queue_until_ns;
-    uint64_t barrier_ns;    /* it keeps `queue` until the links have read this far; 0: they have */
+    uint64_t watermark_ns;  /* it keeps `queue` until the shard's watermark is this far */
     struct rb_js_read read; /* sets `confirmed` */
     bool confirmed;         /* a majority has confirmed the lead since it withdrew */
     bool doubts;    /* another leader may have any of the messages that it has not proposed */

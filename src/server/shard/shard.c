@@ -38,6 +38,7 @@
 #include "core/account/bindings.h"
 #include "core/client/client.h"
 #include "core/conn/conn.h"
+#include "core/conn/watermark.h"
 #include "core/deliver/deliver.h"
 #include "core/deliver/trace.h"
 #include "mqtt/mqtt.h"
@@ -319,12 +320,16 @@ static void follow_bindings(struct rb_shard *shard)
     shard->system->rebound(shard->events);
 }
 
-static void spread_bindings(struct rb_shard *shard)
+/* Shows the other shards what the turn has changed without mail. */
+static void spread_changes(struct rb_shard *shard)
 {
     const struct rb_node_shared *const shared = shard->options.shared;
-    for (uint32_t i = 0; shard->core.bindings.wakes && shared->wake != NULL && i < shard->count;
-         i++) {
-        shared->wake(shared->wake_ctx, i);
+    const uint64_t wakes =
+        rb_watermark_end_turn(&shard->core) | (shard->core.bindings.wakes ? UINT64_MAX : 0);
+    for (uint32_t i = 0; wakes != 0 && shared->wake != NULL && i < shard->count; i++) {
+        if ((wakes >> i & 1) != 0) {
+            shared->wake(shared->wake_ctx, i);
+        }
     }
     shard->core.bindings.wakes = false;
 }
@@ -353,6 +358,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     uint32_t count = poll_events(shard, timeout_max_ns, &events);
     core->now_ns = rb_env_now(core->env);
     core->turn++;
+    rb_watermark_begin_turn(core);
     rb_budget_settle(core->budget, core->now_ns);
     core->delivered = core->shared_bytes = 0;
     rb_laps_begin(&core->laps, core->now_ns);
@@ -374,6 +380,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     }
     follow_bindings(shard);
     bool worked = rb_shard_take_mail(shard);
+    rb_watermark_took_mail(core);
     if (worked) {
         rb_laps_take(&core->laps, core->env, "messages of other shards");
     }
@@ -413,7 +420,7 @@ bool rb_shard_turn(struct rb_shard *shard, int64_t timeout_max_ns)
     rb_shard_publish_mail(shard); /* invariant 2: epoll and pipes send at once */
     rb_conn_effects(core);
     rb_shard_publish_mail(shard); /* interest withdrawn by ended connections */
-    spread_bindings(shard);
+    spread_changes(shard);
     rb_budget_settle(core->budget, core->now_ns);
     if (worked) {
         uint64_t now_ns = rb_laps_take(&core->laps, core->env, "clients' operations and output");

@@ -1,12 +1,20 @@
-"""A hub's cluster sends to a subject that an edge cluster maps, after the leader of the stream there has changed."""
+"""A hub sends a copy to each server of an edge cluster, and one comes after the leader of the stream there has changed."""
 
 import tempfile
 
+import pytest
+
+from harness import timing
 from harness.checks import expect
 from harness.js_sites import Api, wait_meta
-from harness.leaves import Site, block, cluster
+from harness.leaves import Site, block, cluster, remote
+from harness.marks import LIVE, LONG
+from harness.relay import Relay
+from harness.server import find_oracle
 
-ACCOUNTS = 'accounts { A { jetstream: enabled, users: [{ user: a, password: a }], mappings { "old.*": "new.$1" } } }\n'
+ACCOUNTS = "accounts { A { jetstream: enabled, users: [{ user: a, password: a }], mappings { %s } } }\n"
+OLD = '"old.*": "new.$1"'
+STALL_SECONDS = 15  # a new leader needs its queue group for half of that
 
 
 def hear(hub, text):
@@ -16,26 +24,91 @@ def hear(hub, text):
     return hub.stream.partition(text)[2].partition(b"\r\n")[0]
 
 
-def test_request_without_id_must_name_the_leader(binary):
+def edge_cluster(site, binary, blocks):
+    """Servers a, b and c on the first three ports, and a stream that a leads."""
+    store = 'jetstream { store_dir: "%s/%%s", domain: e }\n' % site.enter_context(tempfile.TemporaryDirectory())
+    edges = [site.node(binary, name, store % name + cluster("E", site.ports[:3], at) + blocks[at], ACCOUNTS % OLD)
+             for at, name in enumerate("abc")]
+    wait_meta(edges)
+    api = Api(site, edges[0])
+    if api.create("S", subjects=["new.*", "$KV.s.>"], num_replicas=3)["cluster"]["leader"] != "a":
+        move_lead(api, "a")
+    return api
+
+
+def move_lead(api, name):
+    api.until("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": name}})
+    api.until("STREAM.INFO.S", good=lambda info: info["cluster"].get("leader") == name)
+
+
+def test_mapped_message_must_name_the_leader(binary):
     with Site(6) as site:
-        ports = dict(zip("abc", site.ports[3:], strict=True))
-        store = 'jetstream { store_dir: "%s/%%s" }\n' % site.enter_context(tempfile.TemporaryDirectory())
-        edges = {name: site.node(binary, name, store % name + cluster("E", site.ports[:3], at) + block(ports[name]), ACCOUNTS)
-                 for at, name in enumerate(ports)}
-        wait_meta(list(edges.values()))
-        api = Api(site, edges["a"])
-        former = api.create("S", subjects=["new.*"], num_replicas=3)["cluster"]["leader"]
-        api.until("STREAM.LEADER.STEPDOWN.S")
-        leader = api.until("STREAM.INFO.S", good=lambda info: info["cluster"].get("leader", former) != former)["cluster"]["leader"]
-        hub = site.raw(ports[leader], name="hub", cluster="H", is_hub=True)
-        queue = b"_rb_lead_" + hear(hub, b"LS+ new.* _rb_lead_").split()[0]
-        hub.send(b"LS+ r.*\r\nLMSG old.1 r.late 0\r\n\r\n")
-        hear(hub, b"LS+ old.* " + queue)
-        header = b"NATS/1.0\r\nNats-Msg-Id: 1\r\n\r\n"
-        hub.send(b"LMSG old.2 + r.named %s 0\r\n\r\nLMSG old.3 0\r\n\r\n" % queue)
-        hub.send(b"HMSG old.4 r.id %d %d\r\n%s\r\n" % (len(header), len(header), header))
-        hear(hub, b"MSG r.id")
+        api = edge_cluster(site, binary, [block(port) for port in site.ports[3:]])
+        hub = site.raw(site.ports[4], name="hub", cluster="H", is_hub=True)
+        hear(hub, b"LS+ old.*")
+        move_lead(api, "b")
+        queue = b"_rb_lead_" + hear(hub, b"LS+ old.* _rb_lead_").split()[0]
+        hear(hub, b"LS+ $JS.e.API.$KV.s.> " + queue)
+        hub.send(b"LS+ r.*\r\nLMSG old.1 r.late 0\r\n\r\nLMSG old.2 0\r\n\r\n")
+        hub.send(b"LMSG $JS.e.API.$KV.s.k | %s 0\r\n\r\nLMSG old.3 + r.named %s 0\r\n\r\n" % (queue, queue))
+        hear(hub, b"MSG r.named")
         stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
-        expect(sorted(stored) == ["new.2", "new.3", "new.4"], repr(stored))
+        expect(sorted(stored) == ["$KV.s.k", "new.3"], repr(stored))
         api.until("STREAM.DELETE.S")
         hear(hub, b"LS- old.* " + queue)
+
+
+def test_mapping_between_hub_and_leader(binary):
+    accounts = ACCOUNTS.replace("jetstream: enabled, ", "")
+    with Site() as site:
+        middle = site.node(binary, "middle", block(site.ports[0]), accounts % OLD)
+        hub, leader = site.raw(site.ports[0], name="hub", is_hub=True), site.raw(site.ports[0], name="leader")
+        leader.send(b"LS+ new.1 _rb_lead_1_ 1\r\nLS+ old.1 _rb_lead_1_ 1\r\nLS+ next _rb_lead_1_ 1\r\n")
+        hear(hub, b"LS+ next _rb_lead_1_")
+        hub.send(b"LMSG old.1 4\r\nlate\r\nLMSG old.1 | _rb_lead_1_ 5\r\nnamed\r\n")
+        hear(leader, b"named")
+        expect(b"\r\nlate" not in leader.stream, repr(leader.stream))
+        middle.rewrite(accounts % (OLD + ", older: next") + block(site.ports[0]))
+        hear(hub, b"LS+ older _rb_lead_1_")
+        leader.send(b"LS- old.1 _rb_lead_1_\r\nLS- next _rb_lead_1_\r\n")
+        hear(hub, b"LS- next _rb_lead_1_")
+        expect(b"LS- old.1" not in hub.stream, "the source has ended before its destination")
+        leader.send(b"LS- new.1 _rb_lead_1_\r\n")
+        hear(hub, b"LS- old.1 _rb_lead_1_")
+        hear(hub, b"LS- older _rb_lead_1_")
+
+
+@LONG
+@pytest.mark.timed
+@pytest.mark.parametrize("kind", ["ringbus", "link_down", pytest.param("nats-server", marks=LIVE)])
+def test_route_of_the_hub_is_late(binary, kind):
+    with Site(7) as site, Relay(site.ports[4]) as route, Relay(site.ports[6]) as link:
+        text = 'cluster { name: H, listen: "127.0.0.1:%d", pool_size: -1, ping_interval: 1s, ping_max: 250, routes: [%s] }\n'
+        program = find_oracle() if kind == "nats-server" else binary
+        far = site.node(program, "far", text % (site.ports[4], "") + block(site.ports[6]))
+        near = site.node(program, "near", text % (site.ports[3], '"nats-route://127.0.0.1:%d"' % route.port) + block(site.ports[5]))
+        api = edge_cluster(site, binary, ["ping_interval: 1s\nping_max: 250\n" + block(remotes=[remote(port, more="ignore_discovered_servers: true")])
+                                          for port in (site.ports[5], link.port, site.ports[5])])
+        listener, publisher = site.client(far), Api(site, near)
+        listener.sub("all", "new.*")
+
+        def reaches_both():
+            publisher.client.pub("new.0")
+            listener.flush()
+            return listener.got.get("all") and api.until("STREAM.INFO.S")["state"]["messages"] > 0
+        expect(timing.until(reaches_both), "the links are not up")
+        route.stall()
+        publisher.until("new.late")
+        if kind == "link_down":
+            link.cut()
+        move_lead(api, "b")
+        timing.pause(STALL_SECONDS)
+        link.mend()
+        expect(timing.until(lambda: "new.*" in far.wanted_by("b")), "the link stays down")
+        route.mend()
+        expect(listener.wait(lambda _: listener.got["all"][-1][0] == "new.late"), "the route has lost its copy")
+        Api(site, far).until("new.next")
+        stored = api.until("STREAM.INFO.S", {"subjects_filter": ">"})["state"]["subjects"]
+        expect(stored["new.late"] == 1, repr(stored))
+        if kind != "nats-server":
+            expect(timing.until(lambda: far.wanted_by("b").count("new.*") == 1), "the leader stays in its queue group")

@@ -237,9 +237,7 @@ static void change_with_late_link(struct world *w)
     upload(w, 100, 50);
     settle(w);
     check_answers(w);
-    if (w->edge.link == EDGE_HUB) {
-        servers_run(w, 180 * SECOND);
-    }
+    servers_run(w, 20 * SECOND);
     if (!w->seed.failed && check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
         seed_fail(&w->seed, "the leader stays in its queue group after all links have caught up");
     }
