@@ -389,6 +389,18 @@ static void announce(struct rb_leaf_audience *audience, const struct rb_interest
     }
 }
 
+static void claim_imports(const struct rb_leaf_audience *audience)
+{
+    for (uint32_t view = 0; view < VIEWS; view++) {
+        const struct rb_list *const lists[] = { &audience->conns[view], &audience->passing[view] };
+        for (uint32_t i = 0; (view & VIEW_SPOKE) != 0 && i < 2; i++) {
+            RB_LIST_EACH (struct rb_leaf, leaf, lists[i], in_audience) {
+                (void)rb_leaf_claim_imports(&leaf->link.conn);
+            }
+        }
+    }
+}
+
 void rb_leafs_announce(void *ctx, struct rb_account *account, const struct rb_interest_news *news)
 {
     struct rb_leaf_audience *audience =
@@ -397,6 +409,9 @@ void rb_leafs_announce(void *ctx, struct rb_account *account, const struct rb_in
         struct rb_interest_news plain = *news;
         plain.queue = rb_queue_is_internal(news->queue) ? RB_S("") : news->queue;
         announce(audience, &plain);
+    } else if (audience != NULL && news->source != RB_INTEREST_NODE &&
+               rb_slice_starts(news->subject, RB_S(RB_LEAF_HUB_PREFIX))) {
+        claim_imports(audience);
     }
 }
 

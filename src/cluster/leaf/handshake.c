@@ -248,7 +248,7 @@ void rb_leaf_leave(struct rb_leaf *leaf)
     atomic_fetch_sub(&conn->account->record->leafnodes, 1);
 }
 
-static void send_ping(struct rb_watermark *mark)
+void rb_leaf_ping(struct rb_watermark *mark)
 {
     rb_link_write(&RB_CONTAINER(mark, struct rb_leaf, mark)->link, RB_WIRE_PING);
     (void)rb_watermark_pinged(mark);
@@ -276,7 +276,7 @@ static bool join(struct rb_leaf *leaf, struct rb_account *account, struct rb_sli
     }
     set_state(leaf, RB_LEAF_UP);
     if (leaf->end.spoke) {
-        rb_watermark_add(conn->core, &leaf->mark, send_ping);
+        rb_watermark_add(conn->core, &leaf->mark, rb_leaf_ping);
     }
     rb_list_remove(&conn->link_all);
     conn->leaf = &leaf->end;

@@ -73,6 +73,8 @@ struct rb_leaf {
     /* imports.c */
     struct rb_internal_sub link_notice;
     bool tells_link;
+    bool stands_by;        /* a peer applies the imports */
+    uint32_t imports_ping; /* its PONG follows all that such a peer got */
     /* binding.c */
     bool tells_binding;
     bool translates;       /* this side does, for its system account */
@@ -136,6 +138,8 @@ struct rb_slice rb_leaf_origin_for(const struct rb_leaf *leaf, struct rb_slice r
                                    char text[RB_LINK_TEXT_MAX]);
 /** Takes a connection that ends out of the tables. */
 void rb_leaf_leave(struct rb_leaf *leaf);
+/** Sends a PING beside those of the timer; `mark` is the connection's. */
+void rb_leaf_ping(struct rb_watermark *mark);
 
 /* login.c - credentials in both directions */
 
@@ -263,6 +267,9 @@ void rb_leaf_leads_announce(struct rb_leaf *leaf, struct rb_slice subject, struc
 void rb_leaf_leads_remap(struct rb_leaf *leaf);
 
 /* imports.c */
+#define RB_LEAF_HUB_PREFIX "_rb_hub_."
+/** Takes the service imports over if no peer applies them. True: they apply to the connection's next message. */
+bool rb_leaf_claim_imports(struct rb_conn *conn);
 /** Subscribes `notice`, of which only routes tell. False: no memory, and the connection ends. */
 bool rb_leaf_post_notice(struct rb_leaf *leaf, struct rb_slice subject,
                          struct rb_internal_sub *notice);

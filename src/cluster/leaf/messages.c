@@ -317,7 +317,7 @@ static void deliver(struct rb_leaf *leaf, const struct rb_route_op *op, struct r
                           .hint = &conn->hint };
     uint8_t mapped[MAPPED_MAX];
     if (leaf->tells_link) {
-        way.link_subject = rb_sublist_subject(&leaf->link_notice.sub.ref);
+        way.imports = rb_leaf_claim_imports;
     }
     if (conn->account->mappings != NULL && !map_subject(conn, msg, &way, mapped)) {
         return;

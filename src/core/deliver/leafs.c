@@ -10,7 +10,6 @@
 #include <stdio.h>
 
 #include "core/account/leaf_interest.h"
-#include "core/account/share.h"
 #include "core/conn/conn.h"
 #include "core/deliver/deliver_inside.h"
 
@@ -329,19 +328,9 @@ void rb_delivery_mail_to_leafs(struct rb_account *account, const struct rb_msg *
     rb_delivery_end_message(&d);
 }
 
-/* True if a peer with a lower id has a link to the same hub, and so gets the message, too. */
-static bool peer_imports(const struct rb_delivery *d)
-{
-    const struct rb_interest_key key = { .subject = d->way->link_subject,
-                                         .queue = RB_LEADING_QUEUE };
-    const uint64_t peers =
-        key.subject.len == 0 ? 0 : d->core->cluster.lower & d->core->cluster.live;
-    return peers != 0 && (rb_account_weights(d->account, &key, 0).dests.peers & peers) != 0;
-}
-
 void rb_delivery_note_from_hub(struct rb_delivery *d, const struct rb_match_group *group)
 {
-    const bool imports = !peer_imports(d);
+    const bool imports = d->way->imports == NULL || d->way->imports(d->msg->from);
     for (uint32_t i = 0; i < group->sub_count; i++) {
         struct rb_sub *sub = sub_of(group->subs[i]);
         if (imports ||

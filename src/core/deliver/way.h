@@ -30,8 +30,8 @@ struct rb_way {
     struct rb_slice origin;     /* the leaf nodes' cluster that it has come from; empty: none */
     struct rb_match_hint *hint; /* of the connection; NULL: none */
     struct rb_slice unmapped; /* the subject before a mapping of the account; empty: none applied */
-    /* From a hub: the subject of this server's link to it (cluster/leaf/imports.c); empty: there is none. */
-    struct rb_slice link_subject;
+    /* From a hub: says whether this server applies the service imports (cluster/leaf/imports.c). NULL: it does. */
+    bool (*imports)(struct rb_conn *from);
     /* The delivery's own: */
     struct rb_slice mapped_reply; /* for other servers (account/replies.h); empty: the message's */
     struct rb_served *in_cluster, *by_leafs; /* NULL: nobody was asked */

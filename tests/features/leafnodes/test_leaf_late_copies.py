@@ -1,5 +1,6 @@
-"""A hub sends a copy to each server of an edge cluster, and one comes after the leader of the stream there has changed."""
+"""A hub sends a copy to each server of an edge cluster, and one comes after another server has handled the message."""
 
+import signal
 import tempfile
 
 import pytest
@@ -7,13 +8,14 @@ import pytest
 from harness import timing
 from harness.checks import expect
 from harness.js_sites import Api, wait_meta
-from harness.leaves import Site, block, cluster, remote
+from harness.leaves import Site, block, bodies, cluster, remote
 from harness.marks import LIVE, LONG
 from harness.relay import Relay
 from harness.server import find_oracle
 
 ACCOUNTS = "accounts { A { jetstream: enabled, users: [{ user: a, password: a }], mappings { %s } } }\n"
 OLD = '"old.*": "new.$1"'
+ONE_URL = "ignore_discovered_servers: true"
 STALL_SECONDS = 15  # a new leader needs its queue group for half of that
 
 
@@ -78,6 +80,39 @@ def test_mapping_between_hub_and_leader(binary):
         hear(hub, b"LS- older _rb_lead_1_")
 
 
+@pytest.mark.timed
+@pytest.mark.parametrize("killed", [False, True])
+@pytest.mark.parametrize("lags", [False, True])
+def test_next_server_imports_each_message_once(binary, killed, lags):
+    accounts = """accounts { A { users: [{ user: a, password: a }], imports: [{ service: { account: B, subject: s } }] }
+                             B { users: [{ user: b, password: b }], exports: [{ service: s }] } }
+"""
+    with Site(4) as site, Relay(site.ports[3]) as one, Relay(site.ports[3]) as two:
+        publisher = site.client(site.node(binary, "hub", block(site.ports[3])))
+        links = {site.node(binary, "e%d" % at, cluster("E", site.ports[:3], at) + block(remotes=[remote(link.port, more=ONE_URL)]), accounts): link
+                 for at, link in enumerate((one, two))}
+        first, second = sorted(links, key=lambda edge: edge.page("/varz")["server_id"])
+        worker = site.client(site.node(binary, "e2", cluster("E", site.ports[:3], 2), accounts), "b")
+        worker.sub("w", "s")
+
+        def got_with(body):
+            timing.pause(2)
+            publisher.pub("s", body.encode())
+            worker.wait(lambda _: any(text.endswith(body) for text in bodies(worker, "w")))
+            return [text.split()[-1] for _, _, text in worker.got["w"]]
+        expect(got_with("first") == ["first"], repr(worker.got))
+        if lags:
+            links[second].stall()
+        expect(got_with("late") == ["first", "late"], repr(worker.got))
+        if killed:
+            first.stop(signal.SIGKILL)
+        else:
+            links[first].cut()
+        timing.pause(1)
+        links[second].mend()
+        expect(got_with("next") == ["first", "late", "next"], repr(worker.got))
+
+
 @LONG
 @pytest.mark.timed
 @pytest.mark.parametrize("kind", ["ringbus", "link_down", pytest.param("nats-server", marks=LIVE)])
@@ -87,7 +122,7 @@ def test_route_of_the_hub_is_late(binary, kind):
         program = find_oracle() if kind == "nats-server" else binary
         far = site.node(program, "far", text % (site.ports[4], "") + block(site.ports[6]))
         near = site.node(program, "near", text % (site.ports[3], '"nats-route://127.0.0.1:%d"' % route.port) + block(site.ports[5]))
-        api = edge_cluster(site, binary, ["ping_interval: 1s\nping_max: 250\n" + block(remotes=[remote(port, more="ignore_discovered_servers: true")])
+        api = edge_cluster(site, binary, ["ping_interval: 1s\nping_max: 250\n" + block(remotes=[remote(port, more=ONE_URL)])
                                           for port in (site.ports[5], link.port, site.ports[5])])
         listener, publisher = site.client(far), Api(site, near)
         listener.sub("all", "new.*")
