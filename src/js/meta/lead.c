@@ -18,6 +18,7 @@
 #define MS_NS UINT64_C(1000000)
 #define SOON_NS (20 * MS_NS)
 #define LATER_NS (100 * MS_NS)
+#define INBOX_NS (1000 * MS_NS)
 
 static bool is_member(const struct rb_js_meta_record *doc, uint64_t node)
 {
@@ -139,6 +140,16 @@ bool rb_js_spans_clusters(const struct rb_js *js, const struct rb_js_meta_record
     return spans;
 }
 
+/* The record has come by a replication link, and may have overtaken the client's interest on a route. */
+static bool awaits_inbox(const struct rb_js_duty *duty)
+{
+    const struct rb_js_assignment_answer *const answer = duty->assignment->doc->answer;
+    return answer != NULL && answer->reply.len > 0 && !answer->of_system &&
+           duty->js->now_ns + RB_JS_PATIENCE_NS - INBOX_NS < duty->answer_until_ns &&
+           duty->assignment->answered < duty->assignment->version &&
+           !rb_account_wanted(duty->assignment->account->account, answer->reply);
+}
+
 uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
@@ -148,6 +159,9 @@ uint64_t rb_js_duty_lead(struct rb_js_duty *duty, struct rb_js_stream *stream)
         rb_js_stream_configure_replica(stream, &doc->config,
                                        rb_js_duty_change(duty, RB_JS_DUTY_CONFIGURES));
         return RB_JS_DUTY_WAITS;
+    }
+    if (awaits_inbox(duty)) {
+        return SOON_NS;
     }
     rb_js_duty_answer(duty, stream, NULL); /* a restore begins with the answer */
     if (doc->restored != NULL && duty->js->meta != NULL) {

@@ -67,6 +67,7 @@ static int begin(void **state)
                                                   .cluster = 7 };
     world->rig.peers = &world->others;
     open(world);
+    js_rig_listen(&world->rig, "reply");
     *state = world;
     return 0;
 }
