@@ -247,7 +247,8 @@ static void take_document(struct rb_mqtt_request *request, struct rb_slice body,
     } else {
         if (error != NULL && answer.error != RB_MQTT_E_NO_MESSAGE) {
             answer.result = conflicts(answer.error) ? RB_MQTT_RETRY : RB_MQTT_REFUSED;
-            request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM;
+            request->js->ready &= answer.error != RB_MQTT_E_NO_STREAM ||
+                                  request->call.wait == &request->js->checking_optional;
             explain(request->js, request->stream, description);
         }
         finish(request, &answer, attempt, 0);
