@@ -24,7 +24,7 @@ FOREIGN_FILES = {'dpdk-devbind.py'}
 BLOCKS = {
     'top level': ('%s', 'config_server.c', 'rb_top_options'),
     'jetstream': ('jetstream { %s }', 'config_jetstream.c', 'rb_jetstream_options'),
-    'jetstream of an account': ('accounts { A { jetstream { %s } } }', 'config_jetstream.c', 'account_options'),
+    'jetstream of an account': ('accounts { A { jetstream { %s } } }', 'config_jetstream.c', 'account_js_options'),
     'cluster': ('cluster { %s }', 'config_cluster.c', 'cluster_options'),
     'leafnodes': ('leafnodes { %s }', 'config_leaf.c', 'leaf_options'),
     'remote': ('leafnodes { remotes: [{ %s }] }', 'config_leaf_remote.c', 'remote_options'),

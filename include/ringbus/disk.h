@@ -325,3 +325,16 @@ static inline void rb_disk_destroy(struct rb_disk *disk)
 {
     disk->ops->destroy(disk);
 }
+
+/** Rounds up to a multiple of RB_DISK_ALIGN. */
+static inline uint64_t rb_disk_pad(uint64_t bytes)
+{
+    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
+}
+
+/** True for the operations on an open file, except its close. */
+static inline bool rb_disk_uses_file(enum rb_disk_kind kind)
+{
+    return kind == RB_DISK_READ || kind == RB_DISK_WRITE || kind == RB_DISK_SYNC ||
+           kind == RB_DISK_PREALLOCATE || kind == RB_DISK_RESIZE;
+}

@@ -23,7 +23,7 @@
 
 #include "auth/nkey.h"
 
-#define ARENA_BLOCK_BYTES 1024
+#define CUSTOM_ARENA_BYTES 1024
 #define REASON_BYTES_MAX 200
 
 /** The grant, or the reason of the refusal; constant once the ticket is answered. */
@@ -68,7 +68,7 @@ void rb_auth_custom_release(struct rb_auth_custom *custom)
 static struct rb_auth_custom *create_custom(void)
 {
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BLOCK_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(CUSTOM_ARENA_BYTES, &arena) != RB_OK) {
         return NULL;
     }
     struct rb_auth_custom *custom = rb_arena_take(arena, sizeof(*custom));
@@ -369,7 +369,7 @@ bool rb_auth_offer_signed(const struct rb_auth_offer *offer)
 static struct rb_auth_ticket *create_ticket(void)
 {
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BLOCK_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(CUSTOM_ARENA_BYTES, &arena) != RB_OK) {
         return NULL;
     }
     struct rb_auth_ticket *ticket = rb_arena_take(arena, sizeof(*ticket));

@@ -1,7 +1,8 @@
 /* base64.c - see base64.h. */
 #include "base/base64.h"
 
-static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+static const char base64_digits[] =
+    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 struct rb_slice rb_base64_encode(struct rb_slice bytes, void *out)
 {
@@ -11,10 +12,10 @@ struct rb_slice rb_base64_encode(struct rb_slice bytes, void *out)
         uint32_t group = (uint32_t)bytes.ptr[at] << 16;
         group |= left > 1 ? (uint32_t)bytes.ptr[at + 1] << 8 : 0;
         group |= left > 2 ? bytes.ptr[at + 2] : 0;
-        *text++ = digits[group >> 18];
-        *text++ = digits[group >> 12 & 63];
-        *text++ = left > 1 ? digits[group >> 6 & 63] : '=';
-        *text++ = left > 2 ? digits[group & 63] : '=';
+        *text++ = base64_digits[group >> 18];
+        *text++ = base64_digits[group >> 12 & 63];
+        *text++ = left > 1 ? base64_digits[group >> 6 & 63] : '=';
+        *text++ = left > 2 ? base64_digits[group & 63] : '=';
     }
     return rb_slice_of(out, RB_BASE64_LEN(bytes.len));
 }
@@ -30,11 +31,11 @@ bool rb_base64_decode(struct rb_slice text, uint8_t *out, size_t cap, size_t *re
     }
     uint32_t bits = 0;
     for (size_t i = 0; i < count; i++) {
-        const char *const digit = memchr(digits, text.ptr[i], sizeof(digits) - 1);
+        const char *const digit = memchr(base64_digits, text.ptr[i], sizeof(base64_digits) - 1);
         if (digit == NULL) {
             return false;
         }
-        bits = bits << 6 | (uint32_t)(digit - digits);
+        bits = bits << 6 | (uint32_t)(digit - base64_digits);
         if (i % 4 != 0) {
             *out++ = (uint8_t)(bits >> (6 - 2 * (i % 4)));
         }

@@ -9,6 +9,7 @@
  *    first what they have used once, then anything.
  */
 #include "ringbus/budget.h"
+#include "base/number.h"
 
 #define FLOOR_PARTS 4u /* of an equal part; half of the floor is the reserve, if there is one */
 #define FLOOR_MAX (UINT64_C(128) << 20)
@@ -25,11 +26,6 @@
 
 _Static_assert(RB_SHARDS_MAX <= 64, "a bit per shard");
 
-static uint64_t lowest(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* a - b, or 0. */
 static uint64_t less(uint64_t a, uint64_t b)
 {
@@ -45,8 +41,8 @@ void rb_budget_pool_init(struct rb_budget_pool *pool, const struct rb_budget_poo
 {
     rb_assert(options->shard_count > 0 && options->shard_count <= RB_SHARDS_MAX);
     *pool = (struct rb_budget_pool){ .options = *options, .machine_bytes = UINT64_MAX };
-    pool->floor_bytes = lowest(equal_part(pool) / FLOOR_PARTS, FLOOR_MAX);
-    pool->chunk_bytes = lowest(pool->floor_bytes / CHUNK_PARTS, CHUNK_MAX);
+    pool->floor_bytes = rb_min(equal_part(pool) / FLOOR_PARTS, FLOOR_MAX);
+    pool->chunk_bytes = rb_min(pool->floor_bytes / CHUNK_PARTS, CHUNK_MAX);
     pool->lendable_bytes = options->total_bytes - pool->floor_bytes * options->shard_count;
     rb_assert(pool->chunk_bytes > 0);
     for (uint32_t i = 0; i < options->shard_count; i++) {
@@ -77,7 +73,7 @@ static uint64_t cache_limit(const struct rb_budget_pool *pool)
 {
     const uint64_t total = pool->options.total_bytes;
     const uint64_t room = less(total - total / HEADROOM_PARTS, pool->held_bytes);
-    return lowest(room, pool->machine_bytes);
+    return rb_min(room, pool->machine_bytes);
 }
 
 static uint64_t cache_excess(const struct rb_budget_pool *pool)
@@ -104,7 +100,7 @@ static uint64_t ask_to_shed(struct rb_budget_pool *pool, uint32_t self, uint64_t
             ask(pool, i);
         }
         oldest = rank < least ? i : oldest;
-        least = lowest(least, rank);
+        least = rb_min(least, rank);
     }
     if (least < own_rank) {
         ask(pool, oldest);
@@ -122,7 +118,7 @@ static void plan_shedding(struct rb_budget *budget, uint64_t now_ns)
     }
     const uint64_t rank = pool->parts[budget->shard].rank;
     const uint64_t others = ask_to_shed(pool, budget->shard, rank, excess);
-    budget->shed_bytes = lowest(budget->cache_bytes, excess + 2 * pool->chunk_bytes);
+    budget->shed_bytes = rb_min(budget->cache_bytes, excess + 2 * pool->chunk_bytes);
     budget->shed_rank = others == RB_BUDGET_RANK_NONE || excess > total / HEADROOM_PARTS
                             ? RB_BUDGET_RANK_NONE
                             : others + RANK_STEP_NS;
@@ -167,7 +163,7 @@ void rb_budget_set_cache(struct rb_budget *budget, struct rb_budget_user *user, 
     user->rank = bytes == 0 ? RB_BUDGET_RANK_NONE : rank;
     rank = RB_BUDGET_RANK_NONE;
     for (user = budget->pool->parts[budget->shard].users; user != NULL; user = user->next) {
-        rank = lowest(rank, user->rank);
+        rank = rb_min(rank, user->rank);
     }
     _Atomic uint64_t *const told = &budget->pool->parts[budget->shard].rank;
     if (*told != rank) {
@@ -219,7 +215,7 @@ static void tell(struct rb_budget *budget, uint64_t more)
 static uint64_t ordinary_bytes(const struct rb_budget *budget)
 {
     const uint64_t all = budget->pool->lendable_bytes;
-    return budget->reserve_bytes == 0 ? all : all - lowest(all / POOL_RESERVE_PARTS, RESERVE_MAX);
+    return budget->reserve_bytes == 0 ? all : all - rb_min(all / POOL_RESERVE_PARTS, RESERVE_MAX);
 }
 
 /* Borrows `least` to `most` bytes, or nothing (invariant 2). */
@@ -230,7 +226,7 @@ static bool borrow(struct rb_budget *budget, uint64_t least, uint64_t most)
     const uint64_t end = budget->open_count > 0 ? pool->lendable_bytes : ordinary;
     uint64_t lent = pool->lent_bytes, got;
     do {
-        got = lowest(most, less(end, lent));
+        got = rb_min(most, less(end, lent));
         got = got < least ? 0 : got;
     } while (got > 0 && !atomic_compare_exchange_weak(&pool->lent_bytes, &lent, lent + got));
     budget->borrowed_bytes += got;
@@ -271,7 +267,7 @@ void rb_budget_settle(struct rb_budget *budget, uint64_t now_ns)
     if (budget->used_bytes > budget->limit_bytes) { /* refills the reserve */
         (void)borrow(budget, 1, budget->used_bytes - budget->limit_bytes);
     } else if (budget->borrowed_bytes > 0 && unused > 2 * pool->chunk_bytes) {
-        const uint64_t back = lowest(budget->borrowed_bytes, unused - pool->chunk_bytes);
+        const uint64_t back = rb_min(budget->borrowed_bytes, unused - pool->chunk_bytes);
         budget->borrowed_bytes -= back;
         budget->limit_bytes -= back;
         pool->lent_bytes -= back;
@@ -287,7 +283,7 @@ void rb_budget_reserve(struct rb_budget *budget)
 {
     if (budget != NULL && budget->reserve_bytes == 0) {
         const uint64_t part = budget->pool == NULL ? budget->limit_bytes : equal_part(budget->pool);
-        budget->reserve_bytes = lowest(part / RESERVE_PARTS, RESERVE_MAX);
+        budget->reserve_bytes = rb_min(part / RESERVE_PARTS, RESERVE_MAX);
         budget->limit_bytes -= budget->reserve_bytes;
     }
 }
@@ -307,7 +303,7 @@ uint64_t rb_budget_scale(const struct rb_budget *budget)
     const struct rb_budget_pool *const pool = budget->pool;
     const uint64_t half = pool->lendable_bytes / 2, spare = budget->spare_bytes;
     return spare < half ? pool->floor_bytes + 2 * spare / pool->options.shard_count
-                        : lowest(equal_part(pool) + spare - half, pool->options.total_bytes);
+                        : rb_min(equal_part(pool) + spare - half, pool->options.total_bytes);
 }
 
 void rb_budget_figures(const struct rb_budget *budget, uint64_t *ret_used, uint64_t *ret_limit)
@@ -326,7 +322,7 @@ uint64_t rb_budget_index_limit(struct rb_budget *budget, struct rb_budget_user *
     }
     struct rb_budget_part *const part = &pool->parts[budget->shard];
     const uint64_t equal = total_bytes / pool->options.shard_count + 1, told = user->index_bytes;
-    if (differs(told, own_bytes, lowest(pool->chunk_bytes, equal / CHUNK_PARTS + 1))) {
+    if (differs(told, own_bytes, rb_min(pool->chunk_bytes, equal / CHUNK_PARTS + 1))) {
         user->index_bytes = own_bytes;
         part->index_bytes += own_bytes - told;
         const bool over = (pool->index_bytes += own_bytes - told) > total_bytes;

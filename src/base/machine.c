@@ -5,6 +5,7 @@
  * nothing is mounted; missing files are skipped.
  */
 #include "base/machine.h"
+#include "base/number.h"
 
 #include <limits.h>
 #include <stdbool.h>
@@ -37,11 +38,6 @@ static uint64_t read_limit(const char *directory, const char *name, uint32_t ski
     return end == at ? UINT64_MAX : limit;
 }
 
-static uint64_t lowest(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* The sum of the numbers behind two keys that begin lines; UINT64_MAX: neither is there. */
 static uint64_t read_keys(const char *directory, const char *name, const char *key,
                           const char *other)
@@ -70,7 +66,7 @@ typedef uint64_t limit_reader(const char *directory, bool unified);
 
 static uint64_t read_memory(const char *directory, bool unified)
 {
-    return unified ? lowest(read_limit(directory, "memory.max", 0),
+    return unified ? rb_min(read_limit(directory, "memory.max", 0),
                             read_limit(directory, "memory.high", 0))
                    : read_limit(directory, "memory.limit_in_bytes", 0);
 }
@@ -115,7 +111,7 @@ static uint64_t limit_of(const char *mount, const char *path, limit_reader *read
         if (strlen(directory) < strlen(mount)) {
             break;
         }
-        limit = lowest(limit, read(directory, unified));
+        limit = rb_min(limit, read(directory, unified));
     }
     return limit;
 }
@@ -153,7 +149,7 @@ static uint64_t limit_of_line(const char *root, char *line, const char *controll
     (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup/%s", root, names);
     uint64_t limit = limit_of(mount, path, read, false);
     (void)snprintf(mount, sizeof(mount), "%s/sys/fs/cgroup/%s", root, controller);
-    return lowest(limit, limit_of(mount, path, read, false));
+    return rb_min(limit, limit_of(mount, path, read, false));
 }
 
 static uint64_t cgroup_limit(const char *root, const char *controller, limit_reader *read)
@@ -166,7 +162,7 @@ static uint64_t cgroup_limit(const char *root, const char *controller, limit_rea
         return limit;
     }
     while (fgets(line, sizeof(line), file) != NULL) {
-        limit = lowest(limit, limit_of_line(root, line, controller, read));
+        limit = rb_min(limit, limit_of_line(root, line, controller, read));
     }
     (void)fclose(file);
     return limit;
@@ -175,7 +171,7 @@ static uint64_t cgroup_limit(const char *root, const char *controller, limit_rea
 uint64_t rb_machine_memory(const char *root)
 {
     uint64_t memory = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
-    return lowest(memory, cgroup_limit(root, "memory", read_memory));
+    return rb_min(memory, cgroup_limit(root, "memory", read_memory));
 }
 
 int64_t rb_machine_spare(const char *root)
@@ -184,14 +180,14 @@ int64_t rb_machine_spare(const char *root)
     const uint64_t all_kib = read_keys(root, "proc/meminfo", "MemTotal:", NULL);
     const uint64_t available_kib = read_keys(root, "proc/meminfo", "MemAvailable:", NULL);
     if (all_kib != UINT64_MAX && available_kib != UINT64_MAX) {
-        spare = lowest(spare, SPARE_ZERO + (available_kib - all_kib / FREE_PARTS) * 1024);
+        spare = rb_min(spare, SPARE_ZERO + (available_kib - all_kib / FREE_PARTS) * 1024);
     }
-    return (int64_t)(lowest(spare, 2 * SPARE_ZERO) - SPARE_ZERO);
+    return (int64_t)(rb_min(spare, 2 * SPARE_ZERO) - SPARE_ZERO);
 }
 
 uint32_t rb_machine_shards(const char *root, uint32_t cores, uint64_t budget_bytes)
 {
-    uint64_t count = lowest(cores, cgroup_limit(root, "cpu", read_cores));
-    count = lowest(count, budget_bytes / SHARD_BYTES_MIN);
+    uint64_t count = rb_min(cores, cgroup_limit(root, "cpu", read_cores));
+    count = rb_min(count, budget_bytes / SHARD_BYTES_MIN);
     return count == 0 ? 1 : (uint32_t)count;
 }

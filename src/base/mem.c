@@ -21,7 +21,7 @@
 
 #define ALIGN 16
 
-static size_t round_up(size_t bytes)
+static size_t align_up(size_t bytes)
 {
     rb_assert(bytes <= SIZE_MAX - ALIGN);
     return (bytes + ALIGN - 1) / ALIGN * ALIGN;
@@ -158,7 +158,7 @@ struct rb_arena {
     size_t used_bytes; /* of the first block */
 };
 
-static struct arena_block *create_block(size_t cap)
+static struct arena_block *create_arena_block(size_t cap)
 {
     if (cap > SIZE_MAX - sizeof(struct arena_block)) {
         return NULL;
@@ -177,7 +177,7 @@ enum rb_err rb_arena_create(size_t block_bytes, struct rb_arena **ret_arena)
     if (arena == NULL) {
         return RB_ERR_MEMORY;
     }
-    arena->block_bytes = round_up(block_bytes);
+    arena->block_bytes = align_up(block_bytes);
     *ret_arena = arena;
     return RB_OK;
 }
@@ -198,7 +198,7 @@ void rb_arena_destroy(struct rb_arena *arena)
 
 void *rb_arena_take(struct rb_arena *arena, size_t bytes)
 {
-    size_t needed = round_up(bytes == 0 ? 1 : bytes);
+    size_t needed = align_up(bytes == 0 ? 1 : bytes);
     struct arena_block *first = arena->first;
     if (first != NULL && needed <= first->cap - arena->used_bytes) {
         void *piece = first->data + arena->used_bytes;
@@ -206,7 +206,7 @@ void *rb_arena_take(struct rb_arena *arena, size_t bytes)
         return piece;
     }
     bool large = needed > arena->block_bytes;
-    struct arena_block *block = create_block(large ? needed : arena->block_bytes);
+    struct arena_block *block = create_arena_block(large ? needed : arena->block_bytes);
     if (block == NULL) {
         return NULL;
     }
@@ -244,7 +244,7 @@ void rb_pool_init(struct rb_pool *pool, struct rb_budget *budget, size_t object_
                   size_t slab_objects)
 {
     rb_assert(object_bytes > 0 && slab_objects > 0);
-    size_t rounded = round_up(object_bytes);
+    size_t rounded = align_up(object_bytes);
     rb_assert(slab_objects <= (SIZE_MAX - sizeof(struct slab)) / rounded);
     *pool = (struct rb_pool){
         .budget = budget,

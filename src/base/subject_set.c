@@ -14,7 +14,7 @@
 #include "ringbus/check.h"
 
 #define CAP_FIRST 64u
-#define NONE 0u         /* the root has no parent */
+#define NO_PARENT 0u    /* the root has no parent */
 #define TOKENS_USUAL 2u /* that a subject does not share with others */
 
 struct rb_subject_node {
@@ -60,8 +60,9 @@ static uint32_t *place_of(const struct rb_subject_set *set, uint32_t parent, str
     uint32_t mask = 2 * set->cap - 1;
     uint64_t hash = rb_slice_hash(token) + parent * UINT64_C(0x9E3779B97F4A7C15);
     uint32_t at = (uint32_t)(hash ^ hash >> 32) & mask;
-    while (set->table[at] != NONE && (set->nodes[set->table[at]].parent != parent ||
-                                      !rb_slice_equal(set->nodes[set->table[at]].token, token))) {
+    while (set->table[at] != NO_PARENT &&
+           (set->nodes[set->table[at]].parent != parent ||
+            !rb_slice_equal(set->nodes[set->table[at]].token, token))) {
         at = (at + 1) & mask;
     }
     return &set->table[at];
@@ -99,7 +100,7 @@ static bool grow_to(struct rb_subject_set *set, uint32_t cap)
     return true;
 }
 
-static bool grow(struct rb_subject_set *set)
+static bool grow_set(struct rb_subject_set *set)
 {
     return grow_to(set, set->cap == 0 ? CAP_FIRST : set->cap * 2);
 }
@@ -119,7 +120,7 @@ static uint32_t need_child(struct rb_subject_set *set, uint32_t parent, struct r
 {
     struct rb_subject_node *nodes = set->nodes;
     uint32_t *place = is(token, '*') ? &nodes[parent].star : place_of(set, parent, token);
-    if (*place != NONE) {
+    if (*place != NO_PARENT) {
         return *place;
     }
     uint32_t made = set->count++;
@@ -150,7 +151,7 @@ static uint32_t split(struct rb_subject_set *set, struct rb_slice subject)
 bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject)
 {
     uint32_t at = 0;
-    if (set->count == 0 && !grow(set)) {
+    if (set->count == 0 && !grow_set(set)) {
         return false;
     }
     set->nodes[0].members++;
@@ -160,7 +161,7 @@ bool rb_subject_set_add(struct rb_subject_set *set, struct rb_slice subject)
             set->nodes[at].tails++;
             return true;
         }
-        if (set->count == set->cap && !grow(set)) {
+        if (set->count == set->cap && !grow_set(set)) {
             return false;
         }
         at = need_child(set, at, token);
@@ -181,7 +182,7 @@ void rb_subject_set_remove(struct rb_subject_set *set, struct rb_slice subject)
             return;
         }
         at = is(token, '*') ? set->nodes[at].star : *place_of(set, at, token);
-        rb_assert(at != NONE && set->nodes[at].members > 0);
+        rb_assert(at != NO_PARENT && set->nodes[at].members > 0);
         set->nodes[at].members--;
     }
     set->nodes[at].ends--;
@@ -200,16 +201,16 @@ static uint32_t visit(struct rb_subject_set *set, uint32_t at, uint32_t token_co
     if (is(token, '>')) {
         return covers ? node->tails : node->members - node->ends;
     }
-    if (node->star != NONE) {
+    if (node->star != NO_PARENT) {
         set->stack[(*stacked)++] = node->star;
     }
     if (!is(token, '*')) {
         uint32_t child = *place_of(set, at, token);
-        if (child != NONE) {
+        if (child != NO_PARENT) {
             set->stack[(*stacked)++] = child;
         }
     } else if (!covers) {
-        for (uint32_t child = node->child; child != NONE; child = set->nodes[child].next) {
+        for (uint32_t child = node->child; child != NO_PARENT; child = set->nodes[child].next) {
             set->stack[(*stacked)++] = child;
         }
     }

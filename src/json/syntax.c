@@ -159,7 +159,7 @@ static bool scan_word(struct scan *s, const char *word)
     return true;
 }
 
-static bool open_level(struct scan *s, bool object)
+static bool enter_level(struct scan *s, bool object)
 {
     if (s->depth == RB_GOJSON_DEPTH_MAX) {
         (void)snprintf(s->error, RB_GOJSON_ERROR_MAX, "exceeded max depth");
@@ -216,7 +216,7 @@ static bool scan_value(struct scan *s, bool *ret_open)
     case '{':
     case '[':
         *ret_open = true;
-        return open_level(s, c == '{');
+        return enter_level(s, c == '{');
     case '"':
         s->at++;
         return scan_string(s);

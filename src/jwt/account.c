@@ -14,7 +14,7 @@
 #include "proto/subject.h"
 #include "proto/transform.h"
 
-#define ARENA_BYTES 1152 /* beside the token */
+#define ACCOUNT_ARENA_BYTES 1152 /* beside the token */
 
 /* Unusable parts */
 
@@ -382,7 +382,7 @@ struct rb_policy *rb_jwt_account_read(struct rb_slice token, const struct rb_tru
                                       char why[RB_JWT_WHY_MAX])
 {
     struct rb_policy *policy = NULL;
-    size_t bytes = ARENA_BYTES + (token.len > RB_JWT_BYTES_MAX ? 0 : token.len);
+    size_t bytes = ACCOUNT_ARENA_BYTES + (token.len > RB_JWT_BYTES_MAX ? 0 : token.len);
     if (rb_policy_create_sized(bytes, &policy) != RB_OK) {
         (void)rb_jwt_refuse(why, "out of memory");
         return NULL;

@@ -17,7 +17,7 @@
 
 #define CLAIMS_BYTES 2048 /* of a usual request */
 #define PEM_LINE_BYTES 48
-#define ARENA_BYTES 4096
+#define CALLOUT_ARENA_BYTES 4096
 
 /* The request */
 
@@ -278,7 +278,7 @@ struct rb_jwt_user *rb_callout_answer(const struct rb_callout_case *login, struc
 {
     char problem[RB_JWT_WHY_MAX];
     struct rb_jwt_reader reader = { .why = why };
-    (void)!rb_arena_create(ARENA_BYTES, &reader.arena); /* the reader fails without one */
+    (void)!rb_arena_create(CALLOUT_ARENA_BYTES, &reader.arena); /* the reader fails without one */
     struct rb_slice token = open_answer(&reader, login, body);
     struct rb_jwt_user *user = reader.failed ? NULL : rb_jwt_user_read(token, problem);
     if (user == NULL && !reader.failed) {

@@ -9,7 +9,7 @@
 
 #include "proto/subject.h"
 
-#define ARENA_BYTES 640 /* beside the imports */
+#define LINK_ARENA_BYTES 640 /* beside the imports */
 
 static const char not_exported[] = "the account does not export it";
 
@@ -150,7 +150,8 @@ const struct rb_policy *rb_jwt_link(const struct rb_policy *read,
     if (claims->import_count == 0) {
         return rb_policy_hold(read);
     }
-    if (rb_policy_create_sized(ARENA_BYTES + (claims->import_count + 1) * each, &policy) != RB_OK) {
+    if (rb_policy_create_sized(LINK_ARENA_BYTES + (claims->import_count + 1) * each, &policy) !=
+        RB_OK) {
         return NULL;
     }
     if (!fill(policy, read, linker, ret_due_s)) {

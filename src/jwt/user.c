@@ -3,7 +3,7 @@
 
 #include "json/write.h"
 
-#define ARENA_BYTES 1024 /* beside the token */
+#define USER_ARENA_BYTES 1024 /* beside the token */
 
 static struct rb_slice write_tags(struct rb_jwt_reader *reader, const struct rb_jwt_texts *tags)
 {
@@ -20,7 +20,7 @@ static struct rb_slice write_tags(struct rb_jwt_reader *reader, const struct rb_
 struct rb_jwt_user *rb_jwt_user_read(struct rb_slice token, char why[RB_JWT_WHY_MAX])
 {
     struct rb_jwt_reader reader = { .why = why };
-    size_t bytes = ARENA_BYTES + (token.len > RB_JWT_BYTES_MAX ? 0 : token.len);
+    size_t bytes = USER_ARENA_BYTES + (token.len > RB_JWT_BYTES_MAX ? 0 : token.len);
     (void)!rb_arena_create(bytes, &reader.arena); /* the reader fails without one */
     struct rb_jwt_user *user = rb_jwt_take(&reader, 1, sizeof(*user));
     if (user != NULL && rb_jwt_open(&reader, token, "user", RB_NKEY_ACCOUNT, &user->jwt)) {

@@ -1,7 +1,8 @@
 /* connect.c - see connect.h. The fields have the order of nats-server's. */
 #include "proto/connect.h"
 
-static struct rb_arena *parse(const struct rb_doc_type *type, struct rb_slice json, void *doc)
+static struct rb_arena *parse_connect(const struct rb_doc_type *type, struct rb_slice json,
+                                      void *doc)
 {
     return json.len > RB_CONNECT_BYTES_MAX ? NULL : rb_doc_parse(type, json, doc);
 }
@@ -63,7 +64,7 @@ void rb_connect_defaults(struct rb_connect *connect)
 struct rb_arena *rb_connect_parse(struct rb_slice json, struct rb_connect *connect)
 {
     struct client_connect read = { .kept = *connect };
-    struct rb_arena *const arena = parse(&client_type, json, &read);
+    struct rb_arena *const arena = parse_connect(&client_type, json, &read);
     if (arena != NULL) {
         *connect = read.kept;
         connect->has_account |= read.account.len != 0 || read.new_account;
@@ -115,7 +116,7 @@ struct rb_arena *rb_route_connect_parse(struct rb_slice json, struct rb_route_co
 {
     struct rb_lane_hello *const hello = &ret_connect->hello;
     *ret_connect = (struct rb_route_connect){ .hello = { 0, UINT32_MAX, UINT32_MAX, UINT64_MAX } };
-    struct rb_arena *const arena = parse(&route_type, json, ret_connect);
+    struct rb_arena *const arena = parse_connect(&route_type, json, ret_connect);
     const int given = (hello->version != 0) + (hello->home != UINT32_MAX) +
                       (hello->lane != UINT32_MAX) + (hello->serial != UINT64_MAX);
     if (given == 0) {
@@ -169,5 +170,5 @@ size_t rb_leaf_connect_format(uint8_t *out, size_t cap, const struct rb_leaf_con
 struct rb_arena *rb_leaf_connect_parse(struct rb_slice json, struct rb_leaf_connect *ret_connect)
 {
     *ret_connect = (struct rb_leaf_connect){ 0 };
-    return parse(&leaf_type, json, ret_connect);
+    return parse_connect(&leaf_type, json, ret_connect);
 }

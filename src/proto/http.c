@@ -278,8 +278,8 @@ static enum rb_http_result parse_header(struct rb_slice line, enum head_kind kin
     return RB_HTTP_DONE;
 }
 
-static enum rb_http_result parse(struct rb_slice text, enum head_kind kind,
-                                 struct rb_http_request *request, size_t *ret_len)
+static enum rb_http_result parse_head(struct rb_slice text, enum head_kind kind,
+                                      struct rb_http_request *request, size_t *ret_len)
 {
     const size_t max = kind == UPGRADE ? RB_WS_HEAD_MAX : RB_HTTP_HEAD_MAX;
     request->header_count = 0; /* the headers behind it are left as they are: 2 KiB */
@@ -323,19 +323,19 @@ static enum rb_http_result parse(struct rb_slice text, enum head_kind kind,
 enum rb_http_result rb_http_parse(struct rb_slice text, struct rb_http_request *request,
                                   size_t *ret_len)
 {
-    return parse(text, REQUEST, request, ret_len);
+    return parse_head(text, REQUEST, request, ret_len);
 }
 
 enum rb_http_result rb_http_parse_upgrade(struct rb_slice text, struct rb_http_request *request,
                                           size_t *ret_len)
 {
-    return parse(text, UPGRADE, request, ret_len);
+    return parse_head(text, UPGRADE, request, ret_len);
 }
 
 enum rb_http_result rb_http_parse_response(struct rb_slice text, struct rb_http_request *response,
                                            size_t *ret_len)
 {
-    return parse(text, RESPONSE, response, ret_len);
+    return parse_head(text, RESPONSE, response, ret_len);
 }
 
 /* ---------------------------------------------------------------- what was parsed */

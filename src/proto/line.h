@@ -146,3 +146,8 @@ static inline uint8_t *rb_line_put_u32(uint8_t *out, uint32_t value)
     } while (value != 0);
     return end;
 }
+
+static inline uint8_t upper(uint8_t c)
+{
+    return c >= 'a' && c <= 'z' ? (uint8_t)(c - 'a' + 'A') : c;
+}

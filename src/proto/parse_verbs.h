@@ -2,6 +2,7 @@
  * of an operation that follows each. Only parse.c includes it. */
 #pragma once
 
+#include "proto/line.h"
 #include "proto/parse.h"
 
 enum parse_state {
@@ -46,11 +47,6 @@ static const struct verb_info {
     [VERB_OK] = { "+OK", 3, STATE_SKIP, RB_OP_OK },
     [VERB_ERR] = { "-ERR", 4, STATE_GAP, RB_OP_ERR },
 };
-
-static inline uint8_t upper(uint8_t c)
-{
-    return c >= 'a' && c <= 'z' ? (uint8_t)(c - 'a' + 'A') : c;
-}
 
 /* The verb that a first letter stands for; the family of P is told apart by the second. */
 static inline enum verb verb_of_first(uint8_t letter)

@@ -36,7 +36,7 @@ _Static_assert(V1_BYTES_MAX <= RB_PROXY_KEPT_MAX &&
                    V2_FIXED_BYTES + V2_INET6_BYTES <= RB_PROXY_KEPT_MAX,
                "what a verdict needs fits what a caller keeps");
 
-static enum rb_proxy_result bad(const char **ret_why, const char *why)
+static enum rb_proxy_result bad_proxy(const char **ret_why, const char *why)
 {
     *ret_why = why;
     return RB_PROXY_BAD;
@@ -83,7 +83,7 @@ static size_t split_fields(struct rb_slice line, struct rb_slice fields[V1_FIELD
     }
 }
 
-static bool parse_port(struct rb_slice text, uint16_t *ret_port)
+static bool parse_proxy_port(struct rb_slice text, uint16_t *ret_port)
 {
     uint32_t port = 0;
     for (size_t i = 0; i < text.len; i++) {
@@ -110,21 +110,22 @@ static enum rb_proxy_result parse_v1_line(struct rb_slice line, bool *ret_has_ad
         return RB_PROXY_DONE;
     }
     if (count != V1_FIELDS) {
-        return bad(ret_why, "version 1 line does not have five fields");
+        return bad_proxy(ret_why, "version 1 line does not have five fields");
     }
     bool four = rb_slice_equal(fields[0], RB_S("TCP4"));
     if (!four && !rb_slice_equal(fields[0], RB_S("TCP6"))) {
-        return bad(ret_why, "protocol is not TCP4, TCP6 or UNKNOWN");
+        return bad_proxy(ret_why, "protocol is not TCP4, TCP6 or UNKNOWN");
     }
     struct rb_addr source, destination;
     uint16_t source_port, destination_port;
     const uint8_t family = four ? 4 : 6;
     if (!rb_addr_parse_ip(fields[1], &source) || !rb_addr_parse_ip(fields[2], &destination) ||
         source.family != family || destination.family != family) {
-        return bad(ret_why, four ? "not an IPv4 address" : "not an IPv6 address");
+        return bad_proxy(ret_why, four ? "not an IPv4 address" : "not an IPv6 address");
     }
-    if (!parse_port(fields[3], &source_port) || !parse_port(fields[4], &destination_port)) {
-        return bad(ret_why, "not a port");
+    if (!parse_proxy_port(fields[3], &source_port) ||
+        !parse_proxy_port(fields[4], &destination_port)) {
+        return bad_proxy(ret_why, "not a port");
     }
     *ret_has_addr = true;
     *ret_addr = addr_of(family, source.ip, source_port);
@@ -145,7 +146,7 @@ static enum rb_proxy_result parse_v1(struct rb_slice in, size_t *ret_len, bool *
             return result;
         }
     }
-    return limit < V1_BYTES_MAX ? RB_PROXY_MORE : bad(ret_why, "version 1 line is too long");
+    return limit < V1_BYTES_MAX ? RB_PROXY_MORE : bad_proxy(ret_why, "version 1 line is too long");
 }
 
 static uint16_t read_be16(const uint8_t *at)
@@ -160,23 +161,23 @@ static enum rb_proxy_result check_v2_fixed(const uint8_t *fixed, const char **re
     uint8_t family = fixed[13] >> 4, transport = fixed[13] & 0x0f;
     uint16_t len = read_be16(fixed + 14);
     if (version != 2) {
-        return bad(ret_why, "unknown version");
+        return bad_proxy(ret_why, "unknown version");
     }
     if (command != V2_LOCAL && command != V2_PROXY) {
-        return bad(ret_why, "unknown command");
+        return bad_proxy(ret_why, "unknown command");
     }
     if (command == V2_LOCAL) {
         return RB_PROXY_DONE;
     }
     if (transport != V2_STREAM) {
-        return bad(ret_why, "transport is not a stream");
+        return bad_proxy(ret_why, "transport is not a stream");
     }
     if (family > V2_INET6) {
-        return bad(ret_why, "unsupported address family");
+        return bad_proxy(ret_why, "unsupported address family");
     }
     if ((family == V2_INET && len < V2_INET_BYTES) ||
         (family == V2_INET6 && len < V2_INET6_BYTES)) {
-        return bad(ret_why, "addresses are cut short");
+        return bad_proxy(ret_why, "addresses are cut short");
     }
     return RB_PROXY_DONE;
 }
@@ -185,7 +186,7 @@ static enum rb_proxy_result parse_v2(struct rb_slice in, size_t *ret_len, bool *
                                      struct rb_addr *ret_addr, const char **ret_why)
 {
     if (!may_start(in, V2_SIGNATURE)) {
-        return bad(ret_why, "invalid signature");
+        return bad_proxy(ret_why, "invalid signature");
     }
     if (in.len < V2_FIXED_BYTES) {
         return RB_PROXY_MORE;

@@ -4,7 +4,7 @@
  *    there the line is read once more, from `hold`, so that no slice ever has to be moved.
  * 2. Which operations come out, and which error ends them, depends on the stream alone, not on where it is cut: a verb is judged by
  *    its letters, a line by its length first, a payload's end when both of its bytes are there.
- * 3. take_short_way() takes only messages that are well-formed and complete: all else goes the one other way.
+ * 3. parse_whole_message() takes only messages that are well-formed and complete: all else goes the one other way.
  * 4. An announced payload costs at most HOLD_AHEAD bytes before it comes.
  */
 #include "proto/route.h"
@@ -16,12 +16,12 @@
 
 #include "proto/line.h"
 
-#define ARGS_MAX (RB_ROUTE_QUEUES_MAX + 8)
+#define ROUTE_ARGS_MAX (RB_ROUTE_QUEUES_MAX + 8)
 #define HOLD_FIRST_BYTES 1024
 #define HOLD_AHEAD (1u << 20)
-#define SNIPPET_MAX 48
+#define ROUTE_SNIPPET_MAX 48
 
-struct verb {
+struct route_verb {
     char text[8];
     uint8_t len;
     uint8_t kind;
@@ -31,7 +31,7 @@ struct verb {
     const char *parser; /* nats-server's name for who reads its arguments */
 };
 
-static const struct verb verbs[] = {
+static const struct route_verb route_verbs[] = {
     { "RMSG", 4, RB_ROUTE_MSG, true, false, 1, "processRoutedMsgArgs" },
     { "HMSG", 4, RB_ROUTE_MSG, true, false, 2, "processRoutedHeaderMsgArgs" },
     { "RS+", 3, RB_ROUTE_SUB, true, false, 0, "processRemoteSub" },
@@ -50,7 +50,7 @@ static const struct verb verbs[] = {
 };
 
 /* In the place of those with an origin. */
-static const struct verb leaf_verbs[] = {
+static const struct route_verb leaf_verbs[] = {
     { "LMSG", 4, RB_ROUTE_MSG, true, false, 1, "processLeafMsgArgs" },
     { "LS+", 3, RB_ROUTE_SUB, true, false, 0, "processLeafSub" },
     { "LS-", 3, RB_ROUTE_UNSUB, true, false, 0, "processLeafUnsub" },
@@ -82,9 +82,10 @@ void rb_route_parser_deinit(struct rb_route_parser *parser)
 /* ---- failing ---- */
 
 __attribute__((cold, noinline)) static enum rb_route_parse
-fail(struct rb_route_parser *parser, const char *what, const char *detail, struct rb_slice snippet)
+fail_route(struct rb_route_parser *parser, const char *what, const char *detail,
+           struct rb_slice snippet)
 {
-    uint8_t text[SNIPPET_MAX + 8];
+    uint8_t text[ROUTE_SNIPPET_MAX + 8];
     while (snippet.len > 0 && snippet.ptr[snippet.len - 1] <= ' ') {
         snippet.len--;
     }
@@ -97,31 +98,26 @@ fail(struct rb_route_parser *parser, const char *what, const char *detail, struc
 
 /* Shown up to the first blank, brace or quote: behind a mistyped CONNECT there are secrets. */
 __attribute__((cold, noinline)) static enum rb_route_parse
-fail_verb(struct rb_route_parser *parser, bool early, const uint8_t *at, const uint8_t *end)
+fail_route_verb(struct rb_route_parser *parser, bool early, const uint8_t *at, const uint8_t *end)
 {
     size_t len = 0;
-    while (at + len < end && len < SNIPPET_MAX && memchr(" \t\r\n{\"", at[len], 6) == NULL) {
+    while (at + len < end && len < ROUTE_SNIPPET_MAX && memchr(" \t\r\n{\"", at[len], 6) == NULL) {
         len++;
     }
     parser->not_connect = early;
     parser->unknown_verb = !early;
-    return fail(parser, early ? "first operation is not CONNECT" : "unknown operation", "",
-                rb_slice_of(at, len));
+    return fail_route(parser, early ? "first operation is not CONNECT" : "unknown operation", "",
+                      rb_slice_of(at, len));
 }
 
 /* ---- verbs ---- */
 
-static inline uint8_t upper(uint8_t c)
-{
-    return c >= 'a' && c <= 'z' ? (uint8_t)(c - 'a' + 'A') : c;
-}
-
 /* The verb at `at`; NULL: none. *ret_cut: the bytes end before one can tell. */
-static const struct verb *find_verb(const uint8_t *at, size_t left, bool *ret_cut)
+static const struct route_verb *find_verb(const uint8_t *at, size_t left, bool *ret_cut)
 {
     *ret_cut = false;
-    for (size_t v = 0; v < sizeof(verbs) / sizeof(verbs[0]); v++) {
-        const struct verb *verb = &verbs[v];
+    for (size_t v = 0; v < sizeof(route_verbs) / sizeof(route_verbs[0]); v++) {
+        const struct route_verb *verb = &route_verbs[v];
         size_t i = 0;
         while (i < verb->len && i < left && upper(at[i]) == (uint8_t)verb->text[i]) {
             i++;
@@ -139,19 +135,19 @@ static const struct verb *find_verb(const uint8_t *at, size_t left, bool *ret_cu
 
 /* FAIL: the bytes begin no operation that may come; MORE: they do, or may. */
 static inline enum rb_route_parse judge_verb(struct rb_route_parser *parser, const uint8_t *at,
-                                             const uint8_t *end, const struct verb **ret_verb)
+                                             const uint8_t *end, const struct route_verb **ret_verb)
 {
     size_t left = (size_t)(end - at);
     bool cut = false;
     bool early =
         parser->require_connect && upper(*at) != 'C' && !(parser->leaf && upper(*at) == 'I');
-    const struct verb *verb = find_verb(at, left, &cut);
+    const struct route_verb *verb = find_verb(at, left, &cut);
     if (verb != NULL && verb->origin && parser->leaf) {
         verb = &leaf_verbs[verb->kind == RB_ROUTE_MSG ? 0 : verb->kind == RB_ROUTE_SUB ? 1 : 2];
     }
     *ret_verb = verb;
     if (early || (*ret_verb == NULL && !cut)) {
-        return fail_verb(parser, early, at, end);
+        return fail_route_verb(parser, early, at, end);
     }
     return RB_ROUTE_PARSE_MORE;
 }
@@ -194,7 +190,7 @@ static inline uint32_t split(const uint8_t *at, const uint8_t *end, struct rb_sl
 }
 
 /* Field by field: compilers clear the whole with a string instruction, at the price of a parse. */
-static inline void clear_op(struct rb_route_op *op, uint8_t kind)
+static inline void clear_route_op(struct rb_route_op *op, uint8_t kind)
 {
     const struct rb_slice none = { NULL, 0 };
     op->kind = (enum rb_route_op_kind)kind;
@@ -246,46 +242,47 @@ static bool take_receivers(struct rb_route_op *op, const struct rb_slice *args, 
     return true;
 }
 
-static enum rb_route_parse take_msg(struct rb_route_parser *parser, const struct verb *verb,
+static enum rb_route_parse take_msg(struct rb_route_parser *parser, const struct route_verb *verb,
                                     const struct rb_slice *args, uint32_t count,
                                     struct rb_slice line, struct rb_route_op *op)
 {
     uint32_t names = 1u + verb->origin + !parser->dedicated;
     if (count < names + verb->sizes) {
-        return fail(parser, verb->parser, " Parse Error", line);
+        return fail_route(parser, verb->parser, " Parse Error", line);
     }
     (void)take_names(op, args, verb->origin, !parser->dedicated);
     if (!take_receivers(op, args + names, count - names - verb->sizes)) {
-        return fail(parser, verb->parser, " Bad or Missing Reply Indicator", args[names]);
+        return fail_route(parser, verb->parser, " Bad or Missing Reply Indicator", args[names]);
     }
     int64_t total = rb_line_size(args[count - 1]);
     int64_t header = verb->sizes == 2 ? rb_line_size(args[count - 2]) : 0;
     if (header < 0) {
-        return fail(parser, verb->parser, " Bad or Missing Header Size", line);
+        return fail_route(parser, verb->parser, " Bad or Missing Header Size", line);
     }
     if (total < 0) {
-        return fail(parser, verb->parser, " Bad or Missing Size", line);
+        return fail_route(parser, verb->parser, " Bad or Missing Size", line);
     }
     if (header > total) {
-        return fail(parser, verb->parser, " Header Size larger then TotalSize", line);
+        return fail_route(parser, verb->parser, " Header Size larger then TotalSize", line);
     }
     if (total > parser->max_payload && parser->need_bytes == 0) {
-        return fail(parser, verb->parser, " Size above the largest payload", line);
+        return fail_route(parser, verb->parser, " Size above the largest payload", line);
     }
     op->header_len = (uint32_t)header;
     op->payload.len = (size_t)total;
     return RB_ROUTE_PARSE_OP;
 }
 
-static enum rb_route_parse take_interest(struct rb_route_parser *parser, const struct verb *verb,
-                                         const struct rb_slice *args, uint32_t count,
-                                         struct rb_slice line, struct rb_route_op *op)
+static enum rb_route_parse take_interest(struct rb_route_parser *parser,
+                                         const struct route_verb *verb, const struct rb_slice *args,
+                                         uint32_t count, struct rb_slice line,
+                                         struct rb_route_op *op)
 {
     bool sub = verb->kind == RB_ROUTE_SUB;
     bool origin = verb->origin && (sub || !parser->unsub_no_origin);
     uint32_t names = 1u + origin + !parser->dedicated;
     if (count < names || count > names + 1u + sub) {
-        return fail(parser, verb->parser, sub ? " Parse Error" : " parse error", line);
+        return fail_route(parser, verb->parser, sub ? " Parse Error" : " parse error", line);
     }
     (void)take_names(op, args, origin, !parser->dedicated);
     if (count > names) {
@@ -302,11 +299,11 @@ static enum rb_route_parse take_interest(struct rb_route_parser *parser, const s
 static enum rb_route_parse fail_long(struct rb_route_parser *parser, const uint8_t *at,
                                      const uint8_t *end)
 {
-    size_t len = upper(*at) == 'C' ? 1 : SNIPPET_MAX; /* a CONNECT has secrets */
+    size_t len = upper(*at) == 'C' ? 1 : ROUTE_SNIPPET_MAX; /* a CONNECT has secrets */
     size_t left = (size_t)(end - at);
     parser->line_too_long = true;
-    return fail(parser, "maximum control line exceeded", "",
-                rb_slice_of(at, len < left ? len : left));
+    return fail_route(parser, "maximum control line exceeded", "",
+                      rb_slice_of(at, len < left ? len : left));
 }
 
 /* What came of a line perhaps ends with its CR or CRLF. */
@@ -353,7 +350,7 @@ static inline enum rb_route_parse take_line(struct rb_route_parser *parser, cons
                                             const uint8_t *end, struct rb_route_op *op,
                                             const uint8_t **ret_next)
 {
-    const struct verb *verb;
+    const struct route_verb *verb;
     if (judge_verb(parser, at, end, &verb) == RB_ROUTE_PARSE_FAIL) {
         return RB_ROUTE_PARSE_FAIL;
     }
@@ -364,7 +361,7 @@ static inline enum rb_route_parse take_line(struct rb_route_parser *parser, cons
     struct rb_slice *args = parser->args;
     uint32_t count = 0;
     if (verb->parser != NULL) {
-        count = split(from, end, args, ARGS_MAX, ret_next);
+        count = split(from, end, args, ROUTE_ARGS_MAX, ret_next);
     } else {
         const uint8_t *lf = memchr(from, '\n', (size_t)(end - from));
         *ret_next = lf == NULL ? NULL : lf + 1;
@@ -375,15 +372,16 @@ static inline enum rb_route_parse take_line(struct rb_route_parser *parser, cons
     if (parser->need_bytes == 0 && is_long(parser, at, *ret_next)) {
         return fail_long(parser, at, *ret_next);
     }
-    clear_op(op, verb->kind);
+    clear_route_op(op, verb->kind);
     if (verb->parser == NULL) {
         op->text = rest_of(from, *ret_next, verb->kind == RB_ROUTE_ERR);
         return RB_ROUTE_PARSE_OP;
     }
-    if (count > ARGS_MAX) {
+    if (count > ROUTE_ARGS_MAX) {
         args = split_many(parser, from, *ret_next, count);
         if (args == NULL) {
-            return fail(parser, "no memory for the arguments", "", rb_slice_of(at, verb->len));
+            return fail_route(parser, "no memory for the arguments", "",
+                              rb_slice_of(at, verb->len));
         }
     }
     struct rb_slice line = rb_slice_of(from + 1, (size_t)(*ret_next - from - 1));
@@ -400,7 +398,7 @@ static enum rb_route_parse take_payload(struct rb_route_parser *parser, const ui
     at += op->payload.len;
     if (at[0] != '\r' || at[1] != '\n') {
         parser->unknown_verb = true;
-        return fail(parser, "payload is not followed by CRLF", "", rb_slice_of(at, 2));
+        return fail_route(parser, "payload is not followed by CRLF", "", rb_slice_of(at, 2));
     }
     return RB_ROUTE_PARSE_OP;
 }
@@ -413,7 +411,7 @@ static bool keep(struct rb_route_parser *parser, struct rb_slice *input, size_t 
     if (hold == NULL || hold->cap < held + len) {
         struct rb_buf *grown = rb_buf_acquire(parser->pool, (uint32_t)cap);
         if (grown == NULL) {
-            (void)fail(parser, "no memory for an operation", "", RB_S(""));
+            (void)fail_route(parser, "no memory for an operation", "", RB_S(""));
             return false;
         }
         if (hold != NULL) {
@@ -470,7 +468,7 @@ static enum rb_route_parse keep_line(struct rb_route_parser *parser, struct rb_s
     const uint8_t *line = parser->hold->data;
     const uint8_t *end = line + parser->hold->len;
     const uint8_t *next;
-    const struct verb *verb;
+    const struct route_verb *verb;
     if (end[-1] != '\n') {
         enum rb_route_parse judged = judge_verb(parser, line, end, &verb);
         return judged == RB_ROUTE_PARSE_MORE && is_long(parser, line, end)
@@ -517,8 +515,8 @@ static inline bool take_sizes(const uint8_t **at, const uint8_t *end, bool with_
 
 /* An RMSG, HMSG or leaf node's LMSG with single spaces and nothing odd, all of it in *input. False, with nothing taken, for whatever else: the other way
  * decides. */
-static inline bool take_short_way(struct rb_route_parser *parser, struct rb_slice *input,
-                                  struct rb_route_op *op)
+static inline bool parse_whole_message(struct rb_route_parser *parser, struct rb_slice *input,
+                                       struct rb_route_op *op)
 {
     const uint8_t *line = input->ptr;
     const uint8_t *end = line + input->len;
@@ -536,7 +534,7 @@ static inline bool take_short_way(struct rb_route_parser *parser, struct rb_slic
     while (count < names || !take_sizes(&p, end, with_header, &header, &total)) {
         const uint8_t *begin = p;
         p = rb_line_token_end(p, end);
-        if (p == begin || p == end || *p != ' ' || count == ARGS_MAX) {
+        if (p == begin || p == end || *p != ' ' || count == ROUTE_ARGS_MAX) {
             return false;
         }
         args[count].ptr = begin;
@@ -556,7 +554,7 @@ static inline bool take_short_way(struct rb_route_parser *parser, struct rb_slic
         p[total] != '\r' || p[total + 1] != '\n') {
         return false;
     }
-    clear_op(op, RB_ROUTE_MSG);
+    clear_route_op(op, RB_ROUTE_MSG);
     (void)take_names(op, args, false, names == 2);
     if (!take_receivers(op, args + names, count - names)) {
         return false;
@@ -586,7 +584,7 @@ enum rb_route_parse rb_route_parse_next(struct rb_route_parser *parser, struct r
         return parser->need_bytes != 0 ? keep_payload(parser, input, op)
                                        : keep_line(parser, input, op);
     }
-    if (!parser->require_connect && take_short_way(parser, input, op)) {
+    if (!parser->require_connect && parse_whole_message(parser, input, op)) {
         return RB_ROUTE_PARSE_OP;
     }
     const uint8_t *at = input->ptr;

@@ -249,7 +249,7 @@ enum rb_err rb_s2_feed(struct rb_s2_reader *reader, struct rb_slice piece)
     return full ? RB_ERR_FULL : rb_s2_keep(reader, piece);
 }
 
-static enum rb_s2_next bad(struct rb_s2_reader *reader, const char *why)
+static enum rb_s2_next bad_s2(struct rb_s2_reader *reader, const char *why)
 {
     reader->failed = true;
     reader->why = why;
@@ -262,7 +262,7 @@ static enum rb_s2_next data_chunk(struct rb_s2_reader *reader, uint8_t type, str
                                   struct rb_slice *ret_block)
 {
     if (chunk.len < CHECKSUM) {
-        return bad(reader, "chunk is too short");
+        return bad_s2(reader, "chunk is too short");
     }
     struct rb_reader head = rb_reader_over(chunk);
     uint32_t checksum = rb_read_u32(&head);
@@ -271,22 +271,22 @@ static enum rb_s2_next data_chunk(struct rb_s2_reader *reader, uint8_t type, str
         uint64_t len;
         size_t decoded;
         if (!rb_s2_decoded_len(block, &len) || len > reader->block_max) {
-            return bad(reader, "block is too long");
+            return bad_s2(reader, "block is too long");
         }
         bool fits = scratch != NULL && len <= scratch_bytes;
         if (!fits && !reserve(reader->budget, &reader->out, &reader->out_cap, len)) {
-            return bad(reader, "not enough memory");
+            return bad_s2(reader, "not enough memory");
         }
         uint8_t *out = fits ? scratch : reader->out;
         if (rb_s2_decode(block, out, len, &decoded) != RB_OK) {
-            return bad(reader, "block is damaged");
+            return bad_s2(reader, "block is damaged");
         }
         block = rb_slice_of(out, decoded);
     } else if (block.len > reader->block_max) {
-        return bad(reader, "block is too long");
+        return bad_s2(reader, "block is too long");
     }
     if (mask(rb_crc32c(0, block)) != checksum) {
-        return bad(reader, "checksum does not match");
+        return bad_s2(reader, "checksum does not match");
     }
     *ret_block = block;
     return RB_S2_BLOCK;
@@ -311,10 +311,10 @@ static enum rb_s2_next read_chunks(struct rb_s2_reader *reader, struct rb_slice 
         uint8_t type = in->ptr[0];
         size_t len = chunk_len(in->ptr);
         if (!reader->begun && (type != CHUNK_HEAD || len != 6)) {
-            return bad(reader, "not an S2 stream");
+            return bad_s2(reader, "not an S2 stream");
         }
         if (len > CHUNK_MAX(reader->block_max)) {
-            return bad(reader, "chunk is too long");
+            return bad_s2(reader, "chunk is too long");
         }
         if (in->len < CHUNK_HEADER + len) {
             break;
@@ -323,7 +323,7 @@ static enum rb_s2_next read_chunks(struct rb_s2_reader *reader, struct rb_slice 
         *in = rb_slice_of(chunk.ptr + len, in->len - CHUNK_HEADER - len);
         if (type == CHUNK_HEAD) {
             if (!is_head(chunk)) {
-                return bad(reader, "not an S2 stream");
+                return bad_s2(reader, "not an S2 stream");
             }
             reader->begun = true;
         } else if (type == CHUNK_COMPRESSED || type == CHUNK_PLAIN) {
@@ -333,7 +333,7 @@ static enum rb_s2_next read_chunks(struct rb_s2_reader *reader, struct rb_slice 
                 return next;
             }
         } else if (type < CHUNK_SKIPPABLE) {
-            return bad(reader, "chunk of an unknown kind");
+            return bad_s2(reader, "chunk of an unknown kind");
         }
     }
     return reader->failed ? RB_S2_BAD : RB_S2_MORE;
@@ -378,7 +378,7 @@ enum rb_s2_next rb_s2_take(struct rb_s2_reader *reader, struct rb_slice *piece, 
         }
         size_t len = missing_bytes(reader) < piece->len ? missing_bytes(reader) : piece->len;
         if (rb_s2_keep(reader, rb_slice_of(piece->ptr, len)) != RB_OK) {
-            return bad(reader, "not enough memory");
+            return bad_s2(reader, "not enough memory");
         }
         *piece = rb_slice_of(piece->ptr + len, piece->len - len);
         next = read_fed(reader, scratch, scratch_bytes, ret_block);

@@ -30,9 +30,9 @@
 #define CHAIN_STEPS 16
 #define BETTER_ENOUGH 12 /* bytes of a match that ends the search */
 #define BEST_ENOUGH 256
-#define PACK_MIN 24    /* bytes; shorter blocks are stored */
-#define ELEMENT_MAX 16 /* bytes of a literal's tag and a copy, with room to spare */
-#define TAIL 8         /* bytes at the end where no match begins: words are read whole */
+#define PACK_MIN 24           /* bytes; shorter blocks are stored */
+#define ELEMENT_MAX 16        /* bytes of a literal's tag and a copy, with room to spare */
+#define UNMATCHED_END_BYTES 8 /* bytes at the end where no match begins: words are read whole */
 #define POSITIONS_MAX (UINT32_MAX - 2 * RB_S2_WRITE_MAX)
 
 struct rb_s2_packer {
@@ -248,8 +248,8 @@ static inline void walk_chain(struct rb_s2_packer *packer, struct pack *pack, si
 }
 
 /* The match at `at` that saves most, of the levels better and best. */
-static inline struct match find(struct rb_s2_packer *packer, struct pack *pack, size_t at,
-                                enum rb_s2_level level)
+static inline struct match find_match(struct rb_s2_packer *packer, struct pack *pack, size_t at,
+                                      enum rb_s2_level level)
 {
     struct match best = { 0 };
     if (pack->offset != 0) {
@@ -291,7 +291,7 @@ static inline bool next_fast(struct rb_s2_packer *packer, const struct pack *pac
                              struct match *ret_match)
 {
     const uint8_t *src = pack->src;
-    const size_t limit = pack->len - TAIL;
+    const size_t limit = pack->len - UNMATCHED_END_BYTES;
     const size_t offset = pack->offset;
     const uint32_t base = packer->base;
     size_t i = *at;
@@ -322,11 +322,11 @@ static inline bool next_fast(struct rb_s2_packer *packer, const struct pack *pac
 static inline bool next_good(struct rb_s2_packer *packer, struct pack *pack, size_t *at,
                              struct match *ret_match, enum rb_s2_level level)
 {
-    const size_t limit = pack->len - TAIL;
+    const size_t limit = pack->len - UNMATCHED_END_BYTES;
     size_t i = *at;
     struct match match = { 0 };
     for (; i <= limit; i += 1 + ((i - pack->done) >> 7)) {
-        match = find(packer, pack, i, level);
+        match = find_match(packer, pack, i, level);
         if (match.gain > 0) {
             break;
         }
@@ -335,7 +335,7 @@ static inline bool next_good(struct rb_s2_packer *packer, struct pack *pack, siz
         return false;
     }
     while (i < limit && match.len < (level == RB_S2_BETTER ? BETTER_ENOUGH : BEST_ENOUGH)) {
-        struct match later = find(packer, pack, i + 1, level);
+        struct match later = find_match(packer, pack, i + 1, level);
         if (later.gain <= match.gain + 1) {
             break;
         }
@@ -352,7 +352,7 @@ static inline __attribute__((always_inline)) bool
 pack_block(struct rb_s2_packer *packer, struct pack *pack, enum rb_s2_level level)
 {
     const uint8_t *src = pack->src;
-    const size_t limit = pack->len - TAIL;
+    const size_t limit = pack->len - UNMATCHED_END_BYTES;
     size_t at = 0;
     struct match match;
     while (at <= limit && (level == RB_S2_FAST ? next_fast(packer, pack, &at, &match)
@@ -395,8 +395,8 @@ static bool pack_level(struct rb_s2_packer *packer, struct pack *pack, enum rb_s
 /* ---- chunks ---- */
 
 /* One slice out of many, in the packer's own memory. */
-static struct rb_slice join(struct rb_s2_packer *packer, const struct rb_slice *slices,
-                            uint32_t slice_count)
+static struct rb_slice join_slices(struct rb_s2_packer *packer, const struct rb_slice *slices,
+                                   uint32_t slice_count)
 {
     size_t len = 0;
     if (slice_count == 1) {
@@ -415,7 +415,7 @@ static struct rb_slice join(struct rb_s2_packer *packer, const struct rb_slice *
 size_t rb_s2_pack(struct rb_s2_packer *packer, enum rb_s2_level level,
                   const struct rb_slice *slices, uint32_t slice_count, uint8_t *out)
 {
-    struct rb_slice data = join(packer, slices, slice_count);
+    struct rb_slice data = join_slices(packer, slices, slice_count);
     rb_assert(data.len > 0 && data.len <= RB_S2_WRITE_MAX);
     struct pack pack = { .src = data.ptr, .len = data.len };
     uint8_t *body = out + RB_S2_WRITE_EXTRA;

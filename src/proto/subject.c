@@ -35,16 +35,6 @@ bool rb_tokens_next(struct rb_tokens *tokens, struct rb_slice *ret_token)
     return true;
 }
 
-static inline bool is_star(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '*';
-}
-
-static inline bool is_tail(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '>';
-}
-
 bool rb_subject_valid_sub(struct rb_slice subject)
 {
     struct rb_tokens tokens = rb_tokens_over(subject);
@@ -53,7 +43,7 @@ bool rb_subject_valid_sub(struct rb_slice subject)
         return false;
     }
     while (rb_tokens_next(&tokens, &token)) {
-        if (token.len == 0 || (is_tail(token) && !tokens.done)) {
+        if (token.len == 0 || (rb_token_is_tail(token) && !tokens.done)) {
             return false;
         }
     }
@@ -68,7 +58,7 @@ bool rb_subject_valid_literal(struct rb_slice subject)
         return false;
     }
     while (rb_tokens_next(&tokens, &token)) {
-        if (token.len == 0 || is_star(token) || is_tail(token)) {
+        if (token.len == 0 || rb_token_is_star(token) || rb_token_is_tail(token)) {
             return false;
         }
     }
@@ -97,7 +87,7 @@ bool rb_subject_has_wildcard(struct rb_slice subject)
     struct rb_tokens tokens = rb_tokens_over(subject);
     struct rb_slice token;
     while (rb_tokens_next(&tokens, &token)) {
-        if (is_star(token) || is_tail(token)) {
+        if (rb_token_is_star(token) || rb_token_is_tail(token)) {
             return true;
         }
     }
@@ -137,10 +127,10 @@ bool rb_subject_match(struct rb_slice pattern, struct rb_slice subject)
         if (!rb_tokens_next(&given, &have) || have.len == 0) {
             return false;
         }
-        if (is_tail(want) && wanted.done) {
+        if (rb_token_is_tail(want) && wanted.done) {
             return rest_is_whole(given, have);
         }
-        if (!is_star(want) && !rb_slice_equal(want, have)) {
+        if (!rb_token_is_star(want) && !rb_slice_equal(want, have)) {
             return false;
         }
     }
@@ -160,10 +150,11 @@ bool rb_subject_overlap(struct rb_slice a, struct rb_slice b)
         if (!rb_tokens_next(&b_tokens, &b_token)) {
             return false;
         }
-        if (is_tail(a_token) || is_tail(b_token)) {
+        if (rb_token_is_tail(a_token) || rb_token_is_tail(b_token)) {
             return true; /* the other side has at least this token, and any more are welcome */
         }
-        if (!is_star(a_token) && !is_star(b_token) && !rb_slice_equal(a_token, b_token)) {
+        if (!rb_token_is_star(a_token) && !rb_token_is_star(b_token) &&
+            !rb_slice_equal(a_token, b_token)) {
             return false;
         }
     }
@@ -183,10 +174,11 @@ bool rb_subject_subset(struct rb_slice pattern, struct rb_slice of_pattern)
         if (!rb_tokens_next(&tokens, &token)) {
             return false;
         }
-        if (is_tail(of_token)) {
+        if (rb_token_is_tail(of_token)) {
             return true;
         }
-        if (is_tail(token) || (!is_star(of_token) && !rb_slice_equal(of_token, token))) {
+        if (rb_token_is_tail(token) ||
+            (!rb_token_is_star(of_token) && !rb_slice_equal(of_token, token))) {
             return false; /* rightly also for a '*' in `pattern`, which is wider */
         }
     }

@@ -31,3 +31,13 @@ struct rb_tokens {
 };
 struct rb_tokens rb_tokens_over(struct rb_slice subject);
 bool rb_tokens_next(struct rb_tokens *tokens, struct rb_slice *ret_token);
+
+static inline bool rb_token_is_star(struct rb_slice token)
+{
+    return token.len == 1 && token.ptr[0] == '*';
+}
+
+static inline bool rb_token_is_tail(struct rb_slice token)
+{
+    return token.len == 1 && token.ptr[0] == '>';
+}

@@ -100,13 +100,13 @@ static bool next_field(struct rb_slice *rest, struct rb_trace_field *ret_field)
     while (rest->len > 0) {
         const uint8_t *end = rest->ptr + rest->len;
         const uint8_t *colon = memchr(rest->ptr, ':', rest->len);
-        const uint8_t *crlf = colon == NULL ? NULL : find_crlf(colon + 1, end);
-        if (crlf == NULL) {
+        const uint8_t *line_end = colon == NULL ? NULL : find_crlf(colon + 1, end);
+        if (line_end == NULL) {
             break;
         }
         ret_field->key = rb_slice_of(rest->ptr, (size_t)(colon - rest->ptr));
-        ret_field->value = trimmed(colon + 1, crlf);
-        *rest = rb_slice_of(crlf + 2, (size_t)(end - crlf - 2));
+        ret_field->value = trimmed(colon + 1, line_end);
+        *rest = rb_slice_of(line_end + 2, (size_t)(end - line_end - 2));
         if (ret_field->key.len > 0 && ret_field->value.len > 0) {
             return true;
         }

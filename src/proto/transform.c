@@ -46,7 +46,7 @@ struct compiler {
     char *error;
 };
 
-static enum rb_err fail(char *error, const char *text)
+static enum rb_err fail_transform(char *error, const char *text)
 {
     snprintf(error, RB_TRANSFORM_ERROR_MAX, "%s", text);
     return RB_ERR_INVALID;
@@ -67,7 +67,7 @@ static enum rb_err fail_range(char *error, struct rb_slice token, int64_t index)
     return RB_ERR_INVALID;
 }
 
-static bool is_blank(uint8_t c)
+static bool is_space(uint8_t c)
 {
     return c == ' ' || (c >= '\t' && c <= '\r' && c != '\v');
 }
@@ -75,7 +75,7 @@ static bool is_blank(uint8_t c)
 static bool has_blank(struct rb_slice s)
 {
     for (size_t i = 0; i < s.len; i++) {
-        if (is_blank(s.ptr[i])) {
+        if (is_space(s.ptr[i])) {
             return true;
         }
     }
@@ -84,7 +84,7 @@ static bool has_blank(struct rb_slice s)
 
 static struct rb_slice trim_left(struct rb_slice s)
 {
-    while (s.len > 0 && is_blank(s.ptr[0])) {
+    while (s.len > 0 && is_space(s.ptr[0])) {
         s = rb_slice_of(s.ptr + 1, s.len - 1);
     }
     return s;
@@ -93,7 +93,7 @@ static struct rb_slice trim_left(struct rb_slice s)
 static struct rb_slice trim(struct rb_slice s)
 {
     s = trim_left(s);
-    while (s.len > 0 && is_blank(s.ptr[s.len - 1])) {
+    while (s.len > 0 && is_space(s.ptr[s.len - 1])) {
         s.len--;
     }
     return s;
@@ -135,16 +135,6 @@ static bool is_function(struct rb_slice token)
 {
     return token.len > 4 && memcmp(token.ptr, "{{", 2) == 0 &&
            memcmp(token.ptr + token.len - 2, "}}", 2) == 0;
-}
-
-static bool is_star(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '*';
-}
-
-static bool is_tail(struct rb_slice token)
-{
-    return token.len == 1 && token.ptr[0] == '>';
 }
 
 /* At the start of a word (a capital in `name`) either case will do. */
@@ -322,26 +312,26 @@ static enum rb_err check_mapping(struct rb_slice destination, char *error)
     bool tail = false;
     while (rb_tokens_next(&tokens, &token)) {
         if (token.len == 0) {
-            return fail(error, BAD_TRANSFORM);
+            return fail_transform(error, BAD_TRANSFORM);
         }
         if (tail) {
             return fail_token(error, BAD_TRANSFORM, token);
         }
         if (!is_function(token) && has_blank(token)) {
-            return fail(error, BAD_TRANSFORM);
+            return fail_transform(error, BAD_TRANSFORM);
         }
         enum rb_err err = parse_token(token, &function, error);
         if (err != RB_OK) {
             return err;
         }
-        tail = is_tail(token);
+        tail = rb_token_is_tail(token);
     }
     return RB_OK;
 }
 
 static bool has_tail(struct rb_slice subject)
 {
-    return is_tail(subject) ||
+    return rb_token_is_tail(subject) ||
            (subject.len > 1 && memcmp(subject.ptr + subject.len - 2, ".>", 2) == 0);
 }
 
@@ -362,7 +352,7 @@ static bool subjects_fit(struct rb_slice source, struct rb_slice destination)
     struct rb_tokens tokens = rb_tokens_over(destination);
     struct rb_slice token;
     while (rb_tokens_next(&tokens, &token)) {
-        if (is_star(token) || (!is_function(token) && has_blank(token))) {
+        if (rb_token_is_star(token) || (!is_function(token) && has_blank(token))) {
             return false;
         }
     }
@@ -402,7 +392,7 @@ struct rb_transform *rb_transform_make_block(struct rb_slice source, struct rb_s
     struct rb_tokens walk = rb_tokens_over(transform->source);
     for (uint32_t i = 0; i < transform->token_count; i++) {
         (void)(rb_tokens_next(&walk, &tokens[i]));
-        transform->stars[i / 64] |= (uint64_t)is_star(tokens[i]) << i % 64;
+        transform->stars[i / 64] |= (uint64_t)rb_token_is_star(tokens[i]) << i % 64;
     }
     transform->steps = *ret_steps = (struct rb_transform_step *)(block + steps_at);
     transform->indexes = *ret_indexes = (uint16_t *)(block + indexes_at);
@@ -503,7 +493,7 @@ static enum rb_err compile(struct compiler *compiler)
     while (rb_tokens_next(&tokens, &token)) {
         struct rb_transform_step *step = &compiler->steps[transform->step_count];
         enum rb_err err = RB_OK;
-        if (is_tail(token)) {
+        if (rb_token_is_tail(token)) {
             *step = (struct rb_transform_step){ .kind = RB_STEP_REST };
         } else {
             err = compile_token(compiler, token, step);
@@ -534,12 +524,12 @@ enum rb_err rb_transform_create(enum rb_transform_rules rules, struct rb_slice s
         return err;
     }
     if (!subjects_fit(source, destination)) {
-        return fail(error, BAD_SUBJECT);
+        return fail_transform(error, BAD_SUBJECT);
     }
     compiler.transform =
         rb_transform_make_block(source, destination, &compiler.steps, &compiler.indexes);
     if (compiler.transform == NULL) {
-        (void)fail(error, rb_err_text(RB_ERR_MEMORY));
+        (void)fail_transform(error, rb_err_text(RB_ERR_MEMORY));
         return RB_ERR_MEMORY;
     }
     err = compile(&compiler);

@@ -112,7 +112,7 @@ static size_t char_len(struct rb_slice s)
 }
 
 /* Place of `part` in `s`, or s.len. */
-static size_t find(struct rb_slice s, struct rb_slice part)
+static size_t find_part(struct rb_slice s, struct rb_slice part)
 {
     const uint8_t *at = memmem(s.ptr, s.len, part.ptr, part.len);
     return at == NULL ? s.len : (size_t)(at - s.ptr);
@@ -128,7 +128,7 @@ static void step_split(struct run *run, struct rb_slice token, struct rb_slice d
 {
     size_t before = run->len;
     while (token.len > 0 && !run->failed) {
-        size_t len = delimiter.len == 0 ? char_len(token) : find(token, delimiter);
+        size_t len = delimiter.len == 0 ? char_len(token) : find_part(token, delimiter);
         if (len > 0) {
             put_piece(run, rb_slice_of(token.ptr, len));
         }

@@ -63,7 +63,7 @@ void rb_ws_reader_deinit(struct rb_ws_reader *reader)
     drop_inflater(reader);
 }
 
-static int fail(struct rb_ws_reader *reader, uint16_t code, const char *text)
+static int fail_frame(struct rb_ws_reader *reader, uint16_t code, const char *text)
 {
     drop_inflater(reader);
     reader->state = BROKEN;
@@ -77,7 +77,7 @@ static int fail_number(struct rb_ws_reader *reader, const char *text, unsigned n
 {
     char *out = (char *)reader->control;
     snprintf(out, sizeof(reader->control), "%s %u", text, number);
-    return fail(reader, RB_WS_PROTOCOL, out);
+    return fail_frame(reader, RB_WS_PROTOCOL, out);
 }
 
 void rb_ws_mask(uint8_t *bytes, size_t len, const uint8_t mask[4], uint32_t at)
@@ -105,14 +105,14 @@ void rb_ws_mask(uint8_t *bytes, size_t len, const uint8_t mask[4], uint32_t at)
 static int check_control(struct rb_ws_reader *reader, uint8_t len)
 {
     if (len > CONTROL_MAX) {
-        return fail(reader, RB_WS_PROTOCOL,
-                    "control frame length bigger than maximum allowed of 125 bytes");
+        return fail_frame(reader, RB_WS_PROTOCOL,
+                          "control frame length bigger than maximum allowed of 125 bytes");
     }
     if (!reader->fin) {
-        return fail(reader, RB_WS_PROTOCOL, "control frame does not have final bit set");
+        return fail_frame(reader, RB_WS_PROTOCOL, "control frame does not have final bit set");
     }
     if (reader->head[0] & RSV1) {
-        return fail(reader, RB_WS_PROTOCOL, "control frame must not be compressed");
+        return fail_frame(reader, RB_WS_PROTOCOL, "control frame must not be compressed");
     }
     return GO_ON;
 }
@@ -124,14 +124,14 @@ static int judge_start(struct rb_ws_reader *reader)
     reader->fin = (first & FIN) != 0;
     reader->opcode = first & 0x0f;
     if (first & RSV23) {
-        return fail(reader, RB_WS_PROTOCOL, "RSV2 and RSV3 must be clear");
+        return fail_frame(reader, RB_WS_PROTOCOL, "RSV2 and RSV3 must be clear");
     }
     if ((first & RSV1) && !reader->options.deflate) {
-        return fail(reader, RB_WS_PROTOCOL,
-                    "compressed frame received without negotiated permessage-deflate");
+        return fail_frame(reader, RB_WS_PROTOCOL,
+                          "compressed frame received without negotiated permessage-deflate");
     }
     if (reader->options.masked && !(second & MASK_BIT)) {
-        return fail(reader, RB_WS_PROTOCOL, "mask bit missing");
+        return fail_frame(reader, RB_WS_PROTOCOL, "mask bit missing");
     }
     switch (reader->opcode) {
     case RB_WS_OP_CLOSE:
@@ -144,16 +144,17 @@ static int judge_start(struct rb_ws_reader *reader)
     case RB_WS_OP_TEXT:
     case RB_WS_OP_BINARY:
         if ((first & 0x0f) == RB_WS_OP_TEXT && reader->options.binary) {
-            return fail(reader, RB_WS_PROTOCOL, "MQTT needs binary frames");
+            return fail_frame(reader, RB_WS_PROTOCOL, "MQTT needs binary frames");
         }
         if (reader->in_message) {
-            return fail(reader, RB_WS_PROTOCOL,
-                        "new message started before final frame for previous message was received");
+            return fail_frame(
+                reader, RB_WS_PROTOCOL,
+                "new message started before final frame for previous message was received");
         }
         break;
     case RB_WS_OP_CONTINUE:
         if (!reader->in_message || (first & RSV1)) {
-            return fail(reader, RB_WS_PROTOCOL, "invalid continuation frame");
+            return fail_frame(reader, RB_WS_PROTOCOL, "invalid continuation frame");
         }
         break;
     default:
@@ -181,7 +182,7 @@ static uint64_t payload_len(const uint8_t *head)
 }
 
 /* The head is whole: where do its bytes go? */
-static int begin_payload(struct rb_ws_reader *reader)
+static int begin_frame_payload(struct rb_ws_reader *reader)
 {
     const uint8_t *head = reader->head;
     bool masked = (head[1] & MASK_BIT) != 0;
@@ -194,7 +195,7 @@ static int begin_payload(struct rb_ws_reader *reader)
     reader->head_len = 0;
     reader->head_need = 2;
     if (reader->payload_left > INT64_MAX) {
-        return fail(reader, RB_WS_PROTOCOL, "invalid 64-bit payload length");
+        return fail_frame(reader, RB_WS_PROTOCOL, "invalid 64-bit payload length");
     }
     if (reader->opcode & CONTROL_BIT) {
         reader->control_len = 0;
@@ -211,7 +212,7 @@ static int begin_payload(struct rb_ws_reader *reader)
         return GO_ON;
     }
     if (reader->payload_left > reader->options.message_max - reader->deflated_bytes) {
-        return fail(reader, RB_WS_TOO_BIG, "maximum payload exceeded");
+        return fail_frame(reader, RB_WS_TOO_BIG, "maximum payload exceeded");
     }
     reader->deflated_bytes += reader->payload_left;
     reader->state = DEFLATED;
@@ -234,7 +235,7 @@ static int read_head(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len)
             return RB_WS_BROKEN;
         }
         if (reader->head_len == reader->head_need) {
-            return begin_payload(reader);
+            return begin_frame_payload(reader);
         }
     }
     return RB_WS_MORE;
@@ -243,7 +244,8 @@ static int read_head(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len)
 /* ---------------------------------------------------------------- payloads */
 
 /* The next `len` bytes of payload, unmasked where they lie. */
-static uint8_t *take_payload(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len, size_t len)
+static uint8_t *unmask_payload(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len,
+                               size_t len)
 {
     uint8_t *bytes = *in;
     if (len == 0) {
@@ -283,11 +285,11 @@ static int inflate_failed(struct rb_ws_reader *reader, enum rb_ws_inflate result
 {
     switch (result) {
     case RB_WS_INFLATE_MEMORY:
-        return fail(reader, RB_WS_INTERNAL, "out of memory");
+        return fail_frame(reader, RB_WS_INTERNAL, "out of memory");
     case RB_WS_INFLATE_TOO_BIG:
-        return fail(reader, RB_WS_TOO_BIG, "maximum payload exceeded");
+        return fail_frame(reader, RB_WS_TOO_BIG, "maximum payload exceeded");
     default:
-        return fail(reader, RB_WS_BAD_DATA, "invalid compressed data");
+        return fail_frame(reader, RB_WS_BAD_DATA, "invalid compressed data");
     }
 }
 
@@ -313,7 +315,7 @@ static int read_deflated(struct rb_ws_reader *reader, uint8_t **in, size_t *in_l
             return inflate_failed(reader, RB_WS_INFLATE_MEMORY);
         }
     }
-    struct rb_slice piece = rb_slice_of(take_payload(reader, in, in_len, len), len);
+    struct rb_slice piece = rb_slice_of(unmask_payload(reader, in, in_len, len), len);
     enum rb_ws_inflate result = rb_ws_inflate_step(reader->inflater, &piece, ret_data);
     untake_payload(reader, in, in_len, piece.len);
     if (result != RB_WS_INFLATE_OK) {
@@ -362,7 +364,7 @@ static int take_close(struct rb_ws_reader *reader, struct rb_slice *ret_data, ui
     const uint8_t *body = reader->control;
     uint16_t code = RB_WS_NO_STATUS;
     if (reader->control_len == 1) {
-        return fail(reader, RB_WS_PROTOCOL, "close frame payload cannot be 1 byte");
+        return fail_frame(reader, RB_WS_PROTOCOL, "close frame payload cannot be 1 byte");
     }
     if (reader->control_len >= 2) {
         code = (uint16_t)(body[0] << 8 | body[1]);
@@ -370,7 +372,7 @@ static int take_close(struct rb_ws_reader *reader, struct rb_slice *ret_data, ui
             return fail_number(reader, "invalid close status code", code);
         }
         if (!rb_utf8_valid(rb_slice_of(body + 2, reader->control_len - 2u))) {
-            return fail(reader, RB_WS_BAD_DATA, "invalid utf8 body in close frame");
+            return fail_frame(reader, RB_WS_BAD_DATA, "invalid utf8 body in close frame");
         }
         *ret_data = rb_slice_of(body + 2, reader->control_len - 2u);
     }
@@ -385,7 +387,7 @@ static int read_control(struct rb_ws_reader *reader, uint8_t **in, size_t *in_le
 {
     size_t len = rb_min(reader->payload_left, *in_len);
     if (len > 0) {
-        memcpy(reader->control + reader->control_len, take_payload(reader, in, in_len, len), len);
+        memcpy(reader->control + reader->control_len, unmask_payload(reader, in, in_len, len), len);
         reader->control_len = (uint8_t)(reader->control_len + len);
     }
     if (reader->payload_left > 0) {
@@ -410,7 +412,7 @@ static int read_plain(struct rb_ws_reader *reader, uint8_t **in, size_t *in_len,
         return RB_WS_MORE;
     }
     size_t len = rb_min(reader->payload_left, *in_len);
-    *ret_data = rb_slice_of(take_payload(reader, in, in_len, len), len); /* invariant 2 */
+    *ret_data = rb_slice_of(unmask_payload(reader, in, in_len, len), len); /* invariant 2 */
     return RB_WS_DATA;
 }
 

@@ -11,8 +11,6 @@
  * Source: Ongaro's thesis, 3.4, 3.6, 3.10, 4.2.3 and 9.6. */
 #include "raft/raft_inside.h"
 
-static const struct rb_raft_id nobody;
-
 static void ask_voters(struct step *step, enum rb_raft_message_kind kind, uint64_t term)
 {
     struct rb_raft *raft = step->raft;

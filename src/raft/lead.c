@@ -19,8 +19,6 @@
 
 #define STALLS_MAX 2u
 
-static const struct rb_raft_id nobody;
-
 static bool is_self(const struct rb_raft *raft, const struct slot *slot)
 {
     return rb_raft_same(slot->member.id, raft->self);

@@ -19,8 +19,6 @@
 
 #include "raft/raft_inside.h"
 
-static const struct rb_raft_id nobody;
-
 static void check_raft(const struct rb_raft *raft)
 {
     rb_assert(raft->commit <= raft->last && raft->durable <= raft->last);

@@ -4,6 +4,8 @@
 #include "raft/raft.h"
 #include "ringbus/check.h"
 
+static const struct rb_raft_id nobody;
+
 enum feed {
     FEED_PROBE,    /* where its log agrees is open: one message at a time */
     FEED_STREAM,   /* entries follow each other without waiting for answers */

@@ -309,7 +309,7 @@ static enum rb_err load_pair(struct rb_tls_context *context, const char *cert_pa
     return err == RB_OK ? check_pair(context, pair, reason) : err;
 }
 
-static void note_end(struct rb_tls_context *context, const X509 *leaf)
+static void record_expiry(struct rb_tls_context *context, const X509 *leaf)
 {
     struct tm tm;
     if (ASN1_TIME_to_tm(X509_get0_notAfter(leaf), &tm) != 1) {
@@ -354,7 +354,7 @@ static enum rb_err load_pairs(struct rb_tls_context *context, const struct rb_tl
         }
     }
     for (uint32_t i = 0; i < context->pair_count; i++) {
-        note_end(context, context->pairs[i].leaf);
+        record_expiry(context, context->pairs[i].leaf);
     }
     return RB_OK;
 }

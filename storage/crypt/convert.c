@@ -30,7 +30,7 @@
 #define COPY "converting.tmp"
 
 /* Each step is one operation. */
-enum step {
+enum convert_step {
     MARK_OPEN,
     MARK_READ,
     STREAMS_LIST,
@@ -73,7 +73,7 @@ struct handle {
 struct rb_convert {
     struct rb_convert_options options;
     struct rb_convert_status status;
-    enum step step;
+    enum convert_step step;
     struct rb_disk_op op;
     bool marked, settled; /* there is a mark; nothing is to be written */
     bool stops;
@@ -111,7 +111,7 @@ static void close_handle(struct handle *handle)
     }
 }
 
-static enum step end(struct rb_convert *c, enum rb_convert_state state)
+static enum convert_step end(struct rb_convert *c, enum rb_convert_state state)
 {
     close_handle(&c->mark);
     close_handle(&c->source);
@@ -120,7 +120,7 @@ static enum step end(struct rb_convert *c, enum rb_convert_state state)
     return NO_STEP;
 }
 
-static enum step fail(struct rb_convert *c, const char *why)
+static enum convert_step fail(struct rb_convert *c, const char *why)
 {
     (void)snprintf(c->status.why, sizeof(c->status.why), "%s: %s", c->name, why);
     return end(c, RB_CONVERT_FAILED);
@@ -151,7 +151,7 @@ static bool is_ours(const struct rb_convert *c, const char *name)
                : starts(name, "0.ckpt") || starts(name, "1.ckpt") || starts(name, "view.ckpt");
 }
 
-static enum step enter(struct rb_convert *c, const char *parent, const char *name)
+static enum convert_step enter(struct rb_convert *c, const char *parent, const char *name)
 {
     (void)snprintf(c->directory, sizeof(c->directory), "%s%.20s", parent, name);
     (void)snprintf(c->copy_name, sizeof(c->copy_name), "%s/" COPY, c->directory);
@@ -159,7 +159,7 @@ static enum step enter(struct rb_convert *c, const char *parent, const char *nam
     return DIRECTORY_LIST;
 }
 
-static enum step next_directory(struct rb_convert *c)
+static enum convert_step next_directory(struct rb_convert *c)
 {
     bool log_first = encrypts(c) && !c->log_seen; /* invariant 3 */
     uint64_t number;
@@ -176,7 +176,7 @@ static enum step next_directory(struct rb_convert *c)
     return !converts(c) ? SPACE : encrypts(c) ? MARK_WRITE : MARK_REMOVE;
 }
 
-static enum step next_file(struct rb_convert *c)
+static enum convert_step next_file(struct rb_convert *c)
 {
     close_handle(&c->source);
     for (const char *name; (name = next_name(&c->files)) != NULL;) {
@@ -190,7 +190,7 @@ static enum step next_file(struct rb_convert *c)
     return converts(c) ? DIRECTORY_SYNC : next_directory(c);
 }
 
-static enum step listed(struct rb_convert *c, struct names *names)
+static enum convert_step listed(struct rb_convert *c, struct names *names)
 {
     if (c->op.err == RB_ERR_FULL) {
         char *larger = names->cap < NAMES_BYTES_MAX ? realloc(names->bytes, 2 * names->cap) : NULL;
@@ -225,7 +225,7 @@ const char *rb_convert_refusal(const struct rb_seal_keys *keys, enum rb_seal_fou
                  "`prev_key`";
 }
 
-static enum step surveyed(struct rb_convert *c, bool settled)
+static enum convert_step surveyed(struct rb_convert *c, bool settled)
 {
     c->settled = settled;
     return end(c, RB_CONVERT_SURVEYED);
@@ -244,7 +244,7 @@ static void count_file(struct rb_convert *c)
 }
 
 /* The first pages of the mark or of a file were read. */
-static enum step header_read(struct rb_convert *c)
+static enum convert_step on_old_header(struct rb_convert *c)
 {
     const struct rb_seal_keys *keys = c->options.keys;
     struct rb_seal_header header;
@@ -273,7 +273,7 @@ static enum step header_read(struct rb_convert *c)
     return next_file(c);
 }
 
-static enum step space_told(struct rb_convert *c)
+static enum convert_step space_told(struct rb_convert *c)
 {
     c->status.needed_bytes += c->largest_bytes;
     c->status.free_bytes = c->op.size + c->leftover_bytes;
@@ -283,7 +283,7 @@ static enum step space_told(struct rb_convert *c)
 /* ---- the copy ---- */
 
 /* Holes stay holes. */
-static enum step next_pages(struct rb_convert *c)
+static enum convert_step next_pages(struct rb_convert *c)
 {
     while (c->piece_at < c->piece_len && rb_seal_is_hole(c->buffer + c->piece_at)) {
         c->piece_at += PAGE;
@@ -297,7 +297,7 @@ static enum step next_pages(struct rb_convert *c)
     return c->offset < c->content_bytes ? COPY_READ : COPY_SYNC;
 }
 
-static enum step piece_read(struct rb_convert *c)
+static enum convert_step on_old_piece(struct rb_convert *c)
 {
     c->piece_len = c->op.len;
     memset(c->buffer + c->op.size, 0, c->op.len - c->op.size);
@@ -392,7 +392,7 @@ static enum rb_err start_step(struct rb_convert *c)
 }
 
 /* False: the step's error ends the conversion. */
-static bool is_expected(enum step step, enum rb_err err)
+static bool is_expected(enum convert_step step, enum rb_err err)
 {
     bool lists = step == STREAMS_LIST || step == DIRECTORY_LIST;
     bool optional = lists || step == MARK_OPEN || step == STREAMS_SYNC || step == LEFTOVER_REMOVE;
@@ -400,7 +400,7 @@ static bool is_expected(enum step step, enum rb_err err)
 }
 
 /* The step after the one that has completed. */
-static enum step next_step(struct rb_convert *c)
+static enum convert_step next_step(struct rb_convert *c)
 {
     const struct rb_disk_op *op = &c->op;
     switch (c->step) {
@@ -409,7 +409,7 @@ static enum step next_step(struct rb_convert *c)
         return c->marked ? MARK_READ : STREAMS_LIST;
     case MARK_READ:
     case FILE_READ:
-        return header_read(c);
+        return on_old_header(c);
     case STREAMS_LIST:
         return listed(c, &c->streams);
     case DIRECTORY_LIST:
@@ -431,7 +431,7 @@ static enum step next_step(struct rb_convert *c)
         c->offset = 0;
         return next_pages(c);
     case COPY_READ:
-        return piece_read(c);
+        return on_old_piece(c);
     case COPY_WRITE:
         c->piece_at += op->len;
         return next_pages(c);
@@ -449,7 +449,7 @@ static enum step next_step(struct rb_convert *c)
     }
 }
 
-static void go(struct rb_convert *c, enum step step)
+static void go(struct rb_convert *c, enum convert_step step)
 {
     c->step = step;
     enum rb_err err = start_step(c);

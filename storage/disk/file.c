@@ -306,12 +306,6 @@ static enum rb_err disk_run(struct disk_base *base, struct rb_disk_op *op)
 
 /* ---- the owner's side ---- */
 
-static bool uses_file(enum rb_disk_kind kind)
-{
-    return kind == RB_DISK_READ || kind == RB_DISK_WRITE || kind == RB_DISK_SYNC ||
-           kind == RB_DISK_PREALLOCATE || kind == RB_DISK_RESIZE;
-}
-
 enum rb_err rb_disk_base_init(struct disk_base *base, const char *path, char why[128])
 {
     rb_list_init(&base->files);
@@ -403,7 +397,7 @@ enum rb_err rb_disk_begin(struct disk_base *base, struct rb_disk_op *op)
         return RB_ERR_FULL;
     }
     base->op_count++;
-    if (uses_file(op->kind)) {
+    if (rb_disk_uses_file(op->kind)) {
         op->file->op_count++;
     }
     op->in_flight = true;
@@ -415,7 +409,7 @@ void rb_disk_end(struct disk_base *base, struct rb_disk_op *op, enum rb_err err)
     rb_assert(op->in_flight && base->op_count > 0);
     op->err = err;
     op->next = NULL;
-    if (uses_file(op->kind)) {
+    if (rb_disk_uses_file(op->kind)) {
         op->file->op_count--;
     } else if (op->kind == RB_DISK_OPEN && err == RB_OK) {
         rb_list_append(&base->files, &op->file->link);

@@ -265,7 +265,7 @@ static void resize(struct node *node, uint64_t kept, uint64_t size)
 
 /* ---- names ---- */
 
-static enum rb_err run_open(struct shadow *d, struct rb_disk_op *op)
+static enum rb_err run_shadow_open(struct shadow *d, struct rb_disk_op *op)
 {
     struct node *node = NULL;
     enum rb_err err = take(d, op->name, &node);
@@ -295,7 +295,7 @@ static enum rb_err run_rename(struct shadow *d, const char *from, const char *to
     return err;
 }
 
-static enum rb_err run_make_directory(struct shadow *d, const char *name)
+static enum rb_err run_shadow_make_directory(struct shadow *d, const char *name)
 {
     struct node *node = find(d, name);
     struct stat found;
@@ -339,7 +339,7 @@ static enum rb_err list_originals(struct shadow *d, struct rb_disk_op *op, const
     return err;
 }
 
-static enum rb_err run_list(struct shadow *d, struct rb_disk_op *op)
+static enum rb_err run_shadow_list(struct shadow *d, struct rb_disk_op *op)
 {
     const struct node *const own = find(d, op->name);
     char prefix[RB_DISK_NAME_MAX + 2] = "";
@@ -366,7 +366,7 @@ static enum rb_err run(struct shadow *d, struct rb_disk_op *op)
     struct node *node = (struct node *)op->file;
     switch (op->kind) {
     case RB_DISK_OPEN:
-        return run_open(d, op);
+        return run_shadow_open(d, op);
     case RB_DISK_READ:
         return read_node(d, node, op->offset, op->bytes, op->len, &op->size);
     case RB_DISK_WRITE:
@@ -378,7 +378,7 @@ static enum rb_err run(struct shadow *d, struct rb_disk_op *op)
         resize(node, op->size, op->size);
         break;
     case RB_DISK_MAKE_DIRECTORY:
-        return run_make_directory(d, op->name);
+        return run_shadow_make_directory(d, op->name);
     case RB_DISK_RENAME:
         return run_rename(d, op->name, op->name_to);
     case RB_DISK_REMOVE:
@@ -386,7 +386,7 @@ static enum rb_err run(struct shadow *d, struct rb_disk_op *op)
     case RB_DISK_REMOVE_DIRECTORY:
         return add(d, op->name, NODE_GONE, &node);
     case RB_DISK_LIST:
-        return run_list(d, op);
+        return run_shadow_list(d, op);
     case RB_DISK_SPACE:
         op->size = SPACE_BYTES;
         break;

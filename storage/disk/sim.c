@@ -24,12 +24,6 @@
 
 /* ---- the table ---- */
 
-static bool uses_file(enum rb_disk_kind kind)
-{
-    return kind == RB_DISK_READ || kind == RB_DISK_WRITE || kind == RB_DISK_SYNC ||
-           kind == RB_DISK_PREALLOCATE || kind == RB_DISK_RESIZE;
-}
-
 static enum rb_err draw_fault(struct rb_sim_disk *d, enum rb_disk_kind kind)
 {
     enum rb_err next = d->fail_next[kind];
@@ -73,9 +67,9 @@ static enum rb_err sim_start(struct rb_disk *base, struct rb_disk_op *op)
     if (d->op_count == d->options.op_max) {
         return RB_ERR_FULL;
     }
-    if (uses_file(op->kind)) {
-        rb_assert(op->file->inode != NULL);
-        op->file->op_count++;
+    if (rb_disk_uses_file(op->kind)) {
+        rb_assert(sim_file(op->file)->inode != NULL);
+        sim_file(op->file)->op_count++;
     }
     rb_assert(d->options.delay_max_ns >= d->options.delay_min_ns);
     uint64_t spread = d->options.delay_max_ns - d->options.delay_min_ns;
@@ -124,8 +118,8 @@ static uint32_t sim_poll(struct rb_disk *base, int64_t timeout_ns, struct rb_dis
     while (count < RB_DISK_DONE_MAX && (op = rb_sim_disk_first_due(d, &index)) != NULL &&
            op->driver[AT_DUE] <= now) {
         d->ops[index] = d->ops[--d->op_count];
-        if (uses_file(op->kind)) {
-            op->file->op_count--;
+        if (rb_disk_uses_file(op->kind)) {
+            sim_file(op->file)->op_count--;
         }
         op->err = rb_sim_disk_run_op(d, op);
         op->in_flight = false;
@@ -135,8 +129,9 @@ static uint32_t sim_poll(struct rb_disk *base, int64_t timeout_ns, struct rb_dis
     return count;
 }
 
-static void sim_close(struct rb_disk *base, struct rb_disk_file *file)
+static void sim_close(struct rb_disk *base, struct rb_disk_file *handle)
 {
+    struct rb_sim_disk_file *const file = sim_file(handle);
     rb_assert(file->inode != NULL && file->op_count == 0);
     rb_sim_disk_drop_inode(file->inode);
     file->inode = NULL;

@@ -43,14 +43,14 @@ static void end_ops(struct rb_sim_disk *d)
             rb_sim_disk_tear(d, op);
         } else if (op->kind == RB_DISK_PREALLOCATE) {
             uint64_t some = op->size * rb_env_below(&d->draw, 9) / 8;
-            rb_sim_disk_inode_resize(op->file->inode, 0);
+            rb_sim_disk_inode_resize(sim_file(op->file)->inode, 0);
             if (rb_sim_disk_space_for(d, some)) {
-                rb_sim_disk_inode_resize(op->file->inode, some);
-                rb_sim_disk_hold_pages(op->file->inode, 0, some, true);
-                rb_sim_disk_sync_inode(op->file->inode);
+                rb_sim_disk_inode_resize(sim_file(op->file)->inode, some);
+                rb_sim_disk_hold_pages(sim_file(op->file)->inode, 0, some, true);
+                rb_sim_disk_sync_inode(sim_file(op->file)->inode);
             }
         } else if (op->kind == RB_DISK_RESIZE && rb_sim_disk_coin(d)) {
-            rb_sim_disk_inode_resize(op->file->inode, op->size);
+            rb_sim_disk_inode_resize(sim_file(op->file)->inode, op->size);
         } else if (op->kind == RB_DISK_RENAME && rb_sim_disk_coin(d)) {
             (void)rb_sim_disk_do_rename(d, op);
         } else if (op->kind == RB_DISK_REMOVE && rb_sim_disk_coin(d)) {

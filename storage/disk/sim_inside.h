@@ -53,11 +53,16 @@ struct rb_sim_disk_move {
     char from_text[RB_DISK_NAME_MAX + 1], to_text[RB_DISK_NAME_MAX + 1];
 };
 
-struct rb_disk_file {
+struct rb_sim_disk_file {
     struct rb_sim_disk_inode *inode; /* NULL: this place is free */
     bool durable;
     uint32_t op_count;
 };
+
+static inline struct rb_sim_disk_file *sim_file(struct rb_disk_file *handle)
+{
+    return (struct rb_sim_disk_file *)handle;
+}
 
 struct rb_sim_disk {
     struct rb_disk base;
@@ -69,7 +74,7 @@ struct rb_sim_disk {
     struct rb_sim_disk *joined[JOINED_MAX];
     struct rb_sim_disk_move moves[MOVES_MAX];
     uint32_t move_count;
-    struct rb_disk_file open[OPEN_MAX];
+    struct rb_sim_disk_file open[OPEN_MAX];
     struct rb_disk_op **ops;
     uint32_t op_count;
     uint64_t order;

@@ -15,7 +15,7 @@ static enum rb_err do_open(struct rb_sim_disk *d, struct rb_disk_op *op)
     if (inode != NULL && inode->directory) {
         return RB_ERR_IO;
     }
-    struct rb_disk_file *file = NULL;
+    struct rb_sim_disk_file *file = NULL;
     for (uint32_t i = 0; i < OPEN_MAX && file == NULL; i++) {
         file = d->open[i].inode == NULL ? &d->open[i] : NULL;
     }
@@ -27,8 +27,8 @@ static enum rb_err do_open(struct rb_sim_disk *d, struct rb_disk_op *op)
         rb_sim_disk_change_name(d, op->name, inode);
     }
     inode->uses++;
-    *file = (struct rb_disk_file){ inode, (op->flags & RB_DISK_DURABLE) != 0, 0 };
-    op->file = file;
+    *file = (struct rb_sim_disk_file){ inode, (op->flags & RB_DISK_DURABLE) != 0, 0 };
+    op->file = (struct rb_disk_file *)file;
     op->size = inode->size;
     return RB_OK;
 }
@@ -64,7 +64,7 @@ static bool take_space(struct rb_sim_disk *d, struct rb_sim_disk_inode *inode, u
 
 static enum rb_err do_write(struct rb_sim_disk *d, struct rb_disk_op *op)
 {
-    struct rb_sim_disk_inode *inode = op->file->inode;
+    struct rb_sim_disk_inode *inode = sim_file(op->file)->inode;
     uint64_t end = op->offset + op->len;
     if (!take_space(d, inode, op->offset, end)) {
         return RB_ERR_SPACE;
@@ -73,7 +73,7 @@ static enum rb_err do_write(struct rb_sim_disk *d, struct rb_disk_op *op)
     rb_sim_disk_touch(inode, used == 0 ? 0 : op->offset + used);
     const uint64_t len = rb_sim_disk_touched(inode, op->offset, end);
     memcpy(inode->bytes + op->offset, op->bytes, len);
-    if (op->file->durable) {
+    if (sim_file(op->file)->durable) {
         memcpy(inode->stable + op->offset, op->bytes, len);
         inode->stable_size = end > inode->stable_size ? end : inode->stable_size;
     }
@@ -82,7 +82,7 @@ static enum rb_err do_write(struct rb_sim_disk *d, struct rb_disk_op *op)
 
 void rb_sim_disk_tear(struct rb_sim_disk *d, struct rb_disk_op *op)
 {
-    struct rb_sim_disk_inode *inode = op->file->inode;
+    struct rb_sim_disk_inode *inode = sim_file(op->file)->inode;
     uint64_t end = op->offset + op->len;
     bool longer = end > inode->size;
     if ((longer && !rb_sim_disk_coin(d)) || !take_space(d, inode, op->offset, end)) {
@@ -101,7 +101,7 @@ void rb_sim_disk_tear(struct rb_sim_disk *d, struct rb_disk_op *op)
 
 static enum rb_err do_preallocate(struct rb_sim_disk *d, struct rb_disk_op *op)
 {
-    struct rb_sim_disk_inode *inode = op->file->inode;
+    struct rb_sim_disk_inode *inode = sim_file(op->file)->inode;
     rb_sim_disk_inode_resize(inode, 0);
     if (!rb_sim_disk_space_for(d, op->size)) {
         inode->stable_size = 0;
@@ -219,17 +219,17 @@ enum rb_err rb_sim_disk_run_op(struct rb_sim_disk *d, struct rb_disk_op *op)
     case RB_DISK_OPEN:
         return do_open(d, op);
     case RB_DISK_READ:
-        op->size = rb_sim_disk_copy_out(op->file->inode, op->offset, op->bytes, op->len);
+        op->size = rb_sim_disk_copy_out(sim_file(op->file)->inode, op->offset, op->bytes, op->len);
         return RB_OK;
     case RB_DISK_WRITE:
         return do_write(d, op);
     case RB_DISK_SYNC:
-        rb_sim_disk_sync_inode(op->file->inode);
+        rb_sim_disk_sync_inode(sim_file(op->file)->inode);
         return RB_OK;
     case RB_DISK_PREALLOCATE:
         return do_preallocate(d, op);
     case RB_DISK_RESIZE:
-        rb_sim_disk_inode_resize(op->file->inode, op->size);
+        rb_sim_disk_inode_resize(sim_file(op->file)->inode, op->size);
         return RB_OK;
     case RB_DISK_MAKE_DIRECTORY:
         return do_make_directory(d, op);

@@ -59,7 +59,7 @@ static struct uring_disk *uring_of(struct rb_disk *disk)
 }
 
 /* Called on the helper thread. */
-static void wake(void *ctx, uint32_t home)
+static void wake_ring(void *ctx, uint32_t home)
 {
     struct uring_disk *d = ctx;
     int failed = eventfd_write(d->wake_fd, 1);
@@ -257,7 +257,7 @@ static void uring_destroy(struct rb_disk *disk)
     rb_work_stop(d->work);
     rb_disk_take_jobs(&d->base, d->work);
     d->destroying = true;
-    wake(d, 0);
+    wake_ring(d, 0);
     while (d->ring_count > 0) {
         rb_ring_wait(d->ring, DESTROY_ROUND_NS, COMPLETIONS_MAX);
     }
@@ -292,7 +292,7 @@ static enum rb_err start_helper(struct uring_disk *d)
     struct rb_work_options work = { .thread_count = 1,
                                     .home_count = 1,
                                     .idle_ns = DISK_HELPER_IDLE_NS,
-                                    .wake = wake,
+                                    .wake = wake_ring,
                                     .wake_ctx = d };
     enum rb_err err = rb_work_create(&work, &d->work);
     if (err != RB_OK) {

@@ -43,7 +43,7 @@ uint32_t rb_chunk_resize(struct rb_pages *pages, uint32_t old, uint32_t cap)
 /* ---- adding ---- */
 
 /* Appends the sequences of `from` to the chunk, which may move; returns its handle, 0: no room. */
-static uint32_t join(struct rb_pages *pages, uint32_t handle, const struct rb_chunk *from)
+static uint32_t join_chunks(struct rb_pages *pages, uint32_t handle, const struct rb_chunk *from)
 {
     const struct rb_chunk *before = rb_pages_at(pages, handle);
     uint32_t count = (uint32_t)before->count + from->count;
@@ -77,7 +77,7 @@ uint32_t rb_chunks_add(struct rb_pages *pages, uint32_t root, const struct rb_ch
         rb_runs_last(pages, root, &path);
         old = rb_runs_entry(pages, &path)->child;
     }
-    uint32_t handle = join(pages, old, from);
+    uint32_t handle = join_chunks(pages, old, from);
     if (handle != 0 && path.levels == 0) {
         return handle;
     }
@@ -95,7 +95,7 @@ uint32_t rb_chunks_add(struct rb_pages *pages, uint32_t root, const struct rb_ch
     }
     uint64_t first = rb_chunk_seq(from, from->start);
     struct rb_runs_entry entry = { first, from->count, rb_chunk_create(pages, first, from->count) };
-    (void)join(pages, entry.child, from);
+    (void)join_chunks(pages, entry.child, from);
     return rb_runs_push(pages, root, entry);
 }
 
@@ -175,7 +175,7 @@ static bool join_next(struct rb_pages *pages, struct rb_runs_path *path)
     uint32_t other = node->entries[at + 1].child;
     const struct rb_chunk *from = rb_pages_at(pages, other);
     uint32_t moved = from->count;
-    uint32_t joined = rb_pages_has(pages, 1) ? join(pages, handle, from) : 0;
+    uint32_t joined = rb_pages_has(pages, 1) ? join_chunks(pages, handle, from) : 0;
     if (joined == 0) {
         return false;
     }

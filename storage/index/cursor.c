@@ -24,10 +24,10 @@
 #include "storage/index/index_inside.h"
 #include "storage/index/postings.h"
 
-#define BATCH 4096u     /* sequences kept of one walk; twice as many while it runs */
-#define VERDICTS 64u    /* a power of two */
-#define LOOK_MIN 8u     /* messages checked before the leaves are walked */
-#define LOOK_MAX 4096u  /* at most */
+#define BATCH 4096u           /* sequences kept of one walk; twice as many while it runs */
+#define VERDICTS 64u          /* a power of two */
+#define CURSOR_LOOK_MIN 8u    /* messages checked before the leaves are walked */
+#define CURSOR_LOOK_MAX 4096u /* at most */
 #define LOOK_FIRST 128u /* while the cost of a walk is unknown; a slice must have more steps */
 #define PLAIN_MAX 4u    /* limit for filters that are counted with every query */
 #define SORT_STEPS 512u /* cost of sorting a batch */
@@ -394,9 +394,10 @@ static uint64_t look_limit(struct rb_index_cursor *cursor, uint64_t ahead)
     /* Cost per matching message: checking the messages around it, or its share of a walk. */
     uint64_t batch = messages < BATCH ? messages : BATCH;
     if (LOOK_COST * (index->table.count / messages + 1) * batch > leaves) {
-        return LOOK_MIN;
+        return CURSOR_LOOK_MIN;
     }
-    return leaves / LOOK_COST > LOOK_MAX ? LOOK_MAX : leaves / LOOK_COST + LOOK_MIN;
+    return leaves / LOOK_COST > CURSOR_LOOK_MAX ? CURSOR_LOOK_MAX
+                                                : leaves / LOOK_COST + CURSOR_LOOK_MIN;
 }
 
 /* The next message if all match (invariant 4); 0: not known this way. */

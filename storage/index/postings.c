@@ -75,7 +75,7 @@ static uint32_t grow(struct rb_pages *pages, uint32_t old)
 }
 
 /* Makes room for `seq` (invariant 2). Returns the new root. */
-static uint32_t make_room(struct rb_pages *pages, uint32_t root, uint64_t seq)
+static uint32_t reserve_posting(struct rb_pages *pages, uint32_t root, uint64_t seq)
 {
     const struct rb_chunk *chunk = chunk_at(pages, root);
     if (chunk->level != 0) {
@@ -111,7 +111,7 @@ uint32_t rb_postings_append(struct rb_pages *pages, uint32_t root, uint64_t seq)
     if (root == 0) {
         root = rb_chunk_create(pages, seq, CAP_FIRST);
     } else if (!has_room(chunk_at(pages, root), seq)) {
-        root = make_room(pages, root, seq);
+        root = reserve_posting(pages, root, seq);
     }
     struct rb_chunk *tail = rb_pages_edit(pages, root);
     tail->deltas[rb_chunk_end(tail)] = (uint32_t)(seq - tail->base);

@@ -26,7 +26,7 @@ uint32_t rb_runs_levels(const struct rb_pages *pages, uint32_t root)
     return root == 0 ? 0 : ((const struct rb_runs_node *)rb_pages_at(pages, root))->level;
 }
 
-static uint32_t create_node(struct rb_pages *pages, uint32_t level, uint32_t cap)
+static uint32_t create_run_node(struct rb_pages *pages, uint32_t level, uint32_t cap)
 {
     uint32_t handle = rb_pages_take(
         pages, (uint32_t)(sizeof(struct rb_runs_node) + cap * sizeof(struct rb_runs_entry)));
@@ -40,7 +40,7 @@ static uint32_t create_node(struct rb_pages *pages, uint32_t level, uint32_t cap
 static uint32_t resize_node(struct rb_pages *pages, uint32_t old, uint32_t cap)
 {
     const struct rb_runs_node *from = rb_pages_at(pages, old);
-    uint32_t handle = create_node(pages, from->level, cap);
+    uint32_t handle = create_run_node(pages, from->level, cap);
     struct rb_runs_node *node = rb_pages_edit(pages, handle);
     node->count = from->count;
     memcpy(node->entries, from->entries, from->count * sizeof(node->entries[0]));
@@ -65,7 +65,7 @@ static uint32_t next_cap(uint32_t cap)
 uint32_t rb_runs_push(struct rb_pages *pages, uint32_t root, struct rb_runs_entry entry)
 {
     if (root == 0) {
-        root = create_node(pages, 1, NODE_CAP_FIRST);
+        root = create_run_node(pages, 1, NODE_CAP_FIRST);
         struct rb_runs_node *node = rb_pages_edit(pages, root);
         node->entries[0] = entry;
         node->count = 1;
@@ -81,7 +81,7 @@ uint32_t rb_runs_push(struct rb_pages *pages, uint32_t root, struct rb_runs_entr
             break;
         }
         /* The node is full: creates one beside it, which is added to the parent. */
-        uint32_t beside = create_node(pages, node->level, NODE_CAP_FIRST);
+        uint32_t beside = create_run_node(pages, node->level, NODE_CAP_FIRST);
         struct rb_runs_node *fresh = rb_pages_edit(pages, beside);
         fresh->entries[0] = entry;
         fresh->count = 1;
@@ -95,7 +95,7 @@ uint32_t rb_runs_push(struct rb_pages *pages, uint32_t root, struct rb_runs_entr
     if (level == 0) {
         const struct rb_runs_node *old = rb_pages_at(pages, root);
         rb_assert(old->level < RB_RUNS_LEVELS_MAX); /* invariant 3 */
-        uint32_t above = create_node(pages, old->level + 1u, NODE_CAP_FIRST);
+        uint32_t above = create_run_node(pages, old->level + 1u, NODE_CAP_FIRST);
         struct rb_runs_node *node = rb_pages_edit(pages, above);
         node->entries[0] = (struct rb_runs_entry){ .key = old->entries[0].key,
                                                    .count = (uint32_t)sum_of(old, old->count),

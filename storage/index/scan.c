@@ -10,8 +10,8 @@
 #include "ringbus/check.h"
 #include "storage/index/index_inside.h"
 
-#define LOOK_COST 4u   /* checking a message costs as much as walking so many leaves */
-#define LOOK_MAX 2048u /* messages checked before the leaves are walked */
+#define LOOK_COST 4u        /* checking a message costs as much as walking so many leaves */
+#define SCAN_LOOK_MAX 2048u /* messages checked before the leaves are walked */
 
 enum stage { BEGIN, MESSAGES, LEAVES, DONE };
 
@@ -113,7 +113,7 @@ static void begin(struct rb_index_scan *scan)
     }
     scan->seq = next_seq(scan, scan->bound);
     if (scan->question != RB_MSGSTORE_COUNT) {
-        scan->left = index->subjects.count < LOOK_MAX ? index->subjects.count : LOOK_MAX;
+        scan->left = index->subjects.count < SCAN_LOOK_MAX ? index->subjects.count : SCAN_LOOK_MAX;
         if (everything || scan->seq == 0) {
             done(scan, scan->seq);
         }
@@ -162,7 +162,7 @@ static void look_at_messages(struct rb_index_scan *scan, uint32_t *steps)
     }
 }
 
-static void take_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared)
+static void scan_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared)
 {
     const struct rb_pages *pages = &scan->index->pages;
     struct rb_subjects_leaf l;
@@ -196,7 +196,7 @@ static void take_leaf(struct rb_index_scan *scan, uint32_t leaf, bool shared)
 }
 
 /* Walks the leaves of the present filter. True: all were visited. */
-static bool walk_filter(struct rb_index_scan *scan, uint32_t *steps)
+static bool scan_filter(struct rb_index_scan *scan, uint32_t *steps)
 {
     const struct rb_index *index = scan->index;
     struct rb_filter_walk walk;
@@ -215,7 +215,7 @@ static bool walk_filter(struct rb_index_scan *scan, uint32_t *steps)
         if (whole) {
             scan->answer += messages;
         } else {
-            take_leaf(scan, leaf, shared);
+            scan_leaf(scan, leaf, shared);
         }
     }
     if (walk.paused) {
@@ -231,7 +231,7 @@ static void walk_leaves(struct rb_index_scan *scan, uint32_t *steps)
 {
     const struct rb_index *index = scan->index;
     while (scan->filter < scan->filters.count) {
-        if (*steps == 0 || !walk_filter(scan, steps)) {
+        if (*steps == 0 || !scan_filter(scan, steps)) {
             return;
         }
         (*steps) -= *steps > 0;

@@ -52,7 +52,7 @@ static void carry_loaded_state(struct wal *w)
     w->carry_loaded = false;
 }
 
-static void free_memory(struct wal *w)
+static void free_carry_memory(struct wal *w)
 {
     struct rb_wal_read *const read = &w->carry_read;
     rb_disk_free(w->options.disk, read->bytes, read->len);
@@ -75,7 +75,7 @@ static bool load_state(struct wal *w, const struct wal_state *state)
     const uint32_t need =
         (uint32_t)wal_max(rb_wal_read_bytes(wal_place_body(state->place)), READ_BYTES);
     if (read->len < need) {
-        free_memory(w);
+        free_carry_memory(w);
         read->bytes = rb_disk_alloc(w->options.disk, need);
         read->len = read->bytes == NULL ? 0 : need; /* else the next poll tries again */
     }
@@ -128,6 +128,6 @@ void rb_wal_carry_step(struct wal *w)
         carry_loaded_state(w);
     }
     if (!w->carry_loaded && !w->carry_read.in_flight) {
-        free_memory(w);
+        free_carry_memory(w);
     }
 }

@@ -10,7 +10,7 @@
 #include "ringbus/check.h"
 #include "storage/index/index.h"
 
-#define HEADER_KEY UINT64_C(0x5242434B736D6831)
+#define CHECKPOINT_HEADER_KEY UINT64_C(0x5242434B736D6831)
 #define MARK_KEY UINT64_C(0x5242434D736D6831)
 #define MARK_MAGIC 0x4D434252u /* "RBCM" */
 #define FLAG_PACKS 1u
@@ -20,7 +20,7 @@
 #define FLAG_ERASED 16u
 #define SEGMENT_PACKS 1u
 #define SEGMENT_EXPOSED 2u
-#define CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
+#define CHECKPOINT_CHECKSUM_AT (CHECKPOINT_HEADER_BYTES - 8)
 #define BLOCK_COUNT_AT 28u /* offset in the entry of a segment */
 
 static uint64_t mix(uint64_t value)
@@ -55,8 +55,8 @@ void rb_checkpoint_encode(uint8_t *out, const struct checkpoint_header *header)
                               (header->staged ? FLAG_STAGED : 0) |
                               (header->unwiped ? FLAG_UNWIPED : 0) |
                               (header->erased ? FLAG_ERASED : 0));
-    writer = rb_writer_over(out + CHECKSUM_AT, 8);
-    rb_write_u64(&writer, XXH3_64bits(out, CHECKSUM_AT) ^ HEADER_KEY);
+    writer = rb_writer_over(out + CHECKPOINT_CHECKSUM_AT, 8);
+    rb_write_u64(&writer, XXH3_64bits(out, CHECKPOINT_CHECKSUM_AT) ^ CHECKPOINT_HEADER_KEY);
 }
 
 static bool header_sound(const struct checkpoint_header *h)
@@ -81,9 +81,10 @@ enum rb_err rb_checkpoint_decode(struct rb_slice bytes, struct checkpoint_header
         return RB_ERR_CORRUPT;
     }
     struct rb_reader reader = rb_reader_over(bytes);
-    struct rb_reader tail = rb_reader_over(rb_slice_of(bytes.ptr + CHECKSUM_AT, 8));
+    struct rb_reader tail = rb_reader_over(rb_slice_of(bytes.ptr + CHECKPOINT_CHECKSUM_AT, 8));
     if (rb_read_u32(&reader) != CHECKPOINT_MAGIC ||
-        rb_read_u64(&tail) != (XXH3_64bits(bytes.ptr, CHECKSUM_AT) ^ HEADER_KEY)) {
+        rb_read_u64(&tail) !=
+            (XXH3_64bits(bytes.ptr, CHECKPOINT_CHECKSUM_AT) ^ CHECKPOINT_HEADER_KEY)) {
         return RB_ERR_CORRUPT;
     }
     uint16_t version = rb_read_u16(&reader);

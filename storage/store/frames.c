@@ -14,7 +14,7 @@
 
 #define PAGE 4096u
 #define PAGES (RB_FRAMES_BYTES_MAX / PAGE)
-#define LOOKS_MAX 16u /* regions that are searched before a new one is mapped */
+#define REGIONS_SEARCHED_MAX 16u /* regions that are searched before a new one is mapped */
 
 struct rb_frames_region {
     struct rb_list open, spare;
@@ -104,7 +104,8 @@ static void end_region(struct rb_frames *frames, struct rb_frames_region *region
 }
 
 /* A region with so many free pages in a row, spare ones if possible. NULL: none was found. */
-static struct rb_frames_region *find(struct rb_frames *frames, uint32_t count, uint32_t *ret_at)
+static struct rb_frames_region *find_region(struct rb_frames *frames, uint32_t count,
+                                            uint32_t *ret_at)
 {
     uint32_t looks = 0;
     RB_LIST_EACH (struct rb_frames_region, region, &frames->spare, spare) {
@@ -112,11 +113,11 @@ static struct rb_frames_region *find(struct rb_frames *frames, uint32_t count, u
             (*ret_at = find_run(region->spare_bits, count)) < PAGES) {
             return region;
         }
-        if (++looks == LOOKS_MAX) {
+        if (++looks == REGIONS_SEARCHED_MAX) {
             break;
         }
     }
-    for (looks = 0; looks < LOOKS_MAX && !rb_list_empty(&frames->open); looks++) {
+    for (looks = 0; looks < REGIONS_SEARCHED_MAX && !rb_list_empty(&frames->open); looks++) {
         struct rb_frames_region *const region =
             RB_CONTAINER(frames->open.next, struct rb_frames_region, open);
         if (region->free_count >= count && (*ret_at = find_run(region->free_bits, count)) < PAGES) {
@@ -133,7 +134,7 @@ bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, struct rb_frame *r
     rb_assert(bytes > 0 && bytes % PAGE == 0 && bytes <= RB_FRAMES_BYTES_MAX);
     const uint32_t count = bytes / PAGE;
     uint32_t at = 0, bare = 0;
-    struct rb_frames_region *region = find(frames, count, &at);
+    struct rb_frames_region *region = find_region(frames, count, &at);
     if (region == NULL) {
         at = 0;
         region = begin_region(frames);
@@ -180,7 +181,7 @@ void rb_frames_give(struct rb_frames *frames, struct rb_frame frame, uint32_t by
 }
 
 /* Pages of the system may be larger than ours: only those go that are wholly free. */
-static void release(const struct rb_frames_region *region, uint32_t at, uint32_t end)
+static void release_pages(const struct rb_frames_region *region, uint32_t at, uint32_t end)
 {
     const uint32_t unit = (uint32_t)sysconf(_SC_PAGESIZE) / PAGE;
     const uint32_t first = at / unit * unit, last = (end + unit - 1) / unit * unit;
@@ -200,7 +201,7 @@ void rb_frames_trim(struct rb_frames *frames)
     for (uint32_t at = 0; (at = next_bit(region->spare_bits, at, true)) < PAGES;) {
         const uint32_t end = next_bit(region->spare_bits, at, false);
         if (region->free_count < PAGES) {
-            release(region, at, end);
+            release_pages(region, at, end);
         }
         set_spare(frames, region, at, end - at, false);
     }

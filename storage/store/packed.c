@@ -18,11 +18,6 @@ struct run {
     uint32_t bytes, packed_bytes;
 };
 
-static uint32_t pad(uint32_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 uint64_t rb_store_run_checksum(const uint8_t *run, uint32_t packed_bytes, uint64_t seed,
                                uint64_t serial, uint64_t offset)
 {
@@ -50,13 +45,13 @@ uint32_t rb_store_pack(struct rb_slice pages, uint64_t seed, uint64_t serial, ui
     rb_write_u32(&writer, 0);
     writer = rb_writer_over(out, 8);
     rb_write_u64(&writer, rb_store_run_checksum(out, (uint32_t)packed, seed, serial, offset));
-    memset(out + used, 0, pad(used) - used);
-    return pad(used);
+    memset(out + used, 0, rb_disk_pad(used) - used);
+    return rb_disk_pad(used);
 }
 
 /* Reads the header of a run. False: uncompressed pages begin here. */
-static bool read_run(struct rb_slice bytes, uint64_t seed, uint64_t serial, uint64_t offset,
-                     struct run *ret_run)
+static bool read_run_header(struct rb_slice bytes, uint64_t seed, uint64_t serial, uint64_t offset,
+                            struct run *ret_run)
 {
     struct rb_reader reader = rb_reader_over(bytes);
     uint64_t checksum = rb_read_u64(&reader);
@@ -80,9 +75,9 @@ uint64_t rb_store_unpacked_bytes(struct rb_slice bytes, uint64_t seed, uint64_t 
     while (at < bytes.len) {
         struct rb_slice rest = rb_slice_of(bytes.ptr + at, bytes.len - at);
         struct run run;
-        if (read_run(rest, seed, serial, offset + at, &run)) {
+        if (read_run_header(rest, seed, serial, offset + at, &run)) {
             at += run.bytes;
-            *ret_holes += run.bytes - pad(STORE_RUN_HEADER_BYTES + run.packed_bytes);
+            *ret_holes += run.bytes - rb_disk_pad(STORE_RUN_HEADER_BYTES + run.packed_bytes);
         } else {
             at += rest.len < RB_DISK_ALIGN ? rest.len : RB_DISK_ALIGN;
         }
@@ -98,7 +93,7 @@ void rb_store_unpack(struct rb_slice bytes, uint64_t seed, uint64_t serial, uint
         struct rb_slice rest = rb_slice_of(bytes.ptr + at, bytes.len - at);
         struct run run;
         uint64_t room = len - at;
-        if (read_run(rest, seed, serial, offset + at, &run) && run.bytes <= room) {
+        if (read_run_header(rest, seed, serial, offset + at, &run) && run.bytes <= room) {
             int got = LZ4_decompress_safe((const char *)rest.ptr + STORE_RUN_HEADER_BYTES,
                                           (char *)out + at, (int)run.packed_bytes, (int)run.bytes);
             uint32_t whole = got < 0 ? 0 : (uint32_t)got;

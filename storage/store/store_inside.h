@@ -514,8 +514,6 @@ RB_MUST_CHECK enum rb_err rb_store_room(struct rb_msgstore *store, uint64_t seq,
 /** The same in a segment that compaction fills. RB_ERR_FULL: the record does not fit. */
 RB_MUST_CHECK enum rb_err rb_store_room_in(struct store_segment *segment, uint32_t bytes);
 
-uint8_t *rb_store_memory_take(struct rb_msgstore_home *home, uint32_t bytes);
-void rb_store_memory_give(struct rb_msgstore_home *home, uint8_t *ptr, uint32_t bytes);
 /**
  * Seals a segment against new messages. Compaction empties it when that is worthwhile or necessary.
  */

@@ -86,7 +86,7 @@ static void give_up_file(struct store_segment *segment, enum rb_err err)
     rb_store_parts_shed(segment);
 }
 
-static void opened(struct rb_msgstore_home *home, struct store_segment *segment)
+static void segment_opened(struct rb_msgstore_home *home, struct store_segment *segment)
 {
     struct rb_msgstore *store = segment->store;
     segment->busy = SEGMENT_IDLE;
@@ -120,7 +120,7 @@ void rb_store_segment_completed(struct rb_msgstore_home *home, struct store_segm
     rb_store_wake(store);
     switch (was) {
     case SEGMENT_OPENING:
-        opened(home, segment);
+        segment_opened(home, segment);
         break;
     case SEGMENT_RESIZING:
         rb_store_resized(segment);

@@ -201,7 +201,7 @@ static void forget_all(struct rb_msgstore *store)
     rb_list_remove(&store->told_link);
 }
 
-static void shed(struct store_segment *segment)
+static void shed_segment(struct store_segment *segment)
 {
     rb_store_parts_shed(segment);
     for (uint32_t i = 0; i < segment->block_count; i++) {
@@ -224,10 +224,10 @@ static void begin_end(struct rb_msgstore *store, bool destroy)
     rb_store_pins_end(store);
     rb_store_stage_free(store);
     for (uint32_t i = 0; i < store->segment_count; i++) {
-        shed(store->segments[i]);
+        shed_segment(store->segments[i]);
     }
     for (struct rb_list *at = store->dead.next; at != &store->dead; at = at->next) {
-        shed(RB_CONTAINER(at, struct store_segment, dead_link));
+        shed_segment(RB_CONTAINER(at, struct store_segment, dead_link));
     }
     rb_list_remove(&store->partial_link);
     rb_store_end_waits(store->home, &store->mend_waits);

@@ -83,7 +83,7 @@ static void forget_damage(struct rb_msgstore *store, uint64_t seq)
 
 /* ---- texts ---- */
 
-static struct store_mended *find(const struct rb_msgstore *store, uint64_t seq)
+static struct store_mended *find_mended(const struct rb_msgstore *store, uint64_t seq)
 {
     for (struct rb_list *at = store->mended.next; at != &store->mended; at = at->next) {
         struct store_mended *mended = RB_CONTAINER(at, struct store_mended, link);
@@ -130,7 +130,7 @@ uint64_t rb_msgmend_next(const struct rb_msgstore *store, uint64_t seq)
     struct rb_index_message entry;
     for (uint32_t i = 0; store->mends && i < store->damaged_count; i++) {
         uint64_t at = store->damaged[i].seq;
-        if (at >= seq && !store->damaged[i].hopeless && find(store, at) == NULL &&
+        if (at >= seq && !store->damaged[i].hopeless && find_mended(store, at) == NULL &&
             rb_index_find(store->index, at, &entry)) {
             return at;
         }
@@ -141,7 +141,7 @@ uint64_t rb_msgmend_next(const struct rb_msgstore *store, uint64_t seq)
 enum rb_err rb_msgmend_put(struct rb_msgstore *store, const struct rb_message *message)
 {
     struct rb_index_message entry;
-    if (!is_looked_for(store, message->seq) || find(store, message->seq) != NULL ||
+    if (!is_looked_for(store, message->seq) || find_mended(store, message->seq) != NULL ||
         !rb_index_find(store->index, message->seq, &entry)) {
         return RB_ERR_MISSING;
     }
@@ -201,7 +201,7 @@ void rb_msgmend_give_up(struct rb_msgstore *store, uint64_t seq)
 enum rb_err rb_store_mended(struct rb_msgstore *store, uint64_t seq, struct rb_msgstore_wait *wait,
                             struct rb_message *ret_message)
 {
-    const struct store_mended *mended = find(store, seq);
+    const struct store_mended *mended = find_mended(store, seq);
     if (mended != NULL) {
         *ret_message = mended->message;
         return RB_OK;
@@ -218,7 +218,7 @@ enum rb_err rb_store_mended(struct rb_msgstore *store, uint64_t seq, struct rb_m
     return RB_ERR_BUSY;
 }
 
-static void drop(struct rb_msgstore *store, struct store_mended *mended)
+static void drop_mended(struct rb_msgstore *store, struct store_mended *mended)
 {
     store->mended_bytes -= mended->bytes;
     rb_list_remove(&mended->link);
@@ -227,9 +227,9 @@ static void drop(struct rb_msgstore *store, struct store_mended *mended)
 
 void rb_store_mend_done(struct rb_msgstore *store, uint64_t seq)
 {
-    struct store_mended *mended = find(store, seq);
+    struct store_mended *mended = find_mended(store, seq);
     if (mended != NULL) {
-        drop(store, mended);
+        drop_mended(store, mended);
         forget_damage(store, seq);
     }
 }
@@ -241,7 +241,7 @@ void rb_store_mend_removed(struct rb_msgstore *store)
         struct store_mended *mended = RB_CONTAINER(at, struct store_mended, link);
         next = at->next;
         if (!rb_index_find(store->index, mended->message.seq, &entry)) {
-            drop(store, mended);
+            drop_mended(store, mended);
         }
     }
     if (store->mend_waits != NULL) {
@@ -252,6 +252,6 @@ void rb_store_mend_removed(struct rb_msgstore *store)
 void rb_store_mend_free(struct rb_msgstore *store)
 {
     while (!rb_list_empty(&store->mended)) {
-        drop(store, RB_CONTAINER(store->mended.next, struct store_mended, link));
+        drop_mended(store, RB_CONTAINER(store->mended.next, struct store_mended, link));
     }
 }

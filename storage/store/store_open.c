@@ -29,11 +29,6 @@
 #define BLOCK_BYTES (2 * CHECKPOINT_COPY_BYTES)
 #define TABLE_READ_BYTES (1u << 20)
 
-static size_t pad(size_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 /* Not zeroed, so that large memory is touched only piece by piece. */
 static void *take_untouched(struct rb_msgstore_home *home, size_t bytes)
 {
@@ -482,7 +477,7 @@ static enum rb_err start_table(struct rb_msgstore *store)
 {
     struct store_opening *o = store->opening;
     struct slot_view *view = &o->views[o->slot];
-    size_t cap = pad((size_t)view->header.table_bytes);
+    size_t cap = rb_disk_pad((size_t)view->header.table_bytes);
     if (cap > 0 && view->header.table_offset + view->header.table_bytes > view->size) {
         spoil(view, "it is too short for its table");
         return RB_ERR_MISSING;
@@ -516,7 +511,7 @@ static void next_slot(struct store_opening *o)
 
 /* Starts the operation of the step, as in store_checkpoint.c. RB_ERR_MISSING: this step has nothing
  * to do. */
-static enum rb_err start_step(struct rb_msgstore *store)
+static enum rb_err start_opening_step(struct rb_msgstore *store)
 {
     struct store_opening *o = store->opening;
     struct rb_disk *disk = store->home->disk;
@@ -575,7 +570,7 @@ static void leave_step(struct rb_msgstore *store)
     }
 }
 
-static void after_list(struct rb_msgstore *store, const struct rb_disk_op *op)
+static void after_opening_list(struct rb_msgstore *store, const struct rb_disk_op *op)
 {
     struct store_opening *o = store->opening;
     if (op->err == RB_ERR_FULL && o->names_cap < NAMES_BYTES_MAX) {
@@ -594,7 +589,7 @@ static void after_list(struct rb_msgstore *store, const struct rb_disk_op *op)
 }
 
 /* Handles a read of a slot: after an error it is repeated, then the slot counts as damaged. */
-static void after_read(struct store_opening *o, const struct rb_disk_op *op)
+static void after_slot_read(struct store_opening *o, const struct rb_disk_op *op)
 {
     struct slot_view *view = &o->views[o->slot];
     if (op->err != RB_OK) {
@@ -632,7 +627,7 @@ void rb_store_open_done(struct rb_msgstore *store, struct rb_disk_op *op)
         o->step++;
         break;
     case OPEN_LIST:
-        after_list(store, op);
+        after_opening_list(store, op);
         break;
     case OPEN_SLOT:
         o->views[o->slot].there = op->err != RB_ERR_MISSING;
@@ -643,7 +638,7 @@ void rb_store_open_done(struct rb_msgstore *store, struct rb_disk_op *op)
         break;
     case OPEN_HEADER:
     case OPEN_TABLE:
-        after_read(o, op);
+        after_slot_read(o, op);
         break;
     case OPEN_RECOVER:
         rb_store_recover_done(store, op);
@@ -693,7 +688,7 @@ bool rb_store_open_step(struct rb_msgstore *store)
             wait = look_at_last(store);
             o->step += !wait;
         } else {
-            enum rb_err err = start_step(store);
+            enum rb_err err = start_opening_step(store);
             if (err == RB_ERR_FULL) {
                 return true;
             }

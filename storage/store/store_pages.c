@@ -6,16 +6,11 @@
 
 #include "storage/store/store_opening.h"
 
-#define PIECE_PAGES (STORE_PIECE_BYTES / RB_PAGE_BYTES)
-
-static size_t pad(size_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
+#define READ_PIECE_PAGES (STORE_PIECE_BYTES / RB_PAGE_BYTES)
 
 static uint32_t run_bytes(const struct store_opening *o, uint32_t first, uint32_t count)
 {
-    return (count - 1) * RB_PAGE_BYTES + (uint32_t)pad(o->pages[first + count - 1].len);
+    return (count - 1) * RB_PAGE_BYTES + (uint32_t)rb_disk_pad(o->pages[first + count - 1].len);
 }
 
 /* Starts the read of a piece, for the first time or again. False: not now. */
@@ -49,7 +44,7 @@ static bool read_run(struct rb_msgstore *store, struct store_piece *piece)
 {
     struct store_opening *o = store->opening;
     uint32_t left = o->views[o->chosen].header.page_count - o->page;
-    uint32_t count = left < PIECE_PAGES ? left : PIECE_PAGES;
+    uint32_t count = left < READ_PIECE_PAGES ? left : READ_PIECE_PAGES;
     if (piece->bytes == NULL) {
         piece->cap = count * RB_PAGE_BYTES; /* no later run has more pages */
         piece->bytes = rb_store_take_aligned(store->home, piece->cap);

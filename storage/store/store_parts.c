@@ -20,7 +20,7 @@
 #define WHOLE_MESSAGES 8u
 #define WHOLE_BYTES (STORE_BLOCK_BYTES / 16)
 #define AHEAD_ROUND_NS UINT64_C(1000000000)
-#define LOOKED_AT_MAX 256u
+#define PARTS_CHECKED_MAX 256u
 
 enum part_state { PART_QUEUED, PART_READING, PART_THERE };
 
@@ -49,7 +49,7 @@ static uint32_t page_of(uint32_t offset)
     return offset / RB_DISK_ALIGN * RB_DISK_ALIGN;
 }
 
-static struct store_part *first_of(const struct store_segment *segment, uint32_t number)
+static struct store_part *first_part(const struct store_segment *segment, uint32_t number)
 {
     return number < segment->part_chain_count ? segment->part_chains[number] : NULL;
 }
@@ -58,7 +58,7 @@ struct store_part *rb_store_part_of(const struct store_segment *segment, uint32_
                                     uint32_t offset, uint32_t bytes)
 {
     uint32_t page = page_of(offset);
-    struct store_part *part = first_of(segment, number);
+    struct store_part *part = first_part(segment, number);
     while (part != NULL && !(part->begin == page && (uint64_t)offset + bytes <= part->end)) {
         part = part->next;
     }
@@ -69,7 +69,7 @@ bool rb_store_parts_suffice(const struct store_segment *segment, uint32_t number
 {
     const struct rb_msgstore *const store = segment->store;
     uint64_t sum = (uint64_t)bytes + RB_DISK_ALIGN;
-    for (const struct store_part *part = first_of(segment, number);
+    for (const struct store_part *part = first_part(segment, number);
          part != NULL && sum < WHOLE_BYTES; part = part->next) {
         sum += part->end - part->begin;
     }
@@ -211,7 +211,7 @@ void rb_store_parts_pump(struct rb_msgstore_home *home)
         if (rb_store_block_there(part->segment->blocks[part->number])) {
             /* The whole block is in memory meanwhile, and may be in a write just now. */
             free_part(part);
-        } else if (home->part_load_count >= STORE_PART_LOADS_MAX || looked++ >= LOOKED_AT_MAX ||
+        } else if (home->part_load_count >= STORE_PART_LOADS_MAX || looked++ >= PARTS_CHECKED_MAX ||
                    !start_part(home, part)) {
             break;
         } else if (part->state == PART_READING) {
@@ -423,7 +423,7 @@ void rb_store_parts_shed(struct store_segment *segment)
 bool rb_store_parts_drop(struct store_segment *segment, uint32_t number)
 {
     bool all = true;
-    for (struct store_part *part = first_of(segment, number), *next; part != NULL; part = next) {
+    for (struct store_part *part = first_part(segment, number), *next; part != NULL; part = next) {
         next = part->next;
         if (part->state == PART_READING) {
             all = false;

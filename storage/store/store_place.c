@@ -14,11 +14,6 @@
 
 #define MEMORY_BLOCK_MIN 1024u
 
-static uint32_t pad(uint32_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 /* ---- memory of blocks ---- */
 
 /* The block of one large message. */
@@ -311,7 +306,7 @@ void rb_store_segment_shed(struct store_segment *segment)
         return;
     }
     segment->tail = NULL;
-    segment->bytes = pad(segment->bytes); /* the unwritten part is not needed */
+    segment->bytes = rb_disk_pad(segment->bytes); /* the unwritten part is not needed */
     shed_blocks(segment);
     rb_store_parts_shed(segment);
     rb_store_wake(segment->store);
@@ -431,7 +426,7 @@ enum rb_err rb_store_block_begin(struct store_segment *segment, uint32_t cap,
 static void pad_block(struct store_block *block)
 {
     struct store_segment *segment = block->segment;
-    uint32_t end = pad(block->used);
+    uint32_t end = rb_disk_pad(block->used);
     memset(rb_store_block_bytes(segment->store->home, block) + block->used, 0, end - block->used);
     rb_store_behind(segment, end - block->used);
     block->used = end;
@@ -456,7 +451,7 @@ void rb_store_segment_flush(struct store_segment *segment)
     if (block == NULL || segment->store->memory) {
         return;
     }
-    if (block->cap - pad(block->used) < RB_DISK_ALIGN) {
+    if (block->cap - rb_disk_pad(block->used) < RB_DISK_ALIGN) {
         rb_store_block_close(block);
         return;
     }
@@ -528,7 +523,7 @@ static enum rb_err begin_tail(struct store_segment *segment, uint32_t bytes, uin
     uint32_t head = store->memory || segment->block_count > 0 ? 0 : STORE_SEGMENT_HEADER_BYTES;
     uint32_t need = bytes + head;
     cap = cap < need ? need : cap;
-    cap = store->memory ? cap : pad(cap);
+    cap = store->memory ? cap : rb_disk_pad(cap);
     enum rb_err err = rb_store_block_begin(segment, cap, &block);
     if (err != RB_OK) {
         return err;

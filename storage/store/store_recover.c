@@ -20,11 +20,6 @@
 #define READ_BYTES (8u << 20)
 #define FILE_BYTES_MAX (UINT64_C(4) << 30)
 
-static size_t pad(size_t bytes)
-{
-    return (bytes + RB_DISK_ALIGN - 1) / RB_DISK_ALIGN * RB_DISK_ALIGN;
-}
-
 void rb_store_recovery_free(struct rb_msgstore *store)
 {
     struct store_recovery *r = &store->opening->recovery;
@@ -202,7 +197,7 @@ static enum rb_err scan_file(struct rb_msgstore *store, const struct scan_file *
         at += record.bytes;
         end = at;
     }
-    segment->bytes = (uint32_t)pad(end);
+    segment->bytes = (uint32_t)rb_disk_pad(end);
     return RB_OK;
 }
 
@@ -286,7 +281,7 @@ static enum rb_err unpack(struct rb_msgstore *store, const struct scan_file *fil
     if (r->holes == 0) {
         return RB_OK;
     }
-    size_t cap = pad((size_t)bytes);
+    size_t cap = rb_disk_pad((size_t)bytes);
     uint8_t *unpacked = bytes >= FILE_BYTES_MAX ? NULL : rb_store_take_aligned(store->home, cap);
     if (unpacked == NULL) {
         return RB_ERR_MEMORY;
@@ -348,8 +343,8 @@ static enum rb_err room(struct rb_msgstore *store, uint64_t bytes)
     }
     rb_store_give_aligned(store->home, r->bytes, r->cap);
     r->cap = 0;
-    r->bytes = rb_store_take_aligned(store->home, pad((size_t)bytes));
-    r->cap = r->bytes == NULL ? 0 : pad((size_t)bytes);
+    r->bytes = rb_store_take_aligned(store->home, rb_disk_pad((size_t)bytes));
+    r->cap = r->bytes == NULL ? 0 : rb_disk_pad((size_t)bytes);
     return r->bytes == NULL ? RB_ERR_MEMORY : RB_OK;
 }
 
@@ -362,11 +357,11 @@ static enum rb_err read_on(struct rb_msgstore *store)
     if (r->read >= end) {
         return RB_ERR_MISSING;
     }
-    enum rb_err err = room(store, pad((size_t)end));
+    enum rb_err err = room(store, rb_disk_pad((size_t)end));
     if (err != RB_OK) {
         return err;
     }
-    uint64_t left = pad((size_t)(end - r->read));
+    uint64_t left = rb_disk_pad((size_t)(end - r->read));
     return rb_disk_read(store->home->disk, &store->op, r->file, r->read, r->bytes + r->read,
                         left < READ_BYTES ? (uint32_t)left : READ_BYTES);
 }

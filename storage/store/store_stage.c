@@ -41,14 +41,14 @@ static struct rb_msgstage *record_of(struct rb_list *link)
     return RB_CONTAINER(link, struct rb_msgstage, link);
 }
 
-static struct rb_msgstage *first_of(struct rb_list *list)
+static struct rb_msgstage *first_staged(struct rb_list *list)
 {
     return rb_list_empty(list) ? NULL : record_of(list->next);
 }
 
 static struct rb_msgstage *oldest_waiting(struct store_stage *stage)
 {
-    return first_of(rb_list_empty(&stage->synced) ? &stage->unsynced : &stage->synced);
+    return first_staged(rb_list_empty(&stage->synced) ? &stage->unsynced : &stage->synced);
 }
 
 static uint32_t bytes_of(const struct rb_message *message)
@@ -321,7 +321,7 @@ void rb_store_stage_fail(struct rb_msgstore *store)
 {
     struct store_stage *stage = store->stage;
     while (stage != NULL && !rb_list_empty(&stage->unsynced)) {
-        leave_unsynced(stage, first_of(&stage->unsynced), RB_MSGSTAGE_FAILED);
+        leave_unsynced(stage, first_staged(&stage->unsynced), RB_MSGSTAGE_FAILED);
     }
 }
 
@@ -341,7 +341,7 @@ static const struct store_block *unwritten_block(const struct rb_msgstage *stage
 /* End of the written records that follow each other in the segment of the first unsynced one. */
 static uint32_t written_end(struct store_stage *stage)
 {
-    const struct store_segment *segment = first_of(&stage->unsynced)->segment;
+    const struct store_segment *segment = first_staged(&stage->unsynced)->segment;
     uint32_t end = 0;
     for (struct rb_list *at = stage->unsynced.next; at != &stage->unsynced; at = at->next) {
         if (record_of(at)->segment != segment || unwritten_block(record_of(at)) != NULL) {
@@ -363,7 +363,7 @@ static void started(struct store_segment *segment, enum store_segment_busy busy)
 bool rb_store_stage_step(struct rb_msgstore *store)
 {
     struct store_stage *stage = store->stage;
-    const struct rb_msgstage *first = stage == NULL ? NULL : first_of(&stage->unsynced);
+    const struct rb_msgstage *first = stage == NULL ? NULL : first_staged(&stage->unsynced);
     if (first == NULL || stage->syncing) {
         return false;
     }
@@ -410,7 +410,7 @@ void rb_store_stage_synced(struct store_segment *segment)
     }
     segment->named = true;
     struct rb_msgstage *first;
-    while ((first = first_of(&stage->unsynced)) != NULL && first->segment == segment &&
+    while ((first = first_staged(&stage->unsynced)) != NULL && first->segment == segment &&
            first->offset < stage->sync_end) {
         leave_unsynced(stage, first, RB_MSGSTAGE_DURABLE);
     }

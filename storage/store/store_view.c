@@ -178,7 +178,7 @@ static void close_file(struct store_view *view)
 }
 
 /* Starts what the read needs next. RB_ERR_FULL: try later. */
-static enum rb_err start_read(struct store_view *view)
+static enum rb_err start_view_read(struct store_view *view)
 {
     struct rb_disk *disk = view->store->home->disk;
     if (view->file != NULL && view->open == view->number) {
@@ -244,7 +244,7 @@ bool rb_store_view_step(struct rb_msgstore *store)
         if (view->len == 0) {
             return false;
         }
-        err = start_read(view);
+        err = start_view_read(view);
     } else {
         if (view->len > 0) {
             end_read(view, RB_ERR_CANCELED);

@@ -83,7 +83,7 @@ const struct rb_cluster_route *rb_remote_url(const struct rb_leaf *leaf, bool fo
     return url_of(remote_of(leaf->link.port), for_login);
 }
 
-static struct rb_link_options link_options(const struct rb_link_port *port)
+static struct rb_link_options remote_link_options(const struct rb_link_port *port)
 {
     struct remote *remote = remote_of(port);
     const struct rb_block_tls *tls = &port->core->settings->leaf_tls;
@@ -320,7 +320,7 @@ static void add_remote(struct rb_leafs *leafs, uint32_t index, uint64_t key)
         remote->port = (struct rb_link_port){ .core = core,
                                               .label = "Leafnode",
                                               .type = RB_TYPE_LEAFNODE,
-                                              .options = link_options,
+                                              .options = remote_link_options,
                                               .send_info = rb_leaf_send_info };
         remote->dialer = rb_dialer_acquire(&remote->port, &dialer_kind);
     }

@@ -16,7 +16,7 @@ struct group {
     struct rb_leaf_seat *seats; /* at least one */
 };
 
-struct remote {
+struct remote_status {
     uint64_t key;
     bool connected;
     char why[RB_WHY_MAX];
@@ -53,12 +53,12 @@ static bool group_equal(const void *item, struct rb_slice key)
 
 static uint64_t remote_hash(const void *item)
 {
-    return ((const struct remote *)item)->key;
+    return ((const struct remote_status *)item)->key;
 }
 
 static bool remote_equal(const void *item, struct rb_slice key)
 {
-    return memcmp(&((const struct remote *)item)->key, key.ptr, key.len) == 0;
+    return memcmp(&((const struct remote_status *)item)->key, key.ptr, key.len) == 0;
 }
 
 enum rb_err rb_leaf_table_create(void (*wake)(void *ctx, uint32_t shard), void *ctx,
@@ -185,7 +185,7 @@ struct rb_leaf_seat *rb_leaf_table_take_replaced(struct rb_leaf_table *table, ui
 
 /* Remotes */
 
-static struct remote *find_remote(const struct rb_leaf_table *table, uint64_t key)
+static struct remote_status *find_remote(const struct rb_leaf_table *table, uint64_t key)
 {
     return rb_map_find(&table->remotes, key, rb_slice_of(&key, sizeof(key)));
 }
@@ -193,7 +193,7 @@ static struct remote *find_remote(const struct rb_leaf_table *table, uint64_t ke
 void rb_leaf_table_set_remote(struct rb_leaf_table *table, uint64_t key, const char *why)
 {
     pthread_mutex_lock(&table->lock);
-    struct remote *remote = find_remote(table, key);
+    struct remote_status *remote = find_remote(table, key);
     if (remote == NULL && (remote = rb_alloc(NULL, sizeof(*remote))) != NULL) {
         remote->key = key;
         if (rb_map_insert(&table->remotes, key, remote) != RB_OK) {
@@ -211,7 +211,7 @@ void rb_leaf_table_set_remote(struct rb_leaf_table *table, uint64_t key, const c
 void rb_leaf_table_remove_remote(struct rb_leaf_table *table, uint64_t key)
 {
     pthread_mutex_lock(&table->lock);
-    struct remote *remote = find_remote(table, key);
+    struct remote_status *remote = find_remote(table, key);
     if (remote != NULL) {
         (void)rb_map_remove(&table->remotes, key, remote);
         rb_free(NULL, remote, sizeof(*remote));
@@ -222,7 +222,7 @@ void rb_leaf_table_remove_remote(struct rb_leaf_table *table, uint64_t key)
 bool rb_leaf_table_is_connected(struct rb_leaf_table *table, uint64_t key, char why[RB_WHY_MAX])
 {
     pthread_mutex_lock(&table->lock);
-    const struct remote *remote = find_remote(table, key);
+    const struct remote_status *remote = find_remote(table, key);
     bool connected = remote != NULL && remote->connected;
     (void)snprintf(why, RB_WHY_MAX, "%s", remote == NULL ? "" : remote->why);
     pthread_mutex_unlock(&table->lock);

@@ -22,7 +22,7 @@ struct rb_lookup {
     struct rb_addr addrs[ADDRS_MAX];
 };
 
-static void *run(void *arg)
+static void *run_lookup(void *arg)
 {
     struct rb_lookup *lookup = arg;
     const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
@@ -67,7 +67,7 @@ struct rb_lookup *rb_lookup_begin(const struct rb_core *core, const struct rb_en
     lookup->work = core->work;
     lookup->endpoint = *endpoint;
     pthread_t thread;
-    if (!rb_thread_start_unsignalled(&thread, run, lookup, RB_THREAD_STACK_BYTES)) {
+    if (!rb_thread_start_unsignalled(&thread, run_lookup, lookup, RB_THREAD_STACK_BYTES)) {
         free(lookup);
         return NULL;
     }

@@ -6,7 +6,7 @@
 #define PENDING_HIGH                                                                               \
     (8u << 20) /* of output: above it the replay pauses, until half of it is left */
 
-static bool run(struct rb_chore *chore, uint32_t steps)
+static bool run_replay(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_link *const link = RB_CONTAINER(chore, struct rb_link, replay.chore);
     if (!rb_conn_open(&link->conn) || rb_conn_pending(&link->conn) > PENDING_HIGH) {
@@ -23,8 +23,8 @@ void rb_replay_begin(struct rb_link *link, rb_replay_slice *slice, uint32_t step
     rb_replay_stop(link);
     link->replay.slice = slice;
     link->replay.slot = 0;
-    rb_chore_init(&link->replay.chore, "telling another server what is wanted", run);
-    if (steps == 0 || run(&link->replay.chore, steps)) {
+    rb_chore_init(&link->replay.chore, "telling another server what is wanted", run_replay);
+    if (steps == 0 || run_replay(&link->replay.chore, steps)) {
         rb_chores_add(&link->conn.core->chores, &link->replay.chore);
     }
 }

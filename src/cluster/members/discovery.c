@@ -27,7 +27,8 @@ struct target_addr {
     char why[RB_WHY_MAX];
 };
 
-static struct target *find(struct target *all, uint32_t count, const char *host, uint16_t port)
+static struct target *find_address(struct target *all, uint32_t count, const char *host,
+                                   uint16_t port)
 {
     for (uint32_t i = 0; i < count; i++) {
         if (all[i].port == port && strcasecmp(all[i].host, host) == 0) {
@@ -49,7 +50,8 @@ static struct target_addr *find_addr(const struct target *target, const struct r
 
 static struct target_addr *find_at(struct rb_members *members, const struct rb_endpoint *at)
 {
-    return find_addr(find(members->targets, members->target_count, at->host, at->port), &at->addr);
+    return find_addr(find_address(members->targets, members->target_count, at->host, at->port),
+                     &at->addr);
 }
 
 /* What the dialers have seen */
@@ -62,8 +64,8 @@ void rb_discovery_set_routes(struct rb_members *members, const struct rb_cluster
     for (uint32_t i = 0; i < options->route_count && count < RB_PEERS_MAX; i++) {
         const struct rb_cluster_route *route = &options->routes[i];
         struct target *before =
-            find(members->targets, members->target_count, route->host, route->port);
-        if (find(now, count, route->host, route->port) != NULL) {
+            find_address(members->targets, members->target_count, route->host, route->port);
+        if (find_address(now, count, route->host, route->port) != NULL) {
             continue;
         }
         if (before != NULL) {
@@ -88,7 +90,7 @@ void rb_discovery_set_addrs(struct rb_members *members, const char *host, uint16
 {
     struct target_addr *unused = calloc(count, sizeof(*unused));
     pthread_mutex_lock(&members->lock);
-    struct target *target = find(members->targets, members->target_count, host, port);
+    struct target *target = find_address(members->targets, members->target_count, host, port);
     if (target != NULL && unused != NULL) {
         struct target now = { .addrs = unused };
         for (uint32_t i = 0; i < count; i++) {
@@ -134,7 +136,8 @@ void rb_discovery_found(struct rb_members *members, const struct rb_endpoint *at
 void rb_discovery_set_why(struct rb_members *members, const struct rb_endpoint *at, const char *why)
 {
     pthread_mutex_lock(&members->lock);
-    struct target *target = find(members->targets, members->target_count, at->host, at->port);
+    struct target *target =
+        find_address(members->targets, members->target_count, at->host, at->port);
     struct target_addr *addr = find_addr(target, &at->addr);
     if (addr != NULL || (target != NULL && at->addr.family == 0)) {
         (void)snprintf(addr != NULL ? addr->why : target->why, RB_WHY_MAX, "%s", why);
@@ -214,7 +217,7 @@ static struct verdict assess(const struct rb_members *members, const struct targ
 bool rb_discovery_is_complete(struct rb_members *members, const char *host, uint16_t port)
 {
     pthread_mutex_lock(&members->lock);
-    const struct target *target = find(members->targets, members->target_count, host, port);
+    const struct target *target = find_address(members->targets, members->target_count, host, port);
     bool complete = target != NULL && assess(members, target).complete;
     pthread_mutex_unlock(&members->lock);
     return complete;

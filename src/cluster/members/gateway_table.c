@@ -189,7 +189,8 @@ void rb_gateway_table_urls(struct rb_gateway_table *table, uint32_t number,
 /* Clusters come and go */
 
 /* Returns the cluster of that name, which gets a number if `may_add`; NULL: it has none. */
-static struct remote *find(struct rb_gateway_table *table, struct rb_slice name, bool may_add)
+static struct remote *find_cluster(struct rb_gateway_table *table, struct rb_slice name,
+                                   bool may_add)
 {
     struct remote *unused = NULL;
     if (!is_word(name) || rb_is_text(table->name, name)) {
@@ -228,7 +229,7 @@ bool rb_gateway_table_configure(struct rb_gateway_table *table, const char *name
     struct rb_gateway_urls before;
     char text[RB_ENDPOINT_TEXT_MAX];
     pthread_mutex_lock(&table->lock);
-    struct remote *remote = find(table, rb_slice_text(name), true);
+    struct remote *remote = find_cluster(table, rb_slice_text(name), true);
     if (remote != NULL) {
         copy_urls(remote, &before);
         keep_urls(remote, 0);
@@ -293,7 +294,7 @@ uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table)
 
 static struct remote *learn(struct rb_gateway_table *table, const struct rb_info *info)
 {
-    struct remote *remote = find(table, info->gateway, !table->options.reject_unknown);
+    struct remote *remote = find_cluster(table, info->gateway, !table->options.reject_unknown);
     if (remote != NULL && remote->about.outbound.cid == 0) { /* else its server knows better */
         add_urls(remote, info);
     }

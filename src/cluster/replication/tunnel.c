@@ -17,7 +17,7 @@
 #include "core/deliver/deliver.h"
 #include "core/deliver/extension.h"
 
-#define CHECKSUM_BYTES 8u
+#define PIECE_CHECKSUM_BYTES 8u
 #define HEAD_BYTES 48u
 #define TICK_NS (RB_SECOND_NS / 4)
 
@@ -52,7 +52,8 @@ bool rb_tunnel_send(const struct rb_replicator *home, uint64_t address, struct r
 {
     uint8_t bytes[HEAD_BYTES + RB_PIECE_BYTES_MAX];
     char subject[RB_EXTENSION_SUBJECT_MAX];
-    struct rb_writer out = rb_writer_over(bytes + CHECKSUM_BYTES, sizeof(bytes) - CHECKSUM_BYTES);
+    struct rb_writer out =
+        rb_writer_over(bytes + PIECE_CHECKSUM_BYTES, sizeof(bytes) - PIECE_CHECKSUM_BYTES);
     rb_write_u8(&out, piece.kind);
     rb_write_u8(&out, piece.channel);
     rb_write_u8(&out, (uint8_t)home->core->options.shard_index);
@@ -66,8 +67,8 @@ bool rb_tunnel_send(const struct rb_replicator *home, uint64_t address, struct r
     rb_write_slice(&out, body);
     rb_assert(out.ok);
     const uint64_t checksum =
-        rb_slice_hash(rb_slice_of(bytes + CHECKSUM_BYTES, rb_writer_len(&out)));
-    out = rb_writer_over(bytes, CHECKSUM_BYTES);
+        rb_slice_hash(rb_slice_of(bytes + PIECE_CHECKSUM_BYTES, rb_writer_len(&out)));
+    out = rb_writer_over(bytes, PIECE_CHECKSUM_BYTES);
     rb_write_u64(&out, checksum);
     return home->tunnel.account != NULL &&
            rb_account_publish(home->tunnel.account, subject_of(home->core, address, subject),
@@ -89,8 +90,9 @@ static bool read_piece(struct rb_slice bytes, struct rb_piece *ret_piece, struct
     piece.position = rb_read_u64(&in);
     piece.offset = rb_read_u32(&in);
     piece.frame_len = rb_read_u32(&in);
-    if (!rb_reader_ok(&in) || checksum != rb_slice_hash(rb_slice_of(bytes.ptr + CHECKSUM_BYTES,
-                                                                    bytes.len - CHECKSUM_BYTES))) {
+    if (!rb_reader_ok(&in) ||
+        checksum != rb_slice_hash(rb_slice_of(bytes.ptr + PIECE_CHECKSUM_BYTES,
+                                              bytes.len - PIECE_CHECKSUM_BYTES))) {
         return false;
     }
     *ret_piece = piece;

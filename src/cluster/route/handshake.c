@@ -16,7 +16,7 @@
 #define FIRST_TICK_NS RB_SECOND_NS /* are all routes there? */
 #define PROTO_TRACES 3
 
-static void set_state(struct rb_route *route, enum rb_handshake_state state)
+static void set_handshake_state(struct rb_route *route, enum rb_handshake_state state)
 {
     rb_assert(state <= RB_HANDSHAKE_REGISTERED ? route->handshake == RB_HANDSHAKE_AWAITS_INFO
                                                : state == route->handshake + 1);
@@ -154,7 +154,7 @@ static void refuse_join(struct rb_route *route, enum rb_join_result result)
         break;
     case RB_JOIN_YIELDS:
         /* The peer ends this route: the end could reach it before this server's own route does. */
-        set_state(route, RB_HANDSHAKE_YIELDING);
+        set_handshake_state(route, RB_HANDSHAKE_YIELDING);
         rb_link_arm(link, YIELD_NS);
         break;
     default:
@@ -177,7 +177,7 @@ static void start(struct rb_route *route, const struct rb_info *info)
     if (link->dialer == NULL) { /* not earlier: it may have been a replication link */
         rb_conn_log(&link->conn, RB_LOG_INF, "Route connection created");
     }
-    set_state(route, RB_HANDSHAKE_REGISTERED);
+    set_handshake_state(route, RB_HANDSHAKE_REGISTERED);
     rb_watermark_add(link->conn.core, &route->mark, send_ping);
     link->parser.unsub_no_origin = !info->leaf_origin_unsub && !info->leaf_no_cluster;
     link->conn.headers = info->headers;
@@ -333,7 +333,7 @@ void rb_route_identify(struct rb_route *route, const struct rb_info *info, struc
             check_slot(route, info);
         }
     } else if (rb_conn_open(&link->conn)) { /* the peer's next word settles the cluster's name */
-        set_state(route, RB_HANDSHAKE_DISPUTED);
+        set_handshake_state(route, RB_HANDSHAKE_DISPUTED);
     }
 }
 
@@ -343,7 +343,7 @@ void rb_route_advance(struct rb_route *route, enum rb_handshake_state state)
 {
     struct rb_conn *conn = &route->link.conn;
     if (route->handshake == RB_HANDSHAKE_REGISTERED) {
-        set_state(route, RB_HANDSHAKE_CONFIRMED);
+        set_handshake_state(route, RB_HANDSHAKE_CONFIRMED);
         if (conn->quiet) { /* after failed attempts */
             conn->quiet = false;
             rb_conn_log(conn, RB_LOG_INF, "Route connection created");
@@ -353,7 +353,7 @@ void rb_route_advance(struct rb_route *route, enum rb_handshake_state state)
         }
     }
     if (route->handshake < state) {
-        set_state(route, RB_HANDSHAKE_SYNCED);
+        set_handshake_state(route, RB_HANDSHAKE_SYNCED);
         rb_members_complete(route->members, &route->id);
     }
 }

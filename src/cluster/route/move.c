@@ -24,7 +24,7 @@
 #define REQUEST "ringbus-" /* the account's number follows */
 #define FORGET_STEPS 64u
 
-static void set_state(struct rb_route *route, enum rb_move_state state)
+static void set_move_state(struct rb_route *route, enum rb_move_state state)
 {
     rb_assert(state != RB_MOVE_FENCED || route->move == RB_MOVE_FORGETTING);
     rb_assert(state != RB_MOVE_FORGETTING || route->move != RB_MOVE_FENCED);
@@ -208,7 +208,7 @@ static void forget_one(void *ctx, const struct rb_interest_key *key, struct rb_d
 /* Input of the route goes on. */
 static void end_wait(struct rb_route *route)
 {
-    set_state(route, RB_MOVE_SETTLED);
+    set_move_state(route, RB_MOVE_SETTLED);
     if (route->account != NULL) {
         atomic_fetch_and(&route->accounts->moving, ~route->account_bit);
     }
@@ -227,7 +227,7 @@ static void end_forgetting(struct rb_route *route)
     if (route->account != NULL &&
         rb_members_shard(members, peer, rb_routes_shared_slot(route->account, spread)) !=
             RB_NO_SHARD) {
-        set_state(route, RB_MOVE_FENCED);
+        set_move_state(route, RB_MOVE_FENCED);
         atomic_fetch_or(&route->accounts->fenced, route->account_bit);
         rb_members_notify(members);
     } else {
@@ -268,7 +268,7 @@ static bool run_forget(struct rb_chore *chore, uint32_t steps)
 
 static void begin_forgetting(struct rb_route *route, uint64_t accounts)
 {
-    set_state(route, RB_MOVE_FORGETTING);
+    set_move_state(route, RB_MOVE_FORGETTING);
     route->forgets |= accounts;
     route->forget_walk = (struct rb_interest_walk){ 0 }; /* another account may be the first now */
     rb_chores_add(&route->routes->core->chores, &route->forget_chore);
@@ -280,13 +280,13 @@ void rb_move_begin(struct rb_route *route)
     route->active = route->awaits = atomic_load(&route->accounts->active);
     rb_chore_init(&route->forget_chore, "forgetting what a peer wanted in an account", run_forget);
     if ((atomic_load(&route->accounts->moving) & route->account_bit) != 0) {
-        set_state(route, RB_MOVE_EXPECTING);
+        set_move_state(route, RB_MOVE_EXPECTING);
     }
 }
 
 void rb_move_end(struct rb_route *route)
 {
-    set_state(route, RB_MOVE_SETTLED);
+    set_move_state(route, RB_MOVE_SETTLED);
     route->forgets = 0;
     rb_chore_cancel(&route->forget_chore);
     route->forget_walk = (struct rb_interest_walk){ 0 };

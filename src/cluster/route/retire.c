@@ -10,7 +10,8 @@
 
 #define DRAIN_NS (RB_SECOND_NS / 2)
 
-static void set_state(struct rb_route *route, enum rb_retire_state state, uint64_t timeout_ns)
+static void set_retire_state(struct rb_route *route, enum rb_retire_state state,
+                             uint64_t timeout_ns)
 {
     rb_assert(state > route->retire);
     route->retire = state;
@@ -26,7 +27,8 @@ bool rb_retire_update(struct rb_route *route)
     bool there = rb_members_is_there(route->members, route->id.ref);
     if (route->retire == RB_RETIRE_SERVING && rb_members_renews(route->members, route->id.ref)) {
         /* The new routes get a whole ping interval: the next tick abandons the renewal. */
-        set_state(route, RB_RETIRE_RENEWING, rb_routes_options(route->routes)->ping_interval_ns);
+        set_retire_state(route, RB_RETIRE_RENEWING,
+                         rb_routes_options(route->routes)->ping_interval_ns);
         rb_dial_again(route);
         if (!route->peer.ringbus) { /* it refuses new routes while it has the old ones */
             rb_conn_want_end(conn, RB_CLOSE_ROUTE_REMOVED, false);
@@ -44,7 +46,7 @@ bool rb_retire_update(struct rb_route *route)
         rb_conn_want_end(conn, RB_CLOSE_DUPLICATE_ROUTE, false);
     } else if (!there && route->retire != RB_RETIRE_DRAINING) {
         /* The peer may have closed another of its routes first. */
-        set_state(route, RB_RETIRE_DRAINING, DRAIN_NS);
+        set_retire_state(route, RB_RETIRE_DRAINING, DRAIN_NS);
     }
     return false;
 }

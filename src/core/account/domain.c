@@ -5,7 +5,7 @@
 
 #include "core/account/mapping.h"
 
-#define SUBJECT_MAX 320
+#define DOMAIN_SUBJECT_MAX 320
 #define SPACE_COUNT 3u
 
 /* The first that matches applies. */
@@ -54,7 +54,7 @@ enum rb_err rb_domain_add_mappings(const struct rb_account *account, struct rb_m
     struct rb_slice domain = other.len > 0 ? other : account->core->options.info.domain;
     enum rb_err err = RB_OK;
     for (uint32_t i = 0; i < SPACE_COUNT && domain.len > 0 && err == RB_OK; i++) {
-        char text[SUBJECT_MAX], error[RB_MAPPINGS_ERROR_MAX];
+        char text[DOMAIN_SUBJECT_MAX], error[RB_MAPPINGS_ERROR_MAX];
         (void)snprintf(text, sizeof(text), "$JS.%.*s.API.%s", RB_S_ARG(domain),
                        spaces[i].behind_domain);
         struct rb_slice local = rb_slice_text(spaces[i].local), prefixed = rb_slice_text(text);

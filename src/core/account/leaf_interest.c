@@ -160,8 +160,8 @@ static void free_entry(struct rb_account *account, struct rb_leaf_entry *entry)
 }
 
 /* Announces the new weight, and frees an entry that has none. Errors: as rb_account_share. */
-static enum rb_err set_weight(struct rb_account *account, struct rb_leaf_entry *entry,
-                              uint32_t weight)
+static enum rb_err set_leaf_weight(struct rb_account *account, struct rb_leaf_entry *entry,
+                                   uint32_t weight)
 {
     const struct entry_key key = key_of(entry);
     const bool plain = key.of.queue.len == 0;
@@ -197,7 +197,9 @@ enum rb_err rb_leaf_interest_copy(struct rb_account *account, const struct rb_in
     if (entry == NULL && weight > 0) {
         entry = make_entry(account, &whole);
     }
-    return entry != NULL ? set_weight(account, entry, weight) : weight > 0 ? RB_ERR_MEMORY : RB_OK;
+    return entry != NULL ? set_leaf_weight(account, entry, weight)
+           : weight > 0  ? RB_ERR_MEMORY
+                         : RB_OK;
 }
 
 void rb_leaf_interest_set_whole(struct rb_account *account, bool whole)
@@ -235,7 +237,7 @@ enum rb_err rb_leaf_interest_add(struct rb_account *account, struct rb_slice sub
     sub->leaf.node = entry->ref.node;
     sub->next_member = entry->members;
     entry->members = sub;
-    return set_weight(account, entry, entry->weight + sub->leaf.weight);
+    return set_leaf_weight(account, entry, entry->weight + sub->leaf.weight);
 }
 
 void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint32_t weight)
@@ -253,7 +255,7 @@ void rb_leaf_interest_weigh(struct rb_account *account, struct rb_sub *sub, uint
         }
         *at = sub->next_member;
     }
-    const enum rb_err err = set_weight(account, entry, others + weight);
+    const enum rb_err err = set_leaf_weight(account, entry, others + weight);
     rb_assert(err == RB_OK);
 }
 

@@ -244,7 +244,8 @@ void rb_mappings_destroy(struct rb_mappings *mappings)
 }
 
 /* Invariant 1. */
-static const struct mapping *find(const struct rb_mappings *mappings, struct rb_slice subject)
+static const struct mapping *find_mapping(const struct rb_mappings *mappings,
+                                          struct rb_slice subject)
 {
     const struct mapping *found = NULL;
     if (!mappings->beyond_dollar && !rb_slice_starts(subject, RB_S("$"))) {
@@ -268,7 +269,7 @@ static const struct mapping *find(const struct rb_mappings *mappings, struct rb_
 enum rb_mapped rb_mappings_apply(const struct rb_mappings *mappings, struct rb_slice subject,
                                  uint64_t random, uint8_t *out, size_t cap, size_t *ret_len)
 {
-    const struct mapping *mapping = mappings == NULL ? NULL : find(mappings, subject);
+    const struct mapping *mapping = mappings == NULL ? NULL : find_mapping(mappings, subject);
     if (mapping == NULL) {
         return RB_MAPPED_NONE;
     }

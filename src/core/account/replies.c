@@ -19,7 +19,7 @@ struct reply {
     uint8_t mapped[];
 };
 
-struct key {
+struct reply_key {
     uint32_t account;
     struct rb_slice plain;
 };
@@ -38,20 +38,20 @@ static uint64_t reply_hash(const void *item)
 static bool reply_equal(const void *item, struct rb_slice bytes)
 {
     const struct reply *reply = item;
-    struct key key;
+    struct reply_key key;
     memcpy(&key, bytes.ptr, sizeof(key));
     return reply->account == key.account && rb_slice_equal(plain_of(reply), key.plain);
 }
 
-static struct reply *find(const struct rb_account *account, struct rb_slice plain)
+static struct reply *find_reply(const struct rb_account *account, struct rb_slice plain)
 {
-    const struct key key = { account->id, plain };
+    const struct reply_key key = { account->id, plain };
     return rb_map_find(&account->core->reply_map, rb_slice_hash(plain),
                        rb_slice_of(&key, sizeof(key)));
 }
 
 /* False: memory refused. */
-static bool share(struct rb_core *core, const struct reply *reply, uint32_t weight)
+static bool share_reply(struct rb_core *core, const struct reply *reply, uint32_t weight)
 {
     struct rb_interest_table *table =
         &rb_account_table_at(core->account_table, rb_account_slot(reply->account))->interest;
@@ -68,7 +68,7 @@ static bool share(struct rb_core *core, const struct reply *reply, uint32_t weig
 
 static void free_reply(struct rb_core *core, struct reply *reply)
 {
-    (void)share(core, reply, 0);
+    (void)share_reply(core, reply, 0);
     (void)rb_map_remove(&core->reply_map, reply_hash(reply), reply);
     rb_list_remove(&reply->item);
     rb_free(core->budget, reply, sizeof(*reply) + reply->len);
@@ -108,7 +108,7 @@ void rb_replies_deinit(struct rb_core *core)
 void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
 {
     struct rb_core *core = account->core;
-    struct reply *reply = find(account, rb_reply_plain(mapped));
+    struct reply *reply = find_reply(account, rb_reply_plain(mapped));
     rb_accounts_reach_beyond(core);
     if (reply != NULL && memcmp(reply->mapped, mapped.ptr, RB_REPLY_PREFIX_LEN) != 0) {
         free_reply(core, reply); /* the requestor has moved */
@@ -124,7 +124,7 @@ void rb_replies_add(const struct rb_account *account, struct rb_slice mapped)
         memcpy(reply->mapped, mapped.ptr, mapped.len);
         rb_list_init(&reply->item);
         if (rb_map_insert(&core->reply_map, reply_hash(reply), reply) != RB_OK ||
-            !share(core, reply, 1)) {
+            !share_reply(core, reply, 1)) {
             free_reply(core, reply);
             return;
         }

@@ -261,8 +261,8 @@ bool rb_conn_bind_anonymous(struct rb_conn *conn)
 
 /* CONNECT */
 
-static void refuse(struct rb_conn *conn, const char *text, enum rb_close_reason reason,
-                   const char *why)
+static void refuse_login(struct rb_conn *conn, const char *text, enum rb_close_reason reason,
+                         const char *why)
 {
     rb_conn_send_err(conn, text);
     rb_conn_log(conn, RB_LOG_ERR, "%s", why);
@@ -321,12 +321,13 @@ static void finish_connect(struct rb_conn *conn)
     struct rb_core *core = conn->core;
     rb_conn_make_label(conn);
     if (conn->protocol != 0 && conn->protocol != 1) {
-        refuse(conn, "invalid client protocol", RB_CLOSE_BAD_VERSION, "invalid client protocol");
+        refuse_login(conn, "invalid client protocol", RB_CLOSE_BAD_VERSION,
+                     "invalid client protocol");
         return;
     }
     if (conn->no_responders && !conn->headers) {
-        refuse(conn, "no responders requires headers support", RB_CLOSE_NO_RESPONDERS,
-               "no responders requires headers support");
+        refuse_login(conn, "no responders requires headers support", RB_CLOSE_NO_RESPONDERS,
+                     "no responders requires headers support");
         return;
     }
     conn->async_info = conn->protocol == 1;

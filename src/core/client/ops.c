@@ -23,8 +23,9 @@
 
 /* PUB */
 
-__attribute__((noinline, cold)) static bool refuse(struct rb_conn *conn, const char *what,
-                                                   struct rb_slice name, struct rb_trace *trace)
+__attribute__((noinline, cold)) static bool refuse_operation(struct rb_conn *conn, const char *what,
+                                                             struct rb_slice name,
+                                                             struct rb_trace *trace)
 {
     if (trace != NULL) {
         rb_trace_violation(trace, what, name);
@@ -41,16 +42,16 @@ publish_allowed(struct rb_conn *conn, struct rb_slice subject, struct rb_slice r
 {
     if (subject.len > 4 && (subject.ptr[0] == '_' || subject.ptr[0] == '$') &&
         (rb_reserved_gateway(subject) || rb_slice_starts(subject, RB_S("$NRG.")))) {
-        return refuse(conn, "Publish to", subject, trace);
+        return refuse_operation(conn, "Publish to", subject, trace);
     }
     if (conn->perms != NULL && !rb_perms_publish(conn->perms, subject)) {
         if (!rb_conn_use_response(conn, subject)) {
-            return refuse(conn, "Publish to", subject, trace);
+            return refuse_operation(conn, "Publish to", subject, trace);
         }
         *ret_flags = RB_MSG_ANSWER;
     }
     if (reply.len > 3 && (reply.ptr[0] == '_' || reply.ptr[0] == '$') && rb_reserved_reply(reply)) {
-        return refuse(conn, "Publish with Reply of", reply, trace);
+        return refuse_operation(conn, "Publish with Reply of", reply, trace);
     }
     return true;
 }

@@ -5,7 +5,8 @@
 #include "core/client/client.h"
 #include "core/conn/visit.h"
 
-#define END_STEPS 80 /* an -ERR, its send and the end of a connection cost more than other steps */
+#define ORDER_END_STEPS                                                                            \
+    80 /* an -ERR, its send and the end of a connection cost more than other steps */
 
 static struct rb_conn *conn_at(struct rb_list *link)
 {
@@ -46,7 +47,7 @@ static bool shed_some(struct rb_chore *chore, uint32_t steps)
             core->shed_skip--;
         } else if (counts && take_excess(core, core->shed_limit)) {
             end_excess(conn);
-            taken += END_STEPS;
+            taken += ORDER_END_STEPS;
         }
     }
     return true;
@@ -113,7 +114,7 @@ static bool shed_account_some(struct rb_chore *chore, uint32_t steps)
         rb_counter_sub(&account->conn_count, 1);
         rb_conn_end_with_err(conn, "maximum account active connections exceeded",
                              RB_CLOSE_ACCOUNT_CONNS);
-        taken += END_STEPS;
+        taken += ORDER_END_STEPS;
     }
     return true;
 }
@@ -161,7 +162,7 @@ bool rb_order_end_one(struct rb_core *core)
 static bool end_some(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_core *core = RB_CONTAINER(chore, struct rb_core, end);
-    for (uint32_t taken = 0; taken < steps; taken += END_STEPS) {
+    for (uint32_t taken = 0; taken < steps; taken += ORDER_END_STEPS) {
         struct rb_conn *conn = rb_visit_conn(core, &core->end_visit);
         if (conn == NULL) {
             rb_visit_end(core, &core->end_visit);

@@ -10,7 +10,7 @@
 #include "jwt/callout.h"
 #include "jwt/user.h"
 
-#define ARENA_BYTES 2048
+#define LOGIN_ARENA_BYTES 2048
 #define LOGINS_AT_ONCE 8 /* per turn, about 2 ms (invariant 2) */
 #define LOGIN_STEPS 64
 
@@ -24,8 +24,9 @@ int64_t rb_login_now_s(const struct rb_core *core)
 static struct rb_pending_login *create(struct rb_conn *conn, const struct rb_auth_request *request)
 {
     struct rb_arena *arena = NULL;
-    struct rb_pending_login *login =
-        rb_arena_create(ARENA_BYTES, &arena) == RB_OK ? rb_arena_take(arena, sizeof(*login)) : NULL;
+    struct rb_pending_login *login = rb_arena_create(LOGIN_ARENA_BYTES, &arena) == RB_OK
+                                         ? rb_arena_take(arena, sizeof(*login))
+                                         : NULL;
     if (login == NULL) {
         rb_arena_destroy(arena);
         return NULL;
@@ -78,7 +79,7 @@ static void name_refused(struct rb_pending_login *login)
     }
 }
 
-static void finish(struct rb_pending_login *login)
+static void finish_pending(struct rb_pending_login *login)
 {
     struct rb_conn *conn = login->conn;
     struct rb_core *core = conn->core;
@@ -132,7 +133,7 @@ static void run(struct rb_pending_login *login)
             hold_input(login->conn);
             return;
         case RB_LOGIN_ENDED:
-            finish(login);
+            finish_pending(login);
             return;
         case RB_LOGIN_JUDGED:
             rb_unreachable("rb_login_goes_on ends this state");

@@ -16,7 +16,7 @@
 #include "jwt/account.h"
 #include "jwt/user.h"
 
-#define ARENA_BYTES 1024
+#define RIGHTS_ARENA_BYTES 1024
 
 /* Invariant 1 */
 
@@ -119,7 +119,7 @@ static enum rb_err create_guarded(struct rb_core *core, const struct rb_permissi
 {
     struct rb_permissions guarded = source == NULL ? (struct rb_permissions){ 0 } : *source;
     struct rb_arena *arena = NULL;
-    bool made = rb_arena_create(ARENA_BYTES, &arena) == RB_OK &&
+    bool made = rb_arena_create(RIGHTS_ARENA_BYTES, &arena) == RB_OK &&
                 deny(arena, &guarded.publish_deny, guard) &&
                 (guard == 1 || deny(arena, &guarded.subscribe_deny, guard));
     enum rb_err err = made ? rb_perms_create(core->budget, &guarded, ret_perms) : RB_ERR_MEMORY;

@@ -225,7 +225,7 @@ static bool drop_old(struct rb_settling *settling, uint32_t *steps)
     return true;
 }
 
-static void finish(struct rb_settling *settling)
+static void finish_settling(struct rb_settling *settling)
 {
     struct rb_account *account = settling->account;
     const struct rb_core_hooks *hooks = &account->core->hooks;
@@ -270,7 +270,7 @@ bool rb_settle_some(struct rb_settling *settling, struct rb_account *account, ui
     if (!drop_old(settling, steps)) {
         return true;
     }
-    finish(settling);
+    finish_settling(settling);
     return false;
 }
 

@@ -18,7 +18,7 @@
 
 /* The wire */
 
-static struct rb_seg *append_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
+static struct rb_seg *append_codec_seg(struct rb_conn *conn, struct rb_buf *buf, bool own)
 {
     struct rb_codec *codec = conn->codec;
     struct rb_seg *seg = rb_pool_acquire(&conn->core->seg_pool);
@@ -38,7 +38,7 @@ static bool append_wire(struct rb_conn *conn, struct rb_slice bytes)
         if (tail == NULL || !tail->own || tail->buf->len == tail->buf->cap) {
             uint32_t cap = bytes.len < 1024 && tail == NULL ? 1024 : WIRE_BLOCK;
             struct rb_buf *buf = rb_buf_acquire(&conn->core->bufs, cap);
-            tail = buf == NULL ? NULL : append_seg(conn, buf, true);
+            tail = buf == NULL ? NULL : append_codec_seg(conn, buf, true);
             if (tail == NULL) {
                 if (buf != NULL) {
                     rb_buf_release(buf);
@@ -162,7 +162,7 @@ static void move_output(struct rb_conn *conn, uint64_t bytes)
     while (bytes > 0) {
         struct rb_seg *seg = conn->seg_head;
         if (seg->len > bytes) { /* cut: the rest stays, the front is referred to */
-            struct rb_seg *front = append_seg(conn, seg->buf, false);
+            struct rb_seg *front = append_codec_seg(conn, seg->buf, false);
             if (front == NULL) {
                 rb_conn_want_end(conn, RB_CLOSE_MEMORY, true);
                 return;

@@ -6,13 +6,13 @@
 #include "core/account/account.h"
 #include "ringbus/check.h"
 
-#define ENTRIES_MAX 8192u /* nats.go has at most 4,000 publishes in flight */
+#define REFUSALS_MAX 8192u /* nats.go has at most 4,000 publishes in flight */
 
 /* nats.go repeats after 250 ms. On a thin line the repeat of a chunk waits behind megabytes of later ones. */
 enum kind { PLAIN, OF_OBJECT, KIND_COUNT };
 static const uint64_t lifetimes_ns[KIND_COUNT] = { 5 * RB_SECOND_NS, 3600 * RB_SECOND_NS };
 
-struct entry {
+struct refusal {
     struct rb_list link; /* in `by_age` */
     uint64_t key, expires_ns;
     /* Places count the requests of the connection. */
@@ -32,14 +32,14 @@ struct rb_refusals {
     uint64_t last_place;
 };
 
-static uint64_t entry_hash(const void *item)
+static uint64_t refusal_hash(const void *item)
 {
-    return ((const struct entry *)item)->key;
+    return ((const struct refusal *)item)->key;
 }
 
-static bool entry_equal(const void *item, struct rb_slice key)
+static bool refusal_equal(const void *item, struct rb_slice key)
 {
-    return memcmp(&((const struct entry *)item)->key, key.ptr, key.len) == 0;
+    return memcmp(&((const struct refusal *)item)->key, key.ptr, key.len) == 0;
 }
 
 /* A gateway or route carries several accounts. */
@@ -70,12 +70,12 @@ static enum kind kind_of(const struct rb_msg *msg)
     return rb_slice_starts(msg->subject, RB_S("$O.")) ? OF_OBJECT : PLAIN;
 }
 
-static struct entry *find(const struct rb_conn *conn, uint64_t key)
+static struct refusal *find(const struct rb_conn *conn, uint64_t key)
 {
     return rb_map_find(&conn->refusals->entries, key, rb_slice_of(&key, sizeof(key)));
 }
 
-static void remove_entry(struct rb_conn *conn, struct entry *entry)
+static void remove_refusal(struct rb_conn *conn, struct refusal *entry)
 {
     const bool found = rb_map_remove(&conn->refusals->entries, entry->key, entry);
     rb_assert(found);
@@ -88,11 +88,11 @@ static void trim(struct rb_conn *conn, uint32_t count_max)
 {
     struct rb_refusals *const refusals = conn->refusals;
     for (uint32_t kind = 0; kind < KIND_COUNT; kind++) {
-        RB_LIST_EACH_SAFE (struct entry, entry, &refusals->by_age[kind], link) {
+        RB_LIST_EACH_SAFE (struct refusal, entry, &refusals->by_age[kind], link) {
             if (entry->expires_ns > conn->core->now_ns && refusals->entries.count <= count_max) {
                 break;
             }
-            remove_entry(conn, entry);
+            remove_refusal(conn, entry);
         }
     }
     if (refusals->entries.count > 0) {
@@ -104,9 +104,9 @@ static void trim(struct rb_conn *conn, uint32_t count_max)
 }
 
 /* Finds or adds an entry, and makes it the newest. NULL: memory was refused. */
-static struct entry *renew(struct rb_conn *conn, uint64_t key, enum kind kind)
+static struct refusal *renew(struct rb_conn *conn, uint64_t key, enum kind kind)
 {
-    struct entry *entry = find(conn, key);
+    struct refusal *entry = find(conn, key);
     if (entry != NULL) {
         rb_list_remove(&entry->link);
     } else {
@@ -125,7 +125,7 @@ static struct entry *renew(struct rb_conn *conn, uint64_t key, enum kind kind)
     return entry;
 }
 
-static bool repeats(const struct entry *request, const struct rb_msg *msg)
+static bool repeats(const struct refusal *request, const struct rb_msg *msg)
 {
     return request != NULL && request->subject_hash == rb_slice_hash(msg->subject);
 }
@@ -133,8 +133,8 @@ static bool repeats(const struct entry *request, const struct rb_msg *msg)
 bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_account *account,
                               const struct rb_msg *msg)
 {
-    const struct entry *const request = find(conn, key_of(account, msg->reply));
-    const struct entry *const publisher =
+    const struct refusal *const request = find(conn, key_of(account, msg->reply));
+    const struct refusal *const publisher =
         request == NULL ? NULL : find(conn, publisher_key(account, msg));
     if (publisher == NULL || request->expires_ns <= conn->core->now_ns || !repeats(request, msg)) {
         return false;
@@ -148,10 +148,10 @@ bool rb_refusals_is_overtaken(const struct rb_conn *conn, const struct rb_accoun
 bool rb_refusals_is_full(struct rb_conn *conn)
 {
     if (conn->refusals != NULL) {
-        trim(conn, ENTRIES_MAX);
+        trim(conn, REFUSALS_MAX);
     }
     /* A request may add its publisher, too. */
-    return conn->refusals != NULL && conn->refusals->entries.count + 2 > ENTRIES_MAX;
+    return conn->refusals != NULL && conn->refusals->entries.count + 2 > REFUSALS_MAX;
 }
 
 bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
@@ -161,24 +161,24 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
         return true;
     }
     if (conn->refusals != NULL) {
-        trim(conn, ENTRIES_MAX);
+        trim(conn, REFUSALS_MAX);
     }
     if (conn->refusals == NULL) {
         conn->refusals = rb_alloc(conn->core->budget, sizeof(*conn->refusals));
         if (conn->refusals == NULL) {
             return false;
         }
-        rb_map_init(&conn->refusals->entries, conn->core->budget, 0, entry_equal, entry_hash);
+        rb_map_init(&conn->refusals->entries, conn->core->budget, 0, refusal_equal, refusal_hash);
         rb_list_init(&conn->refusals->by_age[PLAIN]);
         rb_list_init(&conn->refusals->by_age[OF_OBJECT]);
     }
     /* Chunks take at most half of the room, so that trim() displaces none of them. */
     const enum kind kind = kind_of(msg);
-    if (kind == OF_OBJECT && conn->refusals->entries.count >= ENTRIES_MAX / 2) {
+    if (kind == OF_OBJECT && conn->refusals->entries.count >= REFUSALS_MAX / 2) {
         return false;
     }
-    struct entry *const request = renew(conn, key_of(account, msg->reply), kind);
-    struct entry *const publisher =
+    struct refusal *const request = renew(conn, key_of(account, msg->reply), kind);
+    struct refusal *const publisher =
         request == NULL ? NULL : renew(conn, publisher_key(account, msg), kind);
     if (publisher != NULL && !repeats(request, msg)) {
         request->subject_hash = rb_slice_hash(msg->subject);
@@ -191,8 +191,9 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
 void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
                       const struct rb_msg *msg)
 {
-    struct entry *const publisher = has_order(msg) ? find(conn, publisher_key(account, msg)) : NULL;
-    struct entry *const request =
+    struct refusal *const publisher =
+        has_order(msg) ? find(conn, publisher_key(account, msg)) : NULL;
+    struct refusal *const request =
         publisher == NULL ? NULL : find(conn, key_of(account, msg->reply));
     if (publisher != NULL) {
         publisher->last_delivered = repeats(request, msg)
@@ -200,9 +201,9 @@ void rb_refusals_pass(struct rb_conn *conn, const struct rb_account *account,
                                         : ++conn->refusals->last_place;
     }
     if (request != NULL) {
-        remove_entry(conn, request);
+        remove_refusal(conn, request);
     }
-    trim(conn, ENTRIES_MAX);
+    trim(conn, REFUSALS_MAX);
 }
 
 void rb_refusals_drop(struct rb_conn *conn)

@@ -14,7 +14,7 @@
 
 #define API "$JS.API."
 #define SOURCE_HEADER RB_S("Ringbus-Request-Source") /* "_<cluster> <account>" */
-#define SUBJECT_MAX 4096
+#define EXTENSION_SUBJECT_MAX 4096
 #define SOURCE_MAX 1024
 #define ANSWER_NS (30 * RB_SECOND_NS)
 
@@ -39,15 +39,17 @@ bool rb_extension_is_direct(struct rb_slice subject)
            rb_slice_starts(subject, RB_S(API "DIRECT.GET."));
 }
 
-static const struct rb_export exported = { .service = true, .threshold_ns = ANSWER_NS };
+static const struct rb_export extension_export = { .service = true, .threshold_ns = ANSWER_NS };
 static const struct rb_import import = { .share = true };
-static const struct rb_service_import as = { .policy = &import, .exported = &exported };
+static const struct rb_service_import extension_service = { .policy = &import,
+                                                            .exported = &extension_export };
 
 struct rb_slice rb_extension_await(struct rb_account *account, struct rb_slice reply,
                                    char out[RB_SERVICE_REPLY_MAX])
 {
     struct rb_account *const system = rb_account_system(account->core);
-    return system == NULL ? RB_S("") : rb_service_await(account, &as, system, reply, out);
+    return system == NULL ? RB_S("")
+                          : rb_service_await(account, &extension_service, system, reply, out);
 }
 
 static bool send_request(struct rb_account *account, struct rb_account *system,
@@ -69,7 +71,7 @@ static bool send_request(struct rb_account *account, struct rb_account *system,
         request->from == NULL && request->sender.len > 0
             ? rb_trace_set_header(core, request, RB_REQUEST_INFO, request->sender, request)
             : NULL;
-    const bool sent = rb_service_request_untraced(account, &as, system, *request);
+    const bool sent = rb_service_request_untraced(account, &extension_service, system, *request);
     if (described != NULL) {
         rb_buf_release(described);
     }
@@ -101,7 +103,8 @@ bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg, 
 {
     struct rb_core *core = account->core;
     if (!rb_slice_starts(msg->subject, RB_S(API)) || rb_extension_is_direct(msg->subject) ||
-        (msg->trace != NULL && rb_trace_only(msg->trace)) || msg->reply.len > SUBJECT_MAX) {
+        (msg->trace != NULL && rb_trace_only(msg->trace)) ||
+        msg->reply.len > EXTENSION_SUBJECT_MAX) {
         return false;
     }
     struct rb_account *const system = rb_account_system(core);
@@ -112,14 +115,15 @@ bool rb_extension_forward(struct rb_account *account, const struct rb_msg *msg, 
     if (js_name.len == 0) {
         return !delivered && refuse(account, msg->reply);
     }
-    char prefix[RB_EXTENSION_SUBJECT_MAX], subject[SUBJECT_MAX];
+    char prefix[RB_EXTENSION_SUBJECT_MAX], subject[EXTENSION_SUBJECT_MAX];
     (void)rb_extension_subject(
         core, core->settings->offers_extension ? RB_EXTENSION_FROM_EDGES : RB_EXTENSION_FROM_HUB,
         prefix);
     const int len = snprintf(subject, sizeof(subject), "%s.%.*s", prefix, RB_S_ARG(msg->subject));
     struct rb_msg request = *msg;
     request.subject = rb_slice_of(subject, (size_t)len);
-    return system != NULL && len < SUBJECT_MAX && rb_account_wanted(system, request.subject) &&
+    return system != NULL && len < EXTENSION_SUBJECT_MAX &&
+           rb_account_wanted(system, request.subject) &&
            send_request(account, system, js_name, &request);
 }
 

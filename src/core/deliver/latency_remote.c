@@ -30,19 +30,19 @@ struct rb_far_requests {
     struct rb_list list;
 };
 
-static struct rb_slice reply_of(const struct noted *noted)
+static struct rb_slice noted_reply(const struct noted *noted)
 {
     return rb_slice_of(noted->reply, noted->reply_len);
 }
 
 static bool noted_equal(const void *item, struct rb_slice key)
 {
-    return rb_slice_equal(reply_of(item), key);
+    return rb_slice_equal(noted_reply(item), key);
 }
 
 static uint64_t noted_hash(const void *item)
 {
-    return rb_slice_hash(reply_of(item));
+    return rb_slice_hash(noted_reply(item));
 }
 
 static void forget(struct rb_core *core, struct noted *noted)
@@ -123,7 +123,7 @@ static size_t write_part(const struct rb_account *account, const struct noted *n
     uint64_t service_ns = passed_ns > rtt_ns ? passed_ns - rtt_ns : 0;
     rb_json_object(&w);
     rb_json_set_string(&w, "account", account->name);
-    rb_json_set_string(&w, "req_id", reply_of(noted));
+    rb_json_set_string(&w, "req_id", noted_reply(noted));
     rb_json_set_object(&w, "m2");
     rb_json_set_uint(&w, "status", 200);
     rb_json_key(&w, "responder");

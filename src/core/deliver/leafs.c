@@ -60,7 +60,7 @@ static const struct rb_stream_import *import_of(const struct rb_sub *sub)
 
 /* Writing */
 
-struct target {
+struct leaf_target {
     struct rb_conn *conn;
     const struct rb_slice *queues;
     uint32_t queue_count;
@@ -68,11 +68,11 @@ struct target {
 
 static bool write_to(void *ctx, const struct rb_msg *msg)
 {
-    const struct target *to = ctx;
+    const struct leaf_target *to = ctx;
     return to->conn->core->leafs.msg(to->conn, msg, to->queues, to->queue_count);
 }
 
-__attribute__((noinline, cold)) static bool write_traced(struct target *to,
+__attribute__((noinline, cold)) static bool write_traced(struct leaf_target *to,
                                                          const struct rb_msg *msg)
 {
     const struct rb_leaf_end *end = to->conn->leaf;
@@ -85,8 +85,8 @@ __attribute__((noinline, cold)) static bool write_traced(struct target *to,
 }
 
 /* Writes with the importer's subject. A trace ends at the border of the account. */
-__attribute__((noinline)) static bool write_imported(struct target *to, const struct rb_msg *msg,
-                                                     const struct rb_shadow *shadow)
+__attribute__((noinline)) static bool
+write_imported(struct leaf_target *to, const struct rb_msg *msg, const struct rb_shadow *shadow)
 {
     uint8_t subject[SUBJECT_MAX];
     struct rb_msg imported = *msg;
@@ -117,7 +117,7 @@ static void write_once(struct pass *pass, struct rb_sub *sub, const struct rb_sl
 {
     struct rb_leaf_end *end = sub->conn->leaf;
     const struct rb_shadow *shadow = shadow_of(sub);
-    struct target to = { sub->conn, queues, queue_count };
+    struct leaf_target to = { sub->conn, queues, queue_count };
     if (shadow == NULL ? end->delivery == pass->stamp
                        : end->imported == pass->stamp && end->import == shadow->import) {
         return;

@@ -60,7 +60,7 @@ const struct rb_msg *rb_delivery_outward(struct rb_delivery *d, struct rb_msg *c
     return copy;
 }
 
-struct target {
+struct peer_target {
     const struct rb_delivery *d;
     uint64_t peers;
     const struct rb_slice *queues;
@@ -69,14 +69,14 @@ struct target {
 
 static bool send_to(void *ctx, const struct rb_msg *msg)
 {
-    const struct target *to = ctx;
+    const struct peer_target *to = ctx;
     const struct rb_delivery *d = to->d;
     const struct rb_core_cluster *cluster = &d->core->cluster;
     return cluster->msg(cluster->ctx, to->peers, d->account, msg,
                         d->way == NULL ? RB_S("") : d->way->origin, to->queues, to->queue_count);
 }
 
-static bool send_traced(struct target *to, const struct rb_msg *msg)
+static bool send_traced(struct peer_target *to, const struct rb_msg *msg)
 {
     const struct rb_core_cluster *cluster = &to->d->core->cluster;
     struct rb_peer_about about;
@@ -97,7 +97,7 @@ bool rb_delivery_send_to_peers(struct rb_delivery *d, uint64_t peers, const stru
     }
     const struct rb_msg *msg = rb_delivery_outward(d, &copy);
     uint64_t apart = msg->trace != NULL ? peers : routed == NULL ? 0 : peers & routed->dests.peers;
-    struct target to = { .d = d, .peers = peers & ~apart };
+    struct peer_target to = { .d = d, .peers = peers & ~apart };
     bool sent = to.peers != 0 && send_to(&to, msg);
     for (uint64_t rest = apart; rest != 0; rest &= rest - 1) {
         to.peers = rest & -rest;

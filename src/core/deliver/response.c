@@ -14,7 +14,6 @@
 #include "ringbus/check.h"
 
 #define RESPONSES_MAX (1u << 20)
-#define SUBJECT_MAX RB_RESPONSE_SUBJECT_MAX
 #define TOKEN_LEN RB_RESPONSE_TOKEN_LEN
 #define PREFIX_LEN 4                               /* "_R_." */
 #define REPLY_LEN (PREFIX_LEN + 2 * TOKEN_LEN + 1) /* "_R_.<s>.<n>" */
@@ -203,7 +202,7 @@ static bool take_response(struct rb_account *exporter, void *ctx, const struct r
         return false;
     }
     struct rb_account *requestor = response->requestor;
-    uint8_t reply[SUBJECT_MAX];
+    uint8_t reply[RB_RESPONSE_SUBJECT_MAX];
     struct rb_writer out = rb_writer_over(reply, sizeof(reply));
     rb_write_slice(&out, reply_of(response));
     rb_write_slice(&out, response->of_batch ? last_tokens(msg->subject, BATCH_FIELDS) : RB_S(""));
@@ -496,7 +495,8 @@ struct rb_slice rb_service_await(struct rb_account *account,
                                  char out[RB_SERVICE_REPLY_MAX])
 {
     const struct rb_response *response =
-        reply.len > SUBJECT_MAX ? NULL
-                                : rb_response_await(account, exporter, service, reply, RB_S(""));
+        reply.len > RB_RESPONSE_SUBJECT_MAX
+            ? NULL
+            : rb_response_await(account, exporter, service, reply, RB_S(""));
     return response == NULL ? RB_S("") : subject_of(response, out);
 }

@@ -26,12 +26,11 @@
 
 #define IMPORTS_MAX 16
 #define NESTED_MAX 256
-#define SUBJECT_MAX RB_RESPONSE_SUBJECT_MAX
 #define TOKEN_LEN RB_RESPONSE_TOKEN_LEN
 #define INFO_MAX 4096
 #define TRACES_NS (5 * INT64_C(1000000000)) /* wait for the traces of other servers */
 
-static bool deliver(struct rb_account *account, const struct rb_msg *msg)
+static bool deliver_in_account(struct rb_account *account, const struct rb_msg *msg)
 {
     return msg->trace == NULL ? rb_deliver_publish(account, msg) : rb_deliver_traced(account, msg);
 }
@@ -66,7 +65,8 @@ struct rb_buf *rb_service_name_sender(struct rb_core *core, const struct rb_msg 
  * long. */
 static struct rb_slice target_subject(const struct rb_service_import *service,
                                       struct rb_account *exporter, struct rb_slice subject,
-                                      uint8_t first[SUBJECT_MAX], uint8_t second[SUBJECT_MAX],
+                                      uint8_t first[RB_RESPONSE_SUBJECT_MAX],
+                                      uint8_t second[RB_RESPONSE_SUBJECT_MAX],
                                       struct rb_slice *ret_unmapped)
 {
     if (service->fixed) {
@@ -74,7 +74,7 @@ static struct rb_slice target_subject(const struct rb_service_import *service,
     }
     size_t len = subject.len;
     if (service->into != NULL) {
-        len = rb_transform_apply(service->into, subject, 0, first, SUBJECT_MAX);
+        len = rb_transform_apply(service->into, subject, 0, first, RB_RESPONSE_SUBJECT_MAX);
         subject = rb_slice_of(first, len);
     }
     *ret_unmapped = subject;
@@ -82,7 +82,7 @@ static struct rb_slice target_subject(const struct rb_service_import *service,
         return subject;
     }
     switch (rb_mappings_apply(exporter->mappings, subject, rb_env_random(exporter->core->env),
-                              second, SUBJECT_MAX, &len)) {
+                              second, RB_RESPONSE_SUBJECT_MAX, &len)) {
     case RB_MAPPED:
         return rb_slice_of(second, len);
     case RB_MAPPED_DROPPED:
@@ -140,7 +140,7 @@ bool rb_service_request(struct rb_account *account, const struct rb_service_impo
     }
     struct rb_buf *buf =
         msg->from == NULL ? NULL : add_info(core, &request, service->policy->share, &request);
-    bool delivered = (msg->from == NULL || buf != NULL) && deliver(exporter, &request);
+    bool delivered = (msg->from == NULL || buf != NULL) && deliver_in_account(exporter, &request);
     if (core->mqtt.imported != NULL && msg->header_len > 0 && !only) {
         core->mqtt.imported(exporter, &request);
     }
@@ -190,7 +190,7 @@ static struct rb_response *await_traces(struct rb_account *account, struct rb_ac
     struct rb_slice destination = rb_trace_destination(
         request->trace, rb_slice_of(request->payload.ptr, request->header_len));
     return (account->core->cluster.live == 0 && !account->core->beyond_cluster) ||
-                   destination.len > SUBJECT_MAX
+                   destination.len > RB_RESPONSE_SUBJECT_MAX
                ? NULL
                : rb_response_await(account, exporter, &as, destination, RB_S(""));
 }
@@ -301,7 +301,7 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
     if (service->round != account->import_round || msg->import_count >= IMPORTS_MAX ||
         core->import_depth >= IMPORTS_MAX ||
         (core->import_depth > 0 && core->nested_imports++ >= NESTED_MAX) ||
-        msg->reply.len > SUBJECT_MAX) {
+        msg->reply.len > RB_RESPONSE_SUBJECT_MAX) {
         return false;
     }
     struct rb_account *exporter = rb_account_get(core, service->to);
@@ -309,7 +309,7 @@ bool rb_service_take_request(struct rb_account *account, void *ctx, const struct
         (exporter == account && msg->import_count > 0 && has_passed(exporter, service->exported))) {
         return false;
     }
-    uint8_t first[SUBJECT_MAX], second[SUBJECT_MAX];
+    uint8_t first[RB_RESPONSE_SUBJECT_MAX], second[RB_RESPONSE_SUBJECT_MAX];
     struct rb_msg request = *msg;
     struct rb_slice unmapped;
     request.subject = target_subject(service, exporter, msg->subject, first, second, &unmapped);

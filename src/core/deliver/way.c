@@ -96,7 +96,8 @@ __attribute__((noinline)) static void read_reply(struct rb_account *account, str
 
 /* Messages from other servers */
 
-static inline void deliver(struct rb_account *account, const struct rb_msg *msg, struct rb_way *way)
+static inline void deliver_by_way(struct rb_account *account, const struct rb_msg *msg,
+                                  struct rb_way *way)
 {
     if (account->core->beyond_cluster || way->from != RB_FROM_ROUTE) {
         (void)rb_deliver_on_way(account, msg, way);
@@ -130,7 +131,7 @@ __attribute__((noinline, cold)) static void deliver_traced(struct rb_conn *conn,
     if (trace != NULL && way->unmapped.len > 0) {
         rb_trace_mapping(trace, msg->subject);
     }
-    deliver(account, &traced, way);
+    deliver_by_way(account, &traced, way);
     if (trace != NULL) {
         rb_trace_end(trace);
     }
@@ -157,7 +158,7 @@ void rb_deliver_inbound(struct rb_conn *conn, const char *name, struct rb_accoun
         rb_trace_mentioned(rb_slice_of(msg->payload.ptr, msg->header_len))) {
         deliver_traced(conn, name, account, msg, way);
     } else {
-        deliver(account, msg, way);
+        deliver_by_way(account, msg, way);
     }
     if (is_request) {
         (void)rb_repeats_end(&attempt, false);

@@ -444,7 +444,7 @@ void rb_interest_init(struct rb_interest_table *table, uint32_t salt)
     table->salt = salt;
 }
 
-static void free_node(struct shared_node *node)
+static void free_interest_node(struct shared_node *node)
 {
     const uint64_t word = atomic_load(&node->word);
     if (node->part == PART_ITEM && word % 2 == 0) {
@@ -455,7 +455,7 @@ static void free_node(struct shared_node *node)
 
 void rb_interest_deinit(struct rb_interest_table *table)
 {
-    rb_interest_free_slots(table, false, free_node);
-    rb_interest_free_slots(table, true, free_node);
+    rb_interest_free_slots(table, false, free_interest_node);
+    rb_interest_free_slots(table, true, free_interest_node);
     (void)pthread_mutex_destroy(&table->lock);
 }

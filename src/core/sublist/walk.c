@@ -45,8 +45,8 @@ static uint32_t nodes_of(const struct level *level, const struct rb_sub_node *no
     return count;
 }
 
-static void visit_levels(const struct level *level, rb_sublist_visit visit, void *ctx,
-                         uint32_t *steps)
+static void walk_levels(const struct level *level, rb_sublist_visit visit, void *ctx,
+                        uint32_t *steps)
 {
     const struct rb_sub_node *nodes[NODES_MAX];
     uint32_t count = nodes_of(level, nodes);
@@ -65,7 +65,7 @@ static void next_part(struct rb_sublist_walk *walk, rb_sublist_visit visit, void
     if (trie == NULL) {
         walk->part = PART_DONE;
     } else if (walk->part == PART_ROOT) {
-        visit_levels(&trie->root, visit, ctx, steps);
+        walk_levels(&trie->root, visit, ctx, steps);
         walk->part = PART_LEVELS;
         rb_map_walk_begin(&walk->at, &trie->edges);
     }
@@ -79,7 +79,7 @@ bool rb_sublist_walk_on(struct rb_sublist_walk *walk, rb_sublist_visit visit, vo
         if (item != NULL && walk->part == PART_LITERALS) {
             rb_sublist_visit_node(item, visit, ctx);
         } else if (item != NULL) {
-            visit_levels(item, visit, ctx, steps);
+            walk_levels(item, visit, ctx, steps);
         } else if (walk->at.map == NULL) {
             next_part(walk, visit, ctx, steps);
             if (walk->part == PART_DONE) {

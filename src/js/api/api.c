@@ -135,7 +135,7 @@ static void show_to_system(const struct rb_js_request *request, const struct rb_
     }
 }
 
-static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool on_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_js_api *api = ctx;
     struct rb_slice path = behind_prefix(api->account->js, msg->subject);
@@ -212,7 +212,7 @@ static enum rb_err listen_under(struct rb_js_api *api, struct rb_slice prefix, s
                            : system   ? of_system[i]
                                       : ">");
         struct rb_internal_sub *internal = &api->listens[api->listen_count];
-        internal->take = take;
+        internal->take = on_request;
         internal->ctx = api;
         internal->queue = system && is_of_accounts(rb_slice_text(of_system[i % OF_SYSTEM]))
                               ? RB_REPLICA_QUEUE

@@ -39,8 +39,8 @@ static void free_purge(struct purge *purge)
     rb_free(purge->js->budget, purge, sizeof(*purge) + purge->name.len);
 }
 
-static void purged(struct rb_js_change *change, struct rb_js_stream *stream,
-                   const struct rb_js_outcome *outcome)
+static void account_stream_purged(struct rb_js_change *change, struct rb_js_stream *stream,
+                                  const struct rb_js_outcome *outcome)
 {
     free_purge(RB_CONTAINER(change, struct purge, change));
 }
@@ -120,7 +120,7 @@ static void note_purge(struct rb_js_api *api, struct rb_slice name, uint64_t cre
         return;
     }
     memcpy(purge + 1, name.ptr, name.len);
-    *purge = (struct purge){ .change = { .done = purged },
+    *purge = (struct purge){ .change = { .done = account_stream_purged },
                              .js = js,
                              .created_ns = created_ns,
                              .name = rb_slice_of(purge + 1, name.len) };

@@ -332,7 +332,7 @@ static bool answer_missing(struct rb_js_request *request, uint32_t limit, bool w
     return true;
 }
 
-static void list(struct rb_js_request *request, uint32_t limit, bool whole)
+static void list_consumers(struct rb_js_request *request, uint32_t limit, bool whole)
 {
     struct list_request doc;
     if (!rb_js_request_read_optional(request, &list_type, &doc) ||
@@ -376,12 +376,12 @@ static void list(struct rb_js_request *request, uint32_t limit, bool whole)
 
 void rb_js_api_consumer_names(struct rb_js_request *request)
 {
-    list(request, RB_JS_PAGE_NAMES, false);
+    list_consumers(request, RB_JS_PAGE_NAMES, false);
 }
 
 void rb_js_api_consumer_list(struct rb_js_request *request)
 {
-    list(request, RB_JS_PAGE_INFOS, true);
+    list_consumers(request, RB_JS_PAGE_INFOS, true);
 }
 
 /* ---- one consumer ---- */

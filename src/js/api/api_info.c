@@ -110,7 +110,7 @@ static bool list_deleted(struct lists *lists, struct rb_out *out, uint32_t *step
     return false;
 }
 
-static void answer(struct rb_js_request *request, const struct lists *lists)
+static void answer_info(struct rb_js_request *request, const struct lists *lists)
 {
     struct rb_out *alternates = &request->lists[2];
     if (!request->handed && rb_js_in_cluster(request->js)) {
@@ -133,7 +133,7 @@ static void answer(struct rb_js_request *request, const struct lists *lists)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-static bool go_on(struct rb_chore *chore, uint32_t steps)
+static bool continue_info(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
     struct lists *lists = request->state;
@@ -141,7 +141,7 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
         (lists->deleted && list_deleted(lists, &request->lists[1], &steps))) {
         return true;
     }
-    answer(request, lists);
+    answer_info(request, lists);
     return false;
 }
 
@@ -167,5 +167,5 @@ void rb_js_api_stream_info(struct rb_js_request *request)
     };
     request->state = lists;
     request->reading = stream;
-    rb_js_request_in_slices(request, "listing the subjects of a stream", go_on);
+    rb_js_request_in_slices(request, "listing the subjects of a stream", continue_info);
 }

@@ -16,18 +16,19 @@
 #include "js/meta/meta.h"
 #include "proto/subject.h"
 
-struct list_request {
+struct stream_list_request {
     struct rb_js_paged paged;
     struct rb_slice subject;
 };
 static const struct rb_doc_field list_request_fields[] = {
-    { NULL, RB_DOC_INLINE, 0, offsetof(struct list_request, paged), NULL, &rb_js_paged_type },
-    { "subject", RB_DOC_STRING, 0, offsetof(struct list_request, subject) },
+    { NULL, RB_DOC_INLINE, 0, offsetof(struct stream_list_request, paged), NULL,
+      &rb_js_paged_type },
+    { "subject", RB_DOC_STRING, 0, offsetof(struct stream_list_request, subject) },
 };
 static const struct rb_doc_type names_request_type =
-    RB_DOC_TYPE("JSApiStreamNamesRequest", struct list_request, list_request_fields);
+    RB_DOC_TYPE("JSApiStreamNamesRequest", struct stream_list_request, list_request_fields);
 static const struct rb_doc_type list_request_type =
-    RB_DOC_TYPE("JSApiStreamListRequest", struct list_request, list_request_fields);
+    RB_DOC_TYPE("JSApiStreamListRequest", struct stream_list_request, list_request_fields);
 
 /* Progress of the list. Names on the page are in the request's first text. */
 struct walk {
@@ -62,7 +63,7 @@ static bool compare(struct walk *walk, const struct rb_doc_strings *subjects, ui
     return true;
 }
 
-static void add(struct rb_js_request *request, struct walk *walk, struct rb_slice name)
+static void add_name(struct rb_js_request *request, struct walk *walk, struct rb_slice name)
 {
     struct rb_out *out = &request->lists[0];
     const uint8_t len = (uint8_t)name.len;
@@ -79,7 +80,7 @@ static void add(struct rb_js_request *request, struct walk *walk, struct rb_slic
     }
 }
 
-static void answer(struct rb_js_request *request, const struct walk *walk)
+static void answer_list(struct rb_js_request *request, const struct walk *walk)
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -96,7 +97,7 @@ static void answer(struct rb_js_request *request, const struct walk *walk)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-static bool go_on(struct rb_chore *chore, uint32_t steps)
+static bool continue_list(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
     struct walk *walk = request->state;
@@ -109,7 +110,7 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
             return true;
         }
         if (listed) {
-            add(request, walk, config->name);
+            add_name(request, walk, config->name);
         }
         rb_steps_take(1);
         steps -= steps > 0;
@@ -120,14 +121,14 @@ static bool go_on(struct rb_chore *chore, uint32_t steps)
     if (walk->infos && walk->written > 0) {
         rb_js_gather_list(request, walk->total, walk->offset);
     } else {
-        answer(request, walk);
+        answer_list(request, walk);
     }
     return false;
 }
 
-static void list(struct rb_js_request *request, const struct rb_doc_type *type)
+static void list_streams(struct rb_js_request *request, const struct rb_doc_type *type)
 {
-    struct list_request doc;
+    struct stream_list_request doc;
     if (!rb_js_request_read_optional(request, type, &doc)) {
         return;
     }
@@ -139,15 +140,15 @@ static void list(struct rb_js_request *request, const struct rb_doc_type *type)
                            .infos = type == &list_request_type,
                            .offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset };
     request->state = walk;
-    rb_js_request_in_slices(request, "listing streams", go_on);
+    rb_js_request_in_slices(request, "listing streams", continue_list);
 }
 
 void rb_js_api_stream_names(struct rb_js_request *request)
 {
-    list(request, &names_request_type);
+    list_streams(request, &names_request_type);
 }
 
 void rb_js_api_stream_list(struct rb_js_request *request)
 {
-    list(request, &list_request_type);
+    list_streams(request, &list_request_type);
 }

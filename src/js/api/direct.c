@@ -326,7 +326,7 @@ static void wait_for(struct get *get, enum step step)
     }
 }
 
-static void go_on(struct get *get)
+static void continue_get(struct get *get)
 {
     wait_for(get, run(get));
 }
@@ -343,12 +343,12 @@ static bool get_slice(struct rb_chore *chore, uint32_t steps)
 
 static void get_loaded(struct rb_js_body_wait *wait)
 {
-    go_on(RB_CONTAINER(wait, struct get, wait));
+    continue_get(RB_CONTAINER(wait, struct get, wait));
 }
 
 static void get_fired(struct rb_js_api_timed *timed)
 {
-    go_on(RB_CONTAINER(timed, struct get, timed));
+    continue_get(RB_CONTAINER(timed, struct get, timed));
 }
 
 /* Creates the cursor of a batch by subject; without one the batch takes longer. */
@@ -391,7 +391,7 @@ static void put_aside(struct get *get, enum step step)
         make_cursor(copy);
     }
     if (step == STEP_BODY) {
-        go_on(copy); /* asks again, with a wait this time */
+        continue_get(copy); /* asks again, with a wait this time */
     } else {
         wait_for(copy, step);
     }

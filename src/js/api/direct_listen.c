@@ -66,7 +66,7 @@ static void take_deferred(struct rb_js_account *account, struct rb_js_stream *st
     }
 }
 
-static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool on_direct_get(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct direct *direct = ctx;
     struct rb_js_stream *stream = direct->stream;
@@ -132,7 +132,7 @@ static enum rb_err listen(struct rb_js_api *api, struct direct *direct, struct r
                            i < 2 ? 0 : (int)domain.len, (const char *)domain.ptr, i < 2 ? "" : ".",
                            RB_S_ARG(name), i % 2 == 0 ? "" : ".>");
         struct rb_internal_sub *internal = &direct->internals[i];
-        internal->take = take;
+        internal->take = on_direct_get;
         internal->ctx = direct;
         internal->queue = direct->stream->traits.mqtt ? RB_S("") : RB_REPLICA_QUEUE;
         enum rb_err err =

@@ -66,8 +66,8 @@ static void compact(struct rb_js_multi *multi)
 }
 
 /* False: too many. */
-static bool add(struct rb_js_multi *multi, const struct rb_msgstore *store,
-                const struct rb_msgstore_subject *subject)
+static bool add_last(struct rb_js_multi *multi, const struct rb_msgstore *store,
+                     const struct rb_msgstore_subject *subject)
 {
     uint64_t seq = subject->last_seq;
     if (seq > multi->up_to_seq) {
@@ -96,7 +96,7 @@ enum rb_js_multi_result rb_js_multi_go_on(struct rb_js_multi *multi,
             return RB_JS_MULTI_MORE;
         }
         if (found == RB_MSGSTORE_FOUND) {
-            if (!add(multi, store, &subject)) {
+            if (!add_last(multi, store, &subject)) {
                 return RB_JS_MULTI_TOO_MANY;
             }
             continue;

@@ -32,8 +32,8 @@ void rb_archive_old_deinit(struct rb_archive_old *old)
     rb_archive_index_deinit(&old->index);
 }
 
-__attribute__((format(printf, 2, 3))) static enum rb_archive_next bad(struct rb_archive_old *old,
-                                                                      const char *format, ...)
+__attribute__((format(printf, 2, 3))) static enum rb_archive_next
+bad_old_archive(struct rb_archive_old *old, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -99,13 +99,15 @@ static enum rb_archive_next take_record(struct rb_archive_old *old, struct rb_sl
 {
     struct rb_archive_record record;
     if (!rb_archive_record_read(bytes, &record)) {
-        return bad(old, "%s: the lengths in the record behind message %" PRIu64 " are wrong",
-                   old->tar.name, old->last_seq);
+        return bad_old_archive(old,
+                               "%s: the lengths in the record behind message %" PRIu64 " are wrong",
+                               old->tar.name, old->last_seq);
     }
     old->checksum = record.checksum;
     if (!rb_archive_record_holds(&record, &old->key)) {
-        return bad(old, "%s: message %" PRIu64 " is damaged, its checksum does not match",
-                   old->tar.name, record.seq);
+        return bad_old_archive(old,
+                               "%s: message %" PRIu64 " is damaged, its checksum does not match",
+                               old->tar.name, record.seq);
     }
     if (record.seq > old->used_seq) {
         old->used_seq = record.seq;
@@ -113,15 +115,15 @@ static enum rb_archive_next take_record(struct rb_archive_old *old, struct rb_sl
     }
     if (record.tombstone) {
         note_removed(old, record.seq);
-        return old->removed.failed ? bad(old, "not enough memory") : RB_ARCHIVE_MORE;
+        return old->removed.failed ? bad_old_archive(old, "not enough memory") : RB_ARCHIVE_MORE;
     }
     if (record.erased || record.seq <= old->last_seq) {
         return RB_ARCHIVE_MORE; /* not a message, or a repeated one */
     }
     if (record.subject.len == 0 || record.subject.len > RB_MSGSTORE_SUBJECT_MAX ||
         record.text.len > RB_MSGSTORE_BYTES_MAX) {
-        return bad(old, "%s: message %" PRIu64 " is too long, or has no subject", old->tar.name,
-                   record.seq);
+        return bad_old_archive(old, "%s: message %" PRIu64 " is too long, or has no subject",
+                               old->tar.name, record.seq);
     }
     old->first_seq = old->first_seq == 0 ? record.seq : old->first_seq;
     old->last_seq = record.seq;
@@ -148,8 +150,9 @@ static enum rb_archive_next read_block(struct rb_archive_old *old, struct rb_sli
             return RB_ARCHIVE_MORE;
         }
         if (len < RB_ARCHIVE_RECORD_MIN || len > RB_ARCHIVE_RECORD_MAX || len > old->tar.left) {
-            return bad(old, "%s: the record behind message %" PRIu64 " has a wrong length",
-                       old->tar.name, old->last_seq);
+            return bad_old_archive(old,
+                                   "%s: the record behind message %" PRIu64 " has a wrong length",
+                                   old->tar.name, old->last_seq);
         }
         if (len > data.len) {
             return RB_ARCHIVE_MORE;
@@ -178,7 +181,7 @@ static enum rb_archive_next take_stream(struct rb_archive_old *old,
     struct rb_arena *arena;
     struct meta meta = { .name = { 0 } };
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
-        return bad(old, "not enough memory");
+        return bad_old_archive(old, "not enough memory");
     }
     bool read = old->text.len > 0 &&
                 rb_doc_read(arena, &meta_type, rb_out_slice(&old->text), false, &meta, why);
@@ -188,7 +191,7 @@ static enum rb_archive_next take_stream(struct rb_archive_old *old,
     }
     rb_arena_destroy(arena);
     if (!read || !named) {
-        return bad(old, "meta.inf: %s", read ? "it does not name the stream" : why);
+        return bad_old_archive(old, "meta.inf: %s", read ? "it does not name the stream" : why);
     }
     *ret_entry = (struct rb_archive_entry){ .name = RB_S("state.json"), .payload = RB_S("{}") };
     return RB_ARCHIVE_ENTRY;
@@ -201,15 +204,15 @@ static enum rb_archive_next take_state(struct rb_archive_old *old,
     struct rb_out *out = &old->consumer;
     const char *slash = strrchr(old->tar.name, '/');
     if (out->len == 0) {
-        return bad(old, "%s: there is no meta.inf before it", old->tar.name);
+        return bad_old_archive(old, "%s: there is no meta.inf before it", old->tar.name);
     }
     rb_json_key(out, "state");
     if (!rb_archive_state_write(out, rb_out_slice(&old->text))) {
-        return bad(old, "%s: it is no state of a consumer", old->tar.name);
+        return bad_old_archive(old, "%s: it is no state of a consumer", old->tar.name);
     }
     rb_json_object_end(out);
     if (out->failed) {
-        return bad(old, "not enough memory");
+        return bad_old_archive(old, "not enough memory");
     }
     /* "obs/NAME/o.dat" -> "consumers/NAME", in `text`, which is not needed any more */
     old->text.len = 0;
@@ -217,7 +220,7 @@ static enum rb_archive_next take_state(struct rb_archive_old *old,
     rb_out_put(&old->text, rb_slice_of(old->tar.name + 3, (size_t)(slash - old->tar.name) - 3));
     *ret_entry =
         (struct rb_archive_entry){ .name = rb_out_slice(&old->text), .payload = rb_out_slice(out) };
-    return old->text.failed ? bad(old, "not enough memory") : RB_ARCHIVE_ENTRY;
+    return old->text.failed ? bad_old_archive(old, "not enough memory") : RB_ARCHIVE_ENTRY;
 }
 
 /* ---- files ---- */
@@ -320,14 +323,14 @@ static bool is_in_order(struct rb_archive_old *old, uint32_t block)
     bool behind =
         old->all_here && (old->file == RB_ARCHIVE_OLD_BLOCK || old->file == RB_ARCHIVE_OLD_INDEX);
     if (behind || (old->file == RB_ARCHIVE_OLD_BLOCK && block <= old->block)) {
-        (void)bad(old, "%s: it stands behind %s", old->tar.name,
-                  behind ? "the index or a consumer" : "a later block");
+        (void)bad_old_archive(old, "%s: it stands behind %s", old->tar.name,
+                              behind ? "the index or a consumer" : "a later block");
         return false;
     }
     return true;
 }
 
-/* Begins a file. False: bad() was called. */
+/* Begins a file. False: bad_old_archive() was called. */
 static bool begin_file(struct rb_archive_old *old)
 {
     struct rb_slice name = rb_slice_text(old->tar.name);
@@ -336,7 +339,8 @@ static bool begin_file(struct rb_archive_old *old)
     old->text.len = 0;
     if (old->file == RB_ARCHIVE_OLD_SKIPPED) {
         if (is_before_2_10(name)) {
-            (void)bad(old, "%s: unexpected content, as of nats-server before 2.10", old->tar.name);
+            (void)bad_old_archive(old, "%s: unexpected content, as of nats-server before 2.10",
+                                  old->tar.name);
             return false;
         }
         return true;
@@ -347,7 +351,7 @@ static bool begin_file(struct rb_archive_old *old)
     }
     if (old->file != RB_ARCHIVE_OLD_STREAM && old->file != RB_ARCHIVE_OLD_ERRORS &&
         old->name[0] == '\0') {
-        (void)bad(old, "%s: there is no meta.inf before it", old->tar.name);
+        (void)bad_old_archive(old, "%s: there is no meta.inf before it", old->tar.name);
         return false;
     }
     if (!is_in_order(old, block)) {
@@ -357,7 +361,7 @@ static bool begin_file(struct rb_archive_old *old)
         old->block = block;
         begin_block(old);
     } else if (old->file != RB_ARCHIVE_OLD_INDEX && old->tar.left > TEXT_MAX) {
-        (void)bad(old, "%s: it is longer than 64 MiB", old->tar.name);
+        (void)bad_old_archive(old, "%s: it is longer than 64 MiB", old->tar.name);
         return false;
     }
     return true;
@@ -383,7 +387,7 @@ static enum rb_archive_next read_file(struct rb_archive_old *old, struct rb_slic
     default:
         rb_out_put(&old->text, data);
         if (old->text.failed) {
-            return bad(old, "not enough memory");
+            return bad_old_archive(old, "not enough memory");
         }
     }
     rb_tar_take(&old->tar, bytes, taken);
@@ -414,12 +418,13 @@ static enum rb_archive_next end_file(struct rb_archive_old *old, struct rb_archi
         rb_json_object(&old->consumer);
         rb_json_key(&old->consumer, "config");
         rb_out_put(&old->consumer, rb_out_slice(&old->text));
-        return old->consumer.failed ? bad(old, "not enough memory") : RB_ARCHIVE_MORE;
+        return old->consumer.failed ? bad_old_archive(old, "not enough memory") : RB_ARCHIVE_MORE;
     case RB_ARCHIVE_OLD_STATE:
         return take_state(old, ret_entry);
     case RB_ARCHIVE_OLD_ERRORS:
-        return bad(old, "errors.txt: the server that wrote the archive could not finish it: %.300s",
-                   text_of(old));
+        return bad_old_archive(
+            old, "errors.txt: the server that wrote the archive could not finish it: %.300s",
+            text_of(old));
     default:
         return RB_ARCHIVE_MORE;
     }
@@ -432,7 +437,7 @@ static enum rb_archive_next next_file(struct rb_archive_old *old, struct rb_slic
     case RB_TAR_FILE:
         return begin_file(old) ? RB_ARCHIVE_ENTRY : RB_ARCHIVE_BAD;
     case RB_TAR_BAD:
-        return bad(old, "%s", old->tar.why);
+        return bad_old_archive(old, "%s", old->tar.why);
     case RB_TAR_END:
         return RB_ARCHIVE_END;
     case RB_TAR_MORE:

@@ -32,7 +32,7 @@ enum {
     PREFIX_LEN = 155
 };
 
-static enum rb_tar_next bad(struct rb_tar *tar, const char *why)
+static enum rb_tar_next bad_tar(struct rb_tar *tar, const char *why)
 {
     (void)snprintf(tar->why, sizeof(tar->why), "%s", why);
     return RB_TAR_BAD;
@@ -208,7 +208,7 @@ static enum rb_tar_next read_extra(struct rb_tar *tar, struct rb_slice *bytes, u
                                    uint64_t size)
 {
     if (size > EXTRA_MAX) {
-        return bad(tar, "tar: the header of a file is longer than 1 MiB");
+        return bad_tar(tar, "tar: the header of a file is longer than 1 MiB");
     }
     if (bytes->len < RB_TAR_BLOCK + size) {
         return RB_TAR_MORE;
@@ -218,9 +218,9 @@ static enum rb_tar_next read_extra(struct rb_tar *tar, struct rb_slice *bytes, u
         tar->named = set_name(tar, rb_slice_of(NULL, 0), read_text(data.ptr, data.len));
     }
     if (type == 'L' ? !tar->named : !read_pax(tar, data)) {
-        return bad(tar, type == 'L'
-                            ? "tar: the name of a file is too long, or leads out of the archive"
-                            : "tar: a file's pax records cannot be read");
+        return bad_tar(tar, type == 'L'
+                                ? "tar: the name of a file is too long, or leads out of the archive"
+                                : "tar: a file's pax records cannot be read");
     }
     tar->skip = RB_TAR_BLOCK + padded(size);
     return RB_TAR_FILE;
@@ -251,9 +251,10 @@ enum rb_tar_next rb_tar_next(struct rb_tar *tar, struct rb_slice *bytes)
         uint8_t type = header[AT_TYPE];
         uint64_t size = tar->sized ? tar->size : read_size(header + AT_SIZE);
         if (!rb_tar_begins(*bytes) || size > INT64_MAX) {
-            return bad(tar, tar->name[0] == '\0'
-                                ? "tar: the first header is damaged"
-                                : "tar: a header is damaged, or the size of the file before it");
+            return bad_tar(tar,
+                           tar->name[0] == '\0'
+                               ? "tar: the first header is damaged"
+                               : "tar: a header is damaged, or the size of the file before it");
         }
         if (type == 'x' || type == 'L') {
             enum rb_tar_next next = read_extra(tar, bytes, type, size);
@@ -270,7 +271,7 @@ enum rb_tar_next rb_tar_next(struct rb_tar *tar, struct rb_slice *bytes)
         bool folder =
             type == '5' || (type == '\0' && name.len > 0 && name.ptr[name.len - 1] == '/');
         if (!take_name(tar, header)) {
-            return bad(tar, "tar: the name of a file is too long, or leads out of the archive");
+            return bad_tar(tar, "tar: the name of a file is too long, or leads out of the archive");
         }
         if (folder) {
             tar->skip = RB_TAR_BLOCK + padded(size);

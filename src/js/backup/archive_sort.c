@@ -122,7 +122,8 @@ static bool keep(struct rb_archive_sort *sort, struct rb_slice data)
 }
 
 /* Consumes the complete parts of `bytes`. */
-static bool take(struct rb_archive_sort *sort, struct rb_slice *bytes, const char **ret_why)
+static bool consume_parts(struct rb_archive_sort *sort, struct rb_slice *bytes,
+                          const char **ret_why)
 {
     while (!sort->ended) {
         struct rb_slice data = rb_tar_data(&sort->tar, *bytes);
@@ -168,7 +169,7 @@ bool rb_archive_sort_put(struct rb_archive_sort *sort, struct rb_slice piece, co
         *ret_why = "not enough memory";
         return false;
     }
-    if (!take(sort, &piece, ret_why)) {
+    if (!consume_parts(sort, &piece, ret_why)) {
         return false;
     }
     if (sort->rest.len > 0) {
@@ -182,7 +183,7 @@ bool rb_archive_sort_put(struct rb_archive_sort *sort, struct rb_slice piece, co
 
 /* ---- sorting ---- */
 
-static int compare(const void *a, const void *b)
+static int compare_files(const void *a, const void *b)
 {
     const struct file *left = a, *right = b;
     if (left->rank != right->rank) {
@@ -224,7 +225,7 @@ bool rb_archive_sort_end(struct rb_archive_sort *sort, const char **ret_why)
         file->rank = inside ? rb_archive_old_rank(rb_slice_text(file->path)) : -1;
     }
     if (sort->count > 1) {
-        qsort(sort->files, sort->count, sizeof(*sort->files), compare);
+        qsort(sort->files, sort->count, sizeof(*sort->files), compare_files);
     }
     return true;
 }

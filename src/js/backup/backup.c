@@ -32,15 +32,15 @@ struct backup_request {
     int64_t chunk_size, window_size;
 };
 #define AT(field) offsetof(struct backup_request, field)
-static const struct rb_doc_field request_fields[] = {
+static const struct rb_doc_field backup_request_fields[] = {
     { "deliver_subject", RB_DOC_STRING, 0, AT(deliver_subject) },
     { "no_consumers", RB_DOC_BOOL, 0, AT(no_consumers) },
     { "chunk_size", RB_DOC_INT, 0, AT(chunk_size) },
     { "window_size", RB_DOC_INT, 0, AT(window_size) },
     { "jsck", RB_DOC_BOOL, 0, AT(jsck) }, /* every body's checksum is checked anyway */
 };
-static const struct rb_doc_type request_type =
-    RB_DOC_TYPE("JSApiStreamSnapshotRequest", struct backup_request, request_fields);
+static const struct rb_doc_type backup_request_type =
+    RB_DOC_TYPE("JSApiStreamSnapshotRequest", struct backup_request, backup_request_fields);
 
 enum phase { PHASE_WAIT, PHASE_MAKES, PHASE_TAIL };
 
@@ -77,7 +77,7 @@ static void give_up(struct backup *backup, const char *line)
     finish(backup);
 }
 
-static void end(struct rb_js_transfer *transfer)
+static void end_backup(struct rb_js_transfer *transfer)
 {
     give_up(RB_CONTAINER(transfer, struct backup, transfer), "500 stream is gone");
 }
@@ -157,7 +157,7 @@ static void send_tail(struct backup *backup)
 
 /* ---- going on ---- */
 
-static void go_on(struct backup *backup)
+static void continue_backup(struct backup *backup)
 {
     uint64_t done = 0;
     while (send_chunks(backup)) {
@@ -194,18 +194,18 @@ static void go_on(struct backup *backup)
     rb_js_transfer_arm(&backup->transfer, RB_JS_TRANSFER_IDLE_NS);
 }
 
-static void loaded(struct rb_js_body_wait *wait)
+static void on_backup_loaded(struct rb_js_body_wait *wait)
 {
-    go_on(RB_CONTAINER(wait, struct backup, wait));
+    continue_backup(RB_CONTAINER(wait, struct backup, wait));
 }
 
 static void start(struct backup *backup)
 {
     backup->phase = PHASE_MAKES;
-    go_on(backup);
+    continue_backup(backup);
 }
 
-static void fired(struct rb_js_api_timed *timed)
+static void on_backup_timer(struct rb_js_api_timed *timed)
 {
     struct rb_js_transfer *transfer = RB_CONTAINER(timed, struct rb_js_transfer, timed);
     struct backup *backup = RB_CONTAINER(transfer, struct backup, transfer);
@@ -222,7 +222,7 @@ static void fired(struct rb_js_api_timed *timed)
         }
     } else if (backup->later) {
         backup->later = false;
-        go_on(backup);
+        continue_backup(backup);
     } else if (js->now_ns - backup->progress_ns >= RB_JS_TRANSFER_IDLE_NS) {
         give_up(backup, "408 No Flow Response");
     } else {
@@ -254,8 +254,8 @@ static int64_t between(int64_t value, int64_t absent, int64_t least, int64_t mos
     return value <= 0 ? absent : value < least ? least : value > most ? most : value;
 }
 
-static struct backup *create(struct rb_js_request *request, struct rb_js_stream *stream,
-                             const struct backup_request *doc)
+static struct backup *create_backup(struct rb_js_request *request, struct rb_js_stream *stream,
+                                    const struct backup_request *doc)
 {
     struct rb_js *js = request->js;
     size_t extra = request->name.len + request->client.len + doc->deliver_subject.len;
@@ -268,10 +268,10 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
     backup->bytes = sizeof(*backup) + extra;
     backup->deliver = rb_js_copy_into(&out, doc->deliver_subject);
     transfer->stream = stream;
-    transfer->end = end;
-    transfer->timed.fired = fired;
+    transfer->end = end_backup;
+    transfer->timed.fired = on_backup_timer;
 
-    rb_js_body_wait_init(&backup->wait, loaded);
+    rb_js_body_wait_init(&backup->wait, on_backup_loaded);
     backup->chunk_bytes = (size_t)between(doc->chunk_size, CHUNK_DEFAULT, CHUNK_MIN, CHUNK_MAX);
     int64_t window = between(doc->window_size, WINDOW_DEFAULT, WINDOW_MIN, WINDOW_MAX);
     backup->in_flight_max = (uint32_t)((uint64_t)window / backup->chunk_bytes);
@@ -292,7 +292,7 @@ static struct backup *create(struct rb_js_request *request, struct rb_js_stream 
 void rb_js_backup_send(struct rb_js_request *request)
 {
     struct backup_request doc;
-    if (!rb_js_request_read_required(request, &request_type, &doc)) {
+    if (!rb_js_request_read_required(request, &backup_request_type, &doc)) {
         return;
     }
     struct rb_js_stream *stream = rb_js_request_stream(request);
@@ -304,7 +304,7 @@ void rb_js_backup_send(struct rb_js_request *request)
         rb_js_answer_code(request, RB_JS_E_DELIVER_SUBJECT, NULL);
         return;
     }
-    struct backup *backup = create(request, stream, &doc);
+    struct backup *backup = create_backup(request, stream, &doc);
     if (backup == NULL) {
         rb_js_answer_code(request, RB_JS_E_BACKUP, "too many transfers of streams");
         return;

@@ -99,7 +99,7 @@ static void drop_stream(struct rb_js_restore *restore)
 }
 
 /* Ends the restore because its account or stream is deleted. */
-static void end(struct rb_js_transfer *transfer)
+static void end_restore(struct rb_js_transfer *transfer)
 {
     struct rb_js_restore *restore = RB_CONTAINER(transfer, struct rb_js_restore, transfer);
     if (transfer->stream != NULL) {
@@ -226,7 +226,7 @@ static void tail_done(struct rb_js_waiter *waiter, enum rb_err err, const void *
     }
 }
 
-static void loaded(struct rb_js_body_wait *wait)
+static void on_restore_loaded(struct rb_js_body_wait *wait)
 {
     rb_js_restore_later(RB_CONTAINER(wait, struct rb_js_restore, wait));
 }
@@ -463,7 +463,7 @@ static void wait_for_config(struct rb_js_restore *restore)
     }
 }
 
-static void go_on(struct rb_js_restore *restore)
+static void continue_restore(struct rb_js_restore *restore)
 {
     if (restore->changing) {
         return; /* changed() continues */
@@ -512,7 +512,7 @@ static void go_on(struct rb_js_restore *restore)
     }
 }
 
-static void fired(struct rb_js_api_timed *timed)
+static void on_restore_timer(struct rb_js_api_timed *timed)
 {
     struct rb_js_restore *restore = RB_CONTAINER(timed, struct rb_js_restore, transfer.timed);
     struct rb_js_transfer *transfer = &restore->transfer;
@@ -520,7 +520,7 @@ static void fired(struct rb_js_api_timed *timed)
     if (restore->later) {
         restore->later = false;
         rb_js_transfer_arm(transfer, RB_JS_TRANSFER_IDLE_NS);
-        go_on(restore);
+        continue_restore(restore);
     } else if (!restore->ending && restore->pending == 0 &&
                js->now_ns - restore->chunk_ns >= RB_JS_TRANSFER_IDLE_NS) {
         drop_stream(restore); /* the client stopped sending */
@@ -573,8 +573,8 @@ static bool take_chunk(struct rb_account *account, void *ctx, const struct rb_ms
 /* ---- requests ---- */
 
 /* Creates the restore, which takes over the request's arena. */
-static struct rb_js_restore *create(struct rb_js_request *request,
-                                    const struct rb_js_stream_config *config)
+static struct rb_js_restore *create_restore(struct rb_js_request *request,
+                                            const struct rb_js_stream_config *config)
 {
     struct rb_js *js = request->js;
     size_t extra = request->name.len + request->client.len;
@@ -587,10 +587,10 @@ static struct rb_js_restore *create(struct rb_js_request *request,
     restore->js = js;
     restore->config = config;
     restore->denies_letters = request->denies_letters;
-    transfer->end = end;
-    transfer->timed.fired = fired;
+    transfer->end = end_restore;
+    transfer->timed.fired = on_restore_timer;
     restore->chunk_ns = js->now_ns;
-    rb_js_body_wait_init(&restore->wait, loaded);
+    rb_js_body_wait_init(&restore->wait, on_restore_loaded);
     rb_list_init(&restore->consumers);
     rb_s2_reader_init(&restore->s2, js->budget);
     rb_archive_reader_init(&restore->archive, js->budget);
@@ -612,7 +612,7 @@ static struct rb_js_restore *create(struct rb_js_request *request,
 static void begin(struct rb_js_request *request, const struct rb_js_stream_config *config,
                   struct rb_js_stream *stream)
 {
-    struct rb_js_restore *restore = create(request, config);
+    struct rb_js_restore *restore = create_restore(request, config);
     if (restore == NULL) {
         rb_js_answer_code(request, RB_JS_E_RESTORE, "too many transfers of streams");
         return;

@@ -28,28 +28,31 @@ static const struct rb_doc_field place_fields[] = {
 };
 static const struct rb_doc_type place_type =
     RB_DOC_TYPE("SequencePair", struct place, place_fields);
-struct state {
+struct consumer_state {
     struct place delivered, ack_floor;
     struct rb_slice pending, redelivered, held; /* as JSON text; empty: none */
 };
-static const struct rb_doc_field state_fields[] = {
-    { "delivered", RB_DOC_INLINE, 0, offsetof(struct state, delivered), NULL, &place_type },
-    { "ack_floor", RB_DOC_INLINE, 0, offsetof(struct state, ack_floor), NULL, &place_type },
-    { "pending", RB_DOC_RAW, 0, offsetof(struct state, pending) },
-    { "redelivered", RB_DOC_RAW, 0, offsetof(struct state, redelivered) },
-    { "held", RB_DOC_RAW, 0, offsetof(struct state, held) },
+static const struct rb_doc_field consumer_state_fields[] = {
+    { "delivered", RB_DOC_INLINE, 0, offsetof(struct consumer_state, delivered), NULL,
+      &place_type },
+    { "ack_floor", RB_DOC_INLINE, 0, offsetof(struct consumer_state, ack_floor), NULL,
+      &place_type },
+    { "pending", RB_DOC_RAW, 0, offsetof(struct consumer_state, pending) },
+    { "redelivered", RB_DOC_RAW, 0, offsetof(struct consumer_state, redelivered) },
+    { "held", RB_DOC_RAW, 0, offsetof(struct consumer_state, held) },
 };
-static const struct rb_doc_type state_type =
-    RB_DOC_TYPE("ConsumerState", struct state, state_fields);
+static const struct rb_doc_type consumer_state_type =
+    RB_DOC_TYPE("ConsumerState", struct consumer_state, consumer_state_fields);
 struct entry {
     struct rb_js_consumer_config config;
-    struct state state, *by_key;
+    struct consumer_state state, *by_key;
 };
 static const struct rb_doc_field entry_fields[] = {
     { "config", RB_DOC_INLINE, 0, offsetof(struct entry, config), NULL,
       &rb_js_consumer_config_type },
-    { "state", RB_DOC_INLINE, 0, offsetof(struct entry, state), NULL, &state_type },
-    { "state_by_key", RB_DOC_OBJECT, 0, offsetof(struct entry, by_key), NULL, &state_type },
+    { "state", RB_DOC_INLINE, 0, offsetof(struct entry, state), NULL, &consumer_state_type },
+    { "state_by_key", RB_DOC_OBJECT, 0, offsetof(struct entry, by_key), NULL,
+      &consumer_state_type },
 };
 static const struct rb_doc_type entry_type =
     RB_DOC_TYPE("ConsumerEntry", struct entry, entry_fields);
@@ -148,7 +151,7 @@ static bool add(struct unacked *unacked, const struct rb_js_unacked *item)
     return true;
 }
 
-static int compare(const void *a, const void *b)
+static int compare_unacked(const void *a, const void *b)
 {
     uint64_t left = ((const struct rb_js_unacked *)a)->seq;
     uint64_t right = ((const struct rb_js_unacked *)b)->seq;
@@ -159,7 +162,7 @@ static int compare(const void *a, const void *b)
 static bool sort(struct unacked *unacked)
 {
     if (unacked->count > 1) {
-        qsort(unacked->items, unacked->count, sizeof(*unacked->items), compare);
+        qsort(unacked->items, unacked->count, sizeof(*unacked->items), compare_unacked);
     }
     for (uint32_t i = 1; i < unacked->count; i++) {
         if (unacked->items[i].seq == unacked->items[i - 1].seq) {
@@ -169,7 +172,7 @@ static bool sort(struct unacked *unacked)
     return true;
 }
 
-static bool read_pending(const struct rb_msgstore *store, const struct state *state,
+static bool read_pending(const struct rb_msgstore *store, const struct consumer_state *state,
                          struct unacked *unacked)
 {
     struct rb_slice at = state->pending, value;
@@ -193,7 +196,7 @@ static bool read_pending(const struct rb_msgstore *store, const struct state *st
     return sort(unacked) && at_end(at);
 }
 
-static bool read_redelivered(const struct rb_msgstore *store, const struct state *state,
+static bool read_redelivered(const struct rb_msgstore *store, const struct consumer_state *state,
                              const struct unacked *unacked, struct unacked *spent)
 {
     struct rb_slice at = state->redelivered;
@@ -210,7 +213,7 @@ static bool read_redelivered(const struct rb_msgstore *store, const struct state
         struct rb_js_unacked *item =
             unacked->count == 0
                 ? NULL
-                : bsearch(&wanted, unacked->items, unacked->count, sizeof(wanted), compare);
+                : bsearch(&wanted, unacked->items, unacked->count, sizeof(wanted), compare_unacked);
         if (item != NULL) {
             item->count = (uint32_t)times + 1;
             continue;
@@ -224,7 +227,7 @@ static bool read_redelivered(const struct rb_msgstore *store, const struct state
     return sort(spent) && at_end(at);
 }
 
-static bool read_held(const struct state *state, struct unacked *held)
+static bool read_held(const struct consumer_state *state, struct unacked *held)
 {
     struct rb_slice at = state->held, value;
     struct rb_js_unacked item = { 0 };
@@ -269,7 +272,7 @@ static uint64_t last_before(const struct rb_msgstore *store,
 static bool find_place(const struct rb_msgstore *store, struct entry *entry, uint64_t created_ns)
 {
     const uint8_t policy = entry->config.deliver_policy;
-    struct state *state = &entry->state;
+    struct consumer_state *state = &entry->state;
     if (state->delivered.consumer_seq > 0 || policy == RB_JS_DELIVER_ALL) {
         return true;
     }

@@ -34,7 +34,7 @@ static struct rb_slice trim(struct rb_slice s)
     return s;
 }
 
-static void answer(struct rb_js_account *account, struct rb_slice reply)
+static void confirm_ack(struct rb_js_account *account, struct rb_slice reply)
 {
     if (reply.len > 0) {
         (void)rb_js_send(account, reply, RB_S(""), RB_S(""), 0, RB_S(""));
@@ -70,7 +70,7 @@ static void answer_all(struct rb_js_acks *acks)
 {
     struct rb_reader reader = rb_reader_over(rb_slice_of(acks->replies, acks->replies_len));
     while (reader.at < reader.end) {
-        answer(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)));
+        confirm_ack(acks->account, rb_read_slice(&reader, rb_read_u16(&reader)));
     }
 }
 
@@ -198,15 +198,15 @@ bool rb_js_consumer_flush_acks(struct rb_js_consumer *consumer)
 }
 
 /* Adds an ack to the batch. False: refused; the client will have to repeat the ack. */
-static bool note(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
-                 uint64_t count, struct rb_slice reply)
+static bool record_ack(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+                       uint64_t count, struct rb_slice reply)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
     if (rb_js_consumer_is_volatile(consumer) && !consumer->inside->running) {
         struct rb_js_record_run run = { op, seq, 1, count };
         uint32_t steps = UINT32_MAX;
         (void)rb_js_consumer_settle(consumer, &run, js->wall_ns, false, &steps);
-        answer(consumer->stream->account, reply);
+        confirm_ack(consumer->stream->account, reply);
         return true;
     }
     if (consumer->inside->silent && rb_js_consumer_logs(consumer)) {
@@ -229,7 +229,7 @@ static void note_time(struct rb_js_consumer *consumer, const struct rb_js_pendin
                       uint64_t logged_ns, struct rb_slice reply)
 {
     if (!rb_js_consumer_logs(consumer)) {
-        answer(consumer->stream->account, reply);
+        confirm_ack(consumer->stream->account, reply);
         return;
     }
     struct rb_js_acks *acks = consumer->inside->silent ? NULL : need_batch(consumer);
@@ -260,7 +260,7 @@ static void mark_acking(struct rb_js_consumer *consumer, uint64_t seq)
 void rb_js_consumer_done_with(struct rb_js_consumer *consumer, uint64_t seq)
 {
     struct rb_js_pending_entry *entry;
-    if (note(consumer, RB_JS_RECORD_ONE, seq, 1, RB_S(""))) {
+    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, RB_S(""))) {
         mark_acking(consumer, seq);
     } else if ((entry = rb_js_pending_find(&consumer->inside->acks, seq)) != NULL) {
         rb_js_pending_touch(&consumer->inside->acks, entry, consumer->config,
@@ -296,7 +296,7 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, seq);
     if (entry == NULL && seq != in->sending && !rb_js_spent_has(&in->acks.spent, seq)) {
-        answer(consumer->stream->account, reply); /* the message is acked already */
+        confirm_ack(consumer->stream->account, reply); /* the message is acked already */
         return;
     }
     if (entry != NULL && (entry->flags & RB_JS_PENDING_DEAD) != 0) {
@@ -311,7 +311,7 @@ static void ack_one(struct rb_js_consumer *consumer, uint64_t seq, uint64_t cons
     } else if (entry != NULL && reply.len == 0) {
         return; /* repeated */
     }
-    if (note(consumer, RB_JS_RECORD_ONE, seq, 1, reply)) {
+    if (record_ack(consumer, RB_JS_RECORD_ONE, seq, 1, reply)) {
         mark_acking(consumer, seq);
     }
 }
@@ -322,11 +322,11 @@ void rb_js_consumer_ack_through(struct rb_js_consumer *consumer, uint64_t seq,
     struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js_pending_entry *first = rb_js_pending_first(&in->acks);
     if (seq != in->sending && (first == NULL || first->seq > seq)) {
-        answer(consumer->stream->account, reply);
+        confirm_ack(consumer->stream->account, reply);
         return;
     }
     rb_counter_add(&rb_js_consumer_js(consumer)->stats.consumer_acks, 1);
-    if (!note(consumer, RB_JS_RECORD_ALL, seq, 1, reply)) {
+    if (!record_ack(consumer, RB_JS_RECORD_ALL, seq, 1, reply)) {
         return;
     }
     /* Messages up to the previous such ack are marked already. */
@@ -353,7 +353,7 @@ static void ack(struct rb_js_consumer *consumer, uint64_t seq, uint64_t consumer
 bool rb_js_consumer_spend(struct rb_js_consumer *consumer, const struct rb_js_pending_entry *entry)
 {
     uint64_t seq = entry->seq;
-    if (!note(consumer, RB_JS_RECORD_SPENT, seq, entry->count, RB_S(""))) {
+    if (!record_ack(consumer, RB_JS_RECORD_SPENT, seq, entry->count, RB_S(""))) {
         return false;
     }
     mark_acking(consumer, seq);
@@ -413,7 +413,7 @@ static struct rb_js_pending_entry *in_work(struct rb_js_consumer *consumer, uint
                                                                                          : entry;
 }
 
-static void refuse(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
+static void on_nak(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
                    uint64_t consumer_seq, uint64_t deliveries, struct rb_slice text,
                    struct rb_slice reply)
 {
@@ -440,7 +440,7 @@ static void refuse(struct rb_js_consumer *consumer, struct rb_js_pending_entry *
     if (entry != NULL && (delay_ns > 0 || was_delayed)) {
         note_time(consumer, entry, rb_js_due_at(js->wall_ns + (uint64_t)delay_ns), reply);
     } else {
-        answer(consumer->stream->account, reply);
+        confirm_ack(consumer->stream->account, reply);
     }
 }
 
@@ -471,7 +471,7 @@ static void terminate(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
                       uint64_t deliveries, struct rb_slice reason, struct rb_slice reply)
 {
     if (rb_js_pending_find(&consumer->inside->acks, seq) == NULL) {
-        answer(consumer->stream->account, reply);
+        confirm_ack(consumer->stream->account, reply);
         return;
     }
     struct rb_js_pending_entry *entry = unacked(consumer, seq);
@@ -541,11 +541,11 @@ void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, ui
     } else {
         struct rb_js_pending_entry *entry = in_work(consumer, stream_seq, delivery_count);
         if (entry != NULL && starts(payload, RB_S("-NAK"), &rest)) {
-            refuse(consumer, entry, consumer_seq, delivery_count, rest, reply);
+            on_nak(consumer, entry, consumer_seq, delivery_count, rest, reply);
         } else if (entry != NULL && rb_slice_equal(payload, RB_S("+WPI"))) {
             prolong(consumer, entry, reply);
         } else {
-            answer(consumer->stream->account, reply);
+            confirm_ack(consumer->stream->account, reply);
         }
     }
 }

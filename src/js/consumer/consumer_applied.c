@@ -22,7 +22,7 @@ void rb_js_applied_start(struct rb_js_consumer *consumer, uint64_t next_seq)
 }
 
 /* Moves the delivery position past `seq`. */
-static void pass(struct rb_js_consumer_inside *in, uint64_t seq)
+static void pass_applied(struct rb_js_consumer_inside *in, uint64_t seq)
 {
     if (in->starts.logged_left > 0) {
         rb_js_starts_log(&in->starts, seq);
@@ -79,7 +79,7 @@ void rb_js_applied_adopt(struct rb_js_consumer *consumer, uint64_t below, uint64
             return;
         }
         (void)pend(consumer, between, applied->delivered.consumer_seq + 1, time_ns, false);
-        pass(in, between);
+        pass_applied(in, between);
         applied->delivered.stream_seq = between;
     }
 }
@@ -105,7 +105,7 @@ static void apply_new(struct rb_js_consumer *consumer, uint64_t seq, uint64_t co
         highest = seq > applied->delivered.stream_seq ? seq : applied->delivered.stream_seq;
     }
     applied->delivered = (struct rb_js_consumer_place){ consumer_seq, highest, (int64_t)time_ns };
-    pass(consumer->inside, seq);
+    pass_applied(consumer->inside, seq);
     if (!acks) {
         floor_follows(applied);
     } else if (!pend(consumer, seq, consumer_seq, time_ns, true)) {
@@ -177,7 +177,7 @@ void rb_js_applied_by_key(struct rb_js_consumer *consumer, struct rb_reader *rea
 
 /* The log does not have all deliveries up to here, so a stream that keeps only messages with
  * interest has not released all of them. */
-static void release(struct rb_js_consumer *consumer)
+static void release_interest(struct rb_js_consumer *consumer)
 {
     if (consumer->stream->config->retention == RB_JS_INTEREST) {
         rb_js_consumer_refiltered(consumer);
@@ -194,8 +194,8 @@ void rb_js_applied_place(struct rb_js_consumer *consumer, struct rb_reader *read
     if (rb_reader_ok(reader) && place.consumer_seq > applied->delivered.consumer_seq) {
         applied->delivered = place;
         floor_follows(applied);
-        pass(consumer->inside, place.stream_seq);
-        release(consumer);
+        pass_applied(consumer->inside, place.stream_seq);
+        release_interest(consumer);
     }
 }
 
@@ -210,6 +210,6 @@ void rb_js_applied_state(struct rb_js_consumer *consumer, struct rb_reader *read
     if (err == RB_ERR_MEMORY) {
         rb_js_consumer_give_up(consumer);
     } else if (err == RB_OK) {
-        release(consumer);
+        release_interest(consumer);
     }
 }

@@ -329,8 +329,8 @@ static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
     return false;
 }
 
-static void create(struct rb_js_stream *stream, const struct rb_command *command,
-                   struct rb_js_outcome *outcome)
+static void create_consumer(struct rb_js_stream *stream, const struct rb_command *command,
+                            struct rb_js_outcome *outcome)
 {
     struct rb_js_consumer *consumer = rb_js_consumer_make(stream, command->name, stream->coming);
     if (consumer == NULL) {
@@ -393,7 +393,7 @@ static bool apply_some(struct rb_js_stream *stream, struct rb_js_work *work,
         return true;
     }
     if (coming->allowed && existing == NULL) {
-        create(stream, &work->command, outcome);
+        create_consumer(stream, &work->command, outcome);
     } else if (coming->allowed && !update(existing, coming)) {
         outcome->consumer = NULL;
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);

@@ -42,7 +42,7 @@ static const char *const priority_names[] = { "none", "overflow", "pinned_client
                                               NULL };
 
 #define AT(field) offsetof(struct rb_js_consumer_config, field)
-static const struct rb_doc_field fields[] = {
+static const struct rb_doc_field config_fields[] = {
     { "durable_name", RB_DOC_STRING, RB_DOC_OMIT, AT(durable_name) },
     { "name", RB_DOC_STRING, RB_DOC_OMIT, AT(name) },
     { "description", RB_DOC_STRING, RB_DOC_OMIT, AT(description) },
@@ -80,10 +80,10 @@ static const struct rb_doc_field fields[] = {
       "unknown priority policy: " },
     { "priority_timeout", RB_DOC_DURATION, RB_DOC_OMIT, AT(priority_timeout) },
 };
-const struct rb_doc_type rb_js_consumer_config_type = { "ConsumerConfig",
-                                                        sizeof(struct rb_js_consumer_config),
-                                                        fields,
-                                                        sizeof(fields) / sizeof(fields[0]) };
+const struct rb_doc_type rb_js_consumer_config_type = {
+    "ConsumerConfig", sizeof(struct rb_js_consumer_config), config_fields,
+    sizeof(config_fields) / sizeof(config_fields[0])
+};
 
 struct check {
     struct rb_js_stream *stream;
@@ -95,7 +95,7 @@ struct check {
     bool pin_timeout; /* the request has a timeout */
 };
 
-static bool refuse(struct check *c, uint16_t code, const char *detail)
+static bool refuse_config(struct check *c, uint16_t code, const char *detail)
 {
     return rb_js_error_set(c->error, code, detail);
 }
@@ -104,7 +104,7 @@ static bool refuse(struct check *c, uint16_t code, const char *detail)
 static bool settle(struct check *c, int64_t *field, int64_t value, const char *text)
 {
     if (c->pedantic) {
-        return refuse(c, RB_JS_E_PEDANTIC, text);
+        return refuse_config(c, RB_JS_E_PEDANTIC, text);
     }
     *field = value;
     return true;
@@ -218,12 +218,12 @@ static bool check_names(struct check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (config->name.len > 0 && !rb_js_name_valid(config->name)) {
-        return refuse(c, RB_JS_E_STREAM_CONFIG,
-                      "consumer name can not contain '.', '*', '>', '\\', '/'");
+        return refuse_config(c, RB_JS_E_STREAM_CONFIG,
+                             "consumer name can not contain '.', '*', '>', '\\', '/'");
     }
     if (config->durable_name.len > 0 && !rb_js_name_valid(config->durable_name)) {
-        return refuse(c, RB_JS_E_STREAM_CONFIG,
-                      "consumer durable name can not contain '.', '*', '>', '\\', '/'");
+        return refuse_config(c, RB_JS_E_STREAM_CONFIG,
+                             "consumer durable name can not contain '.', '*', '>', '\\', '/'");
     }
     return true;
 }
@@ -245,7 +245,7 @@ static bool check_acks(struct check *c)
     struct rb_js_consumer_config *config = c->config;
     for (uint32_t i = 0; i < config->backoff.count; i++) {
         if (config->backoff.items[i] < 0) {
-            return refuse(c, RB_JS_E_BACKOFF_NEGATIVE, NULL);
+            return refuse_config(c, RB_JS_E_BACKOFF_NEGATIVE, NULL);
         }
     }
     bool flow = config->ack_policy == RB_JS_ACK_FLOW_CONTROL;
@@ -281,22 +281,22 @@ static bool check_push(struct check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (rb_subject_has_wildcard(config->deliver_subject)) {
-        return refuse(c, RB_JS_E_DELIVER_WILDCARD, NULL);
+        return refuse_config(c, RB_JS_E_DELIVER_WILDCARD, NULL);
     }
     if (!rb_subject_valid(config->deliver_subject) || rb_reserved_target(config->deliver_subject)) {
-        return refuse(c, RB_JS_E_PUSH_SUBJECT, NULL);
+        return refuse_config(c, RB_JS_E_PUSH_SUBJECT, NULL);
     }
     if (forms_cycle(c)) {
-        return refuse(c, RB_JS_E_DELIVER_CYCLE, NULL);
+        return refuse_config(c, RB_JS_E_DELIVER_CYCLE, NULL);
     }
     if (config->max_waiting != 0) {
-        return refuse(c, RB_JS_E_PUSH_MAX_WAITING, NULL);
+        return refuse_config(c, RB_JS_E_PUSH_MAX_WAITING, NULL);
     }
     if (config->max_ack_pending > 0 && config->ack_policy == RB_JS_ACK_NONE) {
-        return refuse(c, RB_JS_E_MAX_PENDING_NEEDS_ACK, NULL);
+        return refuse_config(c, RB_JS_E_MAX_PENDING_NEEDS_ACK, NULL);
     }
     if (config->idle_heartbeat > 0 && config->idle_heartbeat < HEARTBEAT_MIN) {
-        return refuse(c, RB_JS_E_HEARTBEAT_SHORT, NULL);
+        return refuse_config(c, RB_JS_E_HEARTBEAT_SHORT, NULL);
     }
     return true;
 }
@@ -308,7 +308,7 @@ static bool within(struct check *c, int64_t value, int64_t limit, uint16_t code)
     }
     char text[24];
     (void)snprintf(text, sizeof(text), "%lld", (long long)limit);
-    return refuse(c, code, text);
+    return refuse_config(c, code, text);
 }
 
 static bool check_pull(struct check *c)
@@ -344,7 +344,7 @@ static bool check_limits(struct check *c)
     if (limit > 0 && c->config->inactive_threshold > limit) {
         char text[RB_DURATION_TEXT_MAX];
         (void)rb_duration_text(limit, text);
-        return refuse(c, RB_JS_E_INACTIVE_LIMIT, text);
+        return refuse_config(c, RB_JS_E_INACTIVE_LIMIT, text);
     }
     return true;
 }
@@ -374,20 +374,20 @@ static bool check_filters(struct check *c)
     struct rb_js_consumer_config *config = c->config;
     const struct rb_doc_strings *filters = &config->filter_subjects;
     if (config->filter_subject.len > 0 && filters->count > 0) {
-        return refuse(c, RB_JS_E_FILTER_AND_FILTERS, NULL);
+        return refuse_config(c, RB_JS_E_FILTER_AND_FILTERS, NULL);
     }
     if (config->filter_subject.len > 0 && !rb_subject_valid(config->filter_subject)) {
-        return refuse(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
+        return refuse_config(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
     }
     for (uint32_t i = 0; i < filters->count; i++) {
         if (filters->items[i].len == 0) {
-            return refuse(c, RB_JS_E_FILTER_EMPTY, NULL);
+            return refuse_config(c, RB_JS_E_FILTER_EMPTY, NULL);
         }
     }
     if (rb_js_filters_are_many(config)) { /* apply compares that many */
         for (uint32_t i = 0; i < filters->count; i++) {
             if (!rb_subject_valid(filters->items[i])) {
-                return refuse(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
+                return refuse_config(c, RB_JS_E_STREAM_CONFIG, "invalid subject");
             }
         }
         return true;
@@ -396,7 +396,8 @@ static bool check_filters(struct check *c)
     rb_subject_set_init(&set, c->stream->account->js->budget);
     uint16_t code = check_overlap(filters, &set);
     rb_subject_set_deinit(&set);
-    return code == 0 || refuse(c, code, code == RB_JS_E_STREAM_CONFIG ? "invalid subject" : NULL);
+    return code == 0 ||
+           refuse_config(c, code, code == RB_JS_E_STREAM_CONFIG ? "invalid subject" : NULL);
 }
 
 static bool refuse_start(struct check *c, const char *policy, const char *but)
@@ -452,13 +453,13 @@ static bool check_sampling(struct check *c)
     uint64_t number;
     if (freq.len > 1 && freq.ptr[0] == '-' &&
         rb_slice_decimal(rb_slice_of(freq.ptr + 1, freq.len - 1), 9, &number)) {
-        return refuse(c, RB_JS_E_SAMPLING, "<nil>"); /* a number, but not a percentage */
+        return refuse_config(c, RB_JS_E_SAMPLING, "<nil>"); /* a number, but not a percentage */
     }
     char quoted[200], text[240];
     size_t len = rb_format_quoted((uint8_t *)quoted, sizeof(quoted) - 1, freq);
     quoted[len] = '\0';
     (void)snprintf(text, sizeof(text), "strconv.Atoi: parsing \"%s\": invalid syntax", quoted);
-    return refuse(c, RB_JS_E_SAMPLING, text);
+    return refuse_config(c, RB_JS_E_SAMPLING, text);
 }
 
 bool rb_js_group_name_valid(struct rb_slice name)
@@ -482,22 +483,23 @@ static bool check_priority(struct check *c)
     const struct rb_doc_strings *groups = &config->priority_groups;
     if (config->priority_policy == RB_JS_PRIORITY_NONE) {
         if (groups->count > 0) {
-            return refuse(c, RB_JS_E_GROUPS_NEED_POLICY, NULL);
+            return refuse_config(c, RB_JS_E_GROUPS_NEED_POLICY, NULL);
         }
-        return config->priority_timeout == 0 || refuse(c, RB_JS_E_PIN_TTL_NEEDS_POLICY, NULL);
+        return config->priority_timeout == 0 ||
+               refuse_config(c, RB_JS_E_PIN_TTL_NEEDS_POLICY, NULL);
     }
     if (config->deliver_subject.len > 0) {
-        return refuse(c, RB_JS_E_PUSH_PRIORITY, NULL);
+        return refuse_config(c, RB_JS_E_PUSH_PRIORITY, NULL);
     }
     if (groups->count == 0) {
-        return refuse(c, RB_JS_E_PRIORITY_NEEDS_GROUP, NULL);
+        return refuse_config(c, RB_JS_E_PRIORITY_NEEDS_GROUP, NULL);
     }
     for (uint32_t i = 0; i < groups->count; i++) {
         if (groups->items[i].len == 0) {
-            return refuse(c, RB_JS_E_GROUP_NAME_EMPTY, NULL);
+            return refuse_config(c, RB_JS_E_GROUP_NAME_EMPTY, NULL);
         }
         if (!rb_js_group_name_valid(groups->items[i])) {
-            return refuse(c, RB_JS_E_GROUP_NAME, NULL);
+            return refuse_config(c, RB_JS_E_GROUP_NAME, NULL);
         }
     }
     return true;
@@ -507,17 +509,17 @@ static bool check_rest(struct check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     if (config->flow_control && config->idle_heartbeat == 0) {
-        return refuse(c, RB_JS_E_FLOW_NEEDS_HEARTBEAT, NULL);
+        return refuse_config(c, RB_JS_E_FLOW_NEEDS_HEARTBEAT, NULL);
     }
     if (config->durable_name.len > 0 && !rb_slice_equal(config->durable_name, config->name)) {
-        return refuse(c, RB_JS_E_DURABLE_MISMATCH, NULL);
+        return refuse_config(c, RB_JS_E_DURABLE_MISMATCH, NULL);
     }
     size_t bytes = 0;
     for (uint32_t i = 0; i < config->metadata.count; i++) {
         bytes += config->metadata.items[i].key.len + config->metadata.items[i].value.len;
     }
     if (bytes > METADATA_MAX) {
-        return refuse(c, RB_JS_E_METADATA_SIZE, "128KB");
+        return refuse_config(c, RB_JS_E_METADATA_SIZE, "128KB");
     }
     return check_priority(c);
 }
@@ -529,16 +531,16 @@ static bool check_rules(struct check *c)
         return false;
     }
     if (config->description.len > DESCRIPTION_MAX) {
-        return refuse(c, RB_JS_E_DESCRIPTION_LONG, "4096");
+        return refuse_config(c, RB_JS_E_DESCRIPTION_LONG, "4096");
     }
     if (!(config->deliver_subject.len > 0 ? check_push(c) : check_pull(c)) || !check_limits(c)) {
         return false;
     }
     if (config->direct && config->deliver_subject.len == 0) {
-        return refuse(c, RB_JS_E_DIRECT_NEEDS_PUSH, NULL);
+        return refuse_config(c, RB_JS_E_DIRECT_NEEDS_PUSH, NULL);
     }
     if (config->direct && config->durable_name.len > 0) {
-        return refuse(c, RB_JS_E_DIRECT_NEEDS_EPHEMERAL, NULL);
+        return refuse_config(c, RB_JS_E_DIRECT_NEEDS_EPHEMERAL, NULL);
     }
     return check_filters(c) && check_start(c) && check_sampling(c) && check_rest(c);
 }
@@ -648,5 +650,5 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
         }
     }
     return rb_js_metadata_set_level(&config->metadata, arena, level_of(config, c.pin_timeout)) ||
-           refuse(&c, RB_JS_E_RESOURCES, NULL);
+           refuse_config(&c, RB_JS_E_RESOURCES, NULL);
 }

@@ -29,8 +29,8 @@ static void change_done(struct rb_js_waiter *waiter, enum rb_err err, const void
     change->done(change, err == RB_ERR_CANCELED ? NULL : change->stream, &outcome);
 }
 
-static void propose(struct rb_js_stream *stream, const struct rb_command *command,
-                    struct rb_js_change *change)
+static void propose_change(struct rb_js_stream *stream, const struct rb_command *command,
+                           struct rb_js_change *change)
 {
     change->stream = stream;
     change->waiter.done = change_done;
@@ -275,14 +275,14 @@ static void end_plan(struct plan *plan)
     change->done(change, stream, &outcome);
 }
 
-static bool refuse(struct plan *plan, uint16_t code, const char *detail)
+static bool refuse_plan(struct plan *plan, uint16_t code, const char *detail)
 {
     return rb_js_error_set(&plan->outcome.error, code, detail);
 }
 
 /* Checks the limits for consumers. As in nats-server, the account's limit applies to each of its
  * streams. Proposed consumers count. */
-static bool has_room(struct plan *plan)
+static bool admits_consumer(struct plan *plan)
 {
     const struct rb_js_stream *stream = plan->stream;
     const struct rb_js_account *account = stream->account;
@@ -300,7 +300,7 @@ static bool has_room(struct plan *plan)
         }
     }
     return plan->config.sourcing || !reaches_limit(stream, count, max) ||
-           refuse(plan, RB_JS_E_MAX_CONSUMERS, NULL);
+           refuse_plan(plan, RB_JS_E_MAX_CONSUMERS, NULL);
 }
 
 /* Checks a request. True: propose it. False: the outcome is known. */
@@ -310,7 +310,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     struct rb_js_consumer_config *config = &plan->config;
     struct rb_slice name = config->durable_name.len > 0 ? config->durable_name : config->name;
     if (name.len > RB_JS_NAME_MAX) {
-        return refuse(plan, RB_JS_E_CONSUMER_NAME_LONG, "255");
+        return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_LONG, "255");
     }
     const struct rb_js_consumer_config *was =
         name.len == 0 ? NULL : rb_js_consumer_config_to_come(stream, name);
@@ -332,7 +332,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     if ((settled &&
          !rb_js_consumer_may_create(stream, config, NULL, existing, plan->action,
                                     server_consumers_max(stream, config), &plan->outcome.error)) ||
-        !has_room(plan)) {
+        !admits_consumer(plan)) {
         return false;
     }
     if (was == NULL) {
@@ -341,7 +341,7 @@ static bool prepare(struct plan *plan, bool pedantic)
     if (!rb_slice_equal(was->deliver_subject, config->deliver_subject) &&
         !may_move(stream, was->deliver_subject, config->deliver_subject,
                   rb_js_consumer_heard(stream, was))) {
-        return refuse(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
+        return refuse_plan(plan, RB_JS_E_CONSUMER_NAME_IN_USE, NULL);
     }
     if (find_plan(stream, config->name) == NULL &&
         rb_doc_equal(&rb_js_consumer_config_type, was, config)) {
@@ -354,9 +354,9 @@ static bool prepare(struct plan *plan, bool pedantic)
     return true;
 }
 
-static void create(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
-                   enum rb_js_consumer_action action, bool pedantic, struct rb_slice state,
-                   struct rb_js_change *change)
+static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
+                        enum rb_js_consumer_action action, bool pedantic, struct rb_slice state,
+                        struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
     struct plan *plan = make_plan(stream, change);
@@ -365,7 +365,7 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
     }
     plan->action = action;
     if (!rb_doc_copy(plan->arena, &rb_js_consumer_config_type, config, &plan->config)) {
-        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
         return;
     }
@@ -387,7 +387,7 @@ static void create(struct rb_js_stream *stream, const struct rb_js_consumer_conf
                                   .subject = state,
                                   .text = rb_out_slice(&json) };
     if (json.failed) {
-        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
     } else {
         propose_plan(plan, &command);
@@ -399,13 +399,13 @@ void rb_js_consumer_create(struct rb_js_stream *stream, const struct rb_js_consu
                            enum rb_js_consumer_action action, bool pedantic,
                            struct rb_js_change *change)
 {
-    create(stream, config, action, pedantic, RB_S(""), change);
+    plan_create(stream, config, action, pedantic, RB_S(""), change);
 }
 
 void rb_js_consumer_restore(struct rb_js_stream *stream, const struct rb_js_consumer_config *config,
                             struct rb_slice state, struct rb_js_change *change)
 {
-    create(stream, config, RB_JS_CONSUMER_CREATE, false, state, change);
+    plan_create(stream, config, RB_JS_CONSUMER_CREATE, false, state, change);
 }
 
 void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change *change)
@@ -417,7 +417,7 @@ void rb_js_consumer_delete(struct rb_js_consumer *consumer, struct rb_js_change 
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_CONSUMER_DELETE);
     uint8_t *name = rb_arena_take(plan->arena, consumer->name.len);
     if (name == NULL) {
-        (void)refuse(plan, RB_JS_E_RESOURCES, NULL);
+        (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
         return;
     }
@@ -437,7 +437,7 @@ void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
 {
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_PAUSE);
     command.time_ns = until_ns == RB_DOC_NO_TIME || until_ns < 0 ? 0 : (uint64_t)until_ns;
-    propose(consumer->stream, &command, change);
+    propose_change(consumer->stream, &command, change);
 }
 
 static bool may_reset(struct rb_js_consumer *consumer, uint64_t seq, struct rb_js_error *error)
@@ -485,5 +485,5 @@ void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
         rb_js_order_begin(consumer);
         command.seq = consumer->ack_floor.stream_seq + 1;
     }
-    propose(consumer->stream, &command, change);
+    propose_change(consumer->stream, &command, change);
 }

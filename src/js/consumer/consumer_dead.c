@@ -3,8 +3,9 @@
 
 #include "js/consumer/consumer_inside.h"
 
-#define REASON_MAX 1024u
-#define REPLIES_MAX 4096u /* bytes; older ones are of a client that has given up, and repeats */
+#define LETTER_REASON_MAX 1024u
+#define LETTER_REPLIES_MAX                                                                         \
+    4096u /* bytes; older ones are of a client that has given up, and repeats */
 
 static uint64_t letter_hash(const void *item)
 {
@@ -62,7 +63,8 @@ static struct rb_js_letter *make(struct rb_js_consumer *consumer, struct rb_js_p
 }
 
 /* Confirms the acks that wait, or (not `stored`) tells their clients to repeat them. */
-static void answer(struct rb_js_consumer *consumer, struct rb_js_letter *letter, bool stored)
+static void answer_letter_acks(struct rb_js_consumer *consumer, struct rb_js_letter *letter,
+                               bool stored)
 {
     struct rb_slice rest = rb_out_slice(&letter->replies), reply;
     while (rb_slice_next_part(&rest, ' ', &reply)) {
@@ -79,7 +81,7 @@ static void unmake(struct rb_js_consumer *consumer, struct rb_js_letter *letter,
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, letter->seq);
-    answer(consumer, letter, stored);
+    answer_letter_acks(consumer, letter, stored);
     entry->flags = (uint8_t)(entry->flags & ~RB_JS_PENDING_DEAD);
     (void)rb_map_remove(&in->letters->map, letter_hash(letter), letter);
     rb_list_remove(&letter->link);
@@ -98,7 +100,7 @@ static void look_later(struct rb_js_consumer *consumer, struct rb_js_pending_ent
 bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
                         bool terminated, struct rb_slice reason)
 {
-    uint8_t line[REASON_MAX];
+    uint8_t line[LETTER_REASON_MAX];
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_DEAD);
     command.seq = entry->seq;
     command.flags = terminated ? RB_COMMAND_TERMINATED : 0;
@@ -166,7 +168,7 @@ bool rb_js_dead_overdue(struct rb_js_consumer *consumer, struct rb_js_pending_en
 void rb_js_dead_await(struct rb_js_consumer *consumer, uint64_t seq, struct rb_slice reply)
 {
     struct rb_out *replies = &rb_js_dead_find(consumer, seq)->replies;
-    if (replies->failed || replies->len > REPLIES_MAX) {
+    if (replies->failed || replies->len > LETTER_REPLIES_MAX) {
         rb_out_deinit(replies);
     }
     if (reply.len > 0 && rb_out_reserve(replies, 1 + reply.len)) {
@@ -219,7 +221,7 @@ void rb_js_dead_shut(struct rb_js_consumer *consumer)
         rb_js_dead_stop(consumer);
         unmake_all(consumer, &letters->proposed);
         RB_LIST_EACH (struct rb_js_letter, letter, &letters->waiting, link) {
-            answer(consumer, letter, false);
+            answer_letter_acks(consumer, letter, false);
             letter->unfit = false;
         }
     }

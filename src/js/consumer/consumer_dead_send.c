@@ -242,7 +242,8 @@ static void put_request(struct rb_out *out, const struct rb_js_consumer *consume
 }
 
 /* False: the letter waits, for its body, for the API, or after a failure. */
-static bool send_one(struct rb_js_consumer *consumer, struct rb_js_letter *letter, uint64_t before)
+static bool send_letter(struct rb_js_consumer *consumer, struct rb_js_letter *letter,
+                        uint64_t before)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     char subject[RB_JS_NAME_MAX + 64];
@@ -315,7 +316,7 @@ void rb_js_dead_send(struct rb_js_consumer *consumer)
         }
         if (in->dead_letter_stream.len == 0) {
             end_without_letter(consumer, letter, entry);
-        } else if (letter->sent_bytes == 0 && !send_one(consumer, letter, before)) {
+        } else if (letter->sent_bytes == 0 && !send_letter(consumer, letter, before)) {
             break;
         }
         before = letter->number;

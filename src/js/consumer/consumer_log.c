@@ -143,8 +143,8 @@ struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, 
 }
 
 /* `consumer_seq`: of this delivery, or of the next one. */
-static void note(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
-                 uint64_t count, uint64_t consumer_seq)
+static void record_delivery(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint64_t seq,
+                            uint64_t count, uint64_t consumer_seq)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     const struct rb_js *js = rb_js_consumer_js(consumer);
@@ -158,13 +158,13 @@ static void note(struct rb_js_consumer *consumer, enum rb_js_record_op op, uint6
 
 void rb_js_consumer_note_delivery(struct rb_js_consumer *consumer, uint64_t seq, uint64_t count)
 {
-    note(consumer, count > 1 ? RB_JS_RECORD_AGAIN : RB_JS_RECORD_ONE, seq, count,
-         consumer->delivered.consumer_seq);
+    record_delivery(consumer, count > 1 ? RB_JS_RECORD_AGAIN : RB_JS_RECORD_ONE, seq, count,
+                    consumer->delivered.consumer_seq);
 }
 
 void rb_js_consumer_note_held(struct rb_js_consumer *consumer, uint64_t seq)
 {
-    note(consumer, RB_JS_RECORD_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
+    record_delivery(consumer, RB_JS_RECORD_HELD, seq, 1, consumer->delivered.consumer_seq + 1);
 }
 
 /* True if the next deliveries may depend on an ack that is not applied yet. */
@@ -176,9 +176,9 @@ static bool awaits_acks(const struct rb_js_consumer *consumer)
 }
 
 /* Proposes a command whose text is head, numbers and body; `kind` is for DELIVERED only. */
-static enum rb_err propose(struct rb_js_consumer *consumer, uint8_t type, uint8_t kind,
-                           const uint64_t *numbers, uint32_t number_count, struct rb_slice body,
-                           struct rb_js_waiter *waiter)
+static enum rb_err propose_progress(struct rb_js_consumer *consumer, uint8_t type, uint8_t kind,
+                                    const uint64_t *numbers, uint32_t number_count,
+                                    struct rb_slice body, struct rb_js_waiter *waiter)
 {
     struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
     uint8_t small[512];
@@ -228,10 +228,10 @@ bool rb_js_consumer_log_deliveries(struct rb_js_consumer *consumer)
     const uint64_t numbers[] = { in->deliveries_from, consumer->ack_floor.stream_seq,
                                  in->deliveries_first, in->deliveries_ns };
     const struct rb_slice runs = rb_slice_of(in->deliveries.bytes, in->deliveries.len);
-    enum rb_err err =
-        in->order != NULL
-            ? propose(consumer, RB_COMMAND_DELIVERED_BY_KEY, 0, numbers, 4, runs, NULL)
-            : propose(consumer, RB_COMMAND_DELIVERED, KIND_RUNS, numbers + 2, 2, runs, NULL);
+    enum rb_err err = in->order != NULL ? propose_progress(consumer, RB_COMMAND_DELIVERED_BY_KEY, 0,
+                                                           numbers, 4, runs, NULL)
+                                        : propose_progress(consumer, RB_COMMAND_DELIVERED,
+                                                           KIND_RUNS, numbers + 2, 2, runs, NULL);
     if (was_refused(err)) {
         return false;
     }
@@ -253,7 +253,7 @@ bool rb_js_consumer_log_place(struct rb_js_consumer *consumer)
     uint64_t numbers[] = { consumer->delivered.consumer_seq, consumer->delivered.stream_seq,
                            (uint64_t)consumer->delivered.last_ns };
     bool logged = !was_refused(
-        propose(consumer, RB_COMMAND_DELIVERED, KIND_PLACE, numbers, 3, RB_S(""), NULL));
+        propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_PLACE, numbers, 3, RB_S(""), NULL));
     consumer->inside->silent &= !logged;
     return logged;
 }
@@ -266,8 +266,9 @@ bool rb_js_consumer_log_state(struct rb_js_consumer *consumer)
     }
     rb_out_init(&out, rb_js_consumer_js(consumer)->budget);
     rb_js_consumer_put_own(consumer, &out);
-    bool logged = !out.failed && !was_refused(propose(consumer, RB_COMMAND_DELIVERED, KIND_STATE,
-                                                      NULL, 0, rb_out_slice(&out), NULL));
+    bool logged =
+        !out.failed && !was_refused(propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_STATE,
+                                                     NULL, 0, rb_out_slice(&out), NULL));
     rb_out_deinit(&out);
     consumer->inside->silent = !logged;
     return logged;
@@ -276,8 +277,8 @@ bool rb_js_consumer_log_state(struct rb_js_consumer *consumer)
 bool rb_js_consumer_log_times(struct rb_js_consumer *consumer, struct rb_slice times)
 {
     static const uint64_t zeroes[RB_JS_TIMES_HEAD_NUMBERS];
-    return !was_refused(propose(consumer, RB_COMMAND_DELIVERED, KIND_TIMES, zeroes,
-                                RB_JS_TIMES_HEAD_NUMBERS, times, NULL));
+    return !was_refused(propose_progress(consumer, RB_COMMAND_DELIVERED, KIND_TIMES, zeroes,
+                                         RB_JS_TIMES_HEAD_NUMBERS, times, NULL));
 }
 
 enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_js_record *record,
@@ -287,8 +288,8 @@ enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_j
     if (!rb_js_record_end(record, rb_js_consumer_js(consumer)->budget)) {
         return RB_ERR_MEMORY;
     }
-    return propose(consumer, RB_COMMAND_ACKED, 0, &time_ns, 1,
-                   rb_slice_of(record->bytes, record->len), waiter);
+    return propose_progress(consumer, RB_COMMAND_ACKED, 0, &time_ns, 1,
+                            rb_slice_of(record->bytes, record->len), waiter);
 }
 
 static bool is_current(const struct rb_js_consumer *consumer, const struct rb_command *command)

@@ -36,7 +36,7 @@ static void make_ready(struct rb_js_order *order, const struct rb_js_key *key)
     rb_assert(pushed); /* invariant 1 */
 }
 
-static void release(struct rb_js_order *order, struct rb_js_key *key)
+static void release_key(struct rb_js_order *order, struct rb_js_key *key)
 {
     if (key == NULL || --key->unacked > 0) {
         return;
@@ -324,7 +324,7 @@ void rb_js_order_settled(struct rb_js_consumer *consumer, const struct rb_js_pen
     struct rb_js_order *order = consumer->inside->order;
     uint64_t hash;
     if (order->open && hash_of(consumer, entry, &hash)) {
-        release(order, rb_js_keys_find(&order->own, hash));
+        release_key(order, rb_js_keys_find(&order->own, hash));
         rb_js_consumer_ready(consumer); /* also without a client, for the ack floor */
     }
 }

@@ -39,7 +39,7 @@ static uint32_t item_bytes(const struct item *item)
            ~7u;
 }
 
-static uint8_t *put(uint8_t *at, struct rb_slice text)
+static uint8_t *put_optional(uint8_t *at, struct rb_slice text)
 {
     if (text.len > 0) {
         memcpy(at, text.ptr, text.len);
@@ -85,10 +85,10 @@ static bool add(struct rb_js_consumer *consumer, const struct rb_js_outgoing *me
     }
     consumer->inside->outbox.again_count += item.again;
     memcpy(at, &item, sizeof(item));
-    at = put(at + sizeof(item), message->to);
-    at = put(at, message->subject);
-    at = put(at, message->reply);
-    (void)put(at, message->payload);
+    at = put_optional(at + sizeof(item), message->to);
+    at = put_optional(at, message->subject);
+    at = put_optional(at, message->reply);
+    (void)put_optional(at, message->payload);
     return true;
 }
 

@@ -19,7 +19,7 @@
 #include "proto/header.h"
 #include "ringbus/check.h"
 
-#define LINE_MAX 600
+#define STATUS_LINE_MAX 600
 #define NO_WAIT_NS (5 * RB_SECOND_NS)
 
 struct body {
@@ -28,18 +28,18 @@ struct body {
     bool no_wait;
     struct rb_js_request_group group;
 };
-#define AT(field) offsetof(struct body, field)
+#define IN_BODY(field) offsetof(struct body, field)
 static const struct rb_doc_field body_fields[] = {
-    { "expires", RB_DOC_DURATION, 0, AT(expires) },
-    { "batch", RB_DOC_INT, 0, AT(batch) },
-    { "max_bytes", RB_DOC_INT, 0, AT(max_bytes) },
-    { "no_wait", RB_DOC_BOOL, 0, AT(no_wait) },
-    { "idle_heartbeat", RB_DOC_DURATION, 0, AT(idle_heartbeat) },
-    { "group", RB_DOC_STRING, 0, AT(group.group) },
-    { "min_pending", RB_DOC_I64, 0, AT(group.min_pending) },
-    { "min_ack_pending", RB_DOC_I64, 0, AT(group.min_ack_pending) },
-    { "id", RB_DOC_STRING, 0, AT(group.id) },
-    { "priority", RB_DOC_INT, 0, AT(group.priority) },
+    { "expires", RB_DOC_DURATION, 0, IN_BODY(expires) },
+    { "batch", RB_DOC_INT, 0, IN_BODY(batch) },
+    { "max_bytes", RB_DOC_INT, 0, IN_BODY(max_bytes) },
+    { "no_wait", RB_DOC_BOOL, 0, IN_BODY(no_wait) },
+    { "idle_heartbeat", RB_DOC_DURATION, 0, IN_BODY(idle_heartbeat) },
+    { "group", RB_DOC_STRING, 0, IN_BODY(group.group) },
+    { "min_pending", RB_DOC_I64, 0, IN_BODY(group.min_pending) },
+    { "min_ack_pending", RB_DOC_I64, 0, IN_BODY(group.min_ack_pending) },
+    { "id", RB_DOC_STRING, 0, IN_BODY(group.id) },
+    { "priority", RB_DOC_INT, 0, IN_BODY(group.priority) },
 };
 static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest", sizeof(struct body),
                                               body_fields,
@@ -48,7 +48,7 @@ static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest", siz
 __attribute__((format(printf, 3, 4))) static void
 status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char *format, ...)
 {
-    char line[LINE_MAX];
+    char line[STATUS_LINE_MAX];
     va_list args;
     va_start(args, format);
     int len = vsnprintf(line, sizeof(line), format, args);
@@ -143,8 +143,8 @@ static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
     return true;
 }
 
-static bool check_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
-                         const struct body *body)
+static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
+                              const struct body *body)
 {
     const struct rb_js_consumer_config *config = consumer->config;
     if (body->idle_heartbeat > 0 && body->idle_heartbeat > body->expires / 2) {
@@ -197,8 +197,8 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
     return true;
 }
 
-static bool has_room(struct rb_js_consumer *consumer, struct rb_slice reply,
-                     const struct body *body)
+static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
+                        const struct body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t max = (uint64_t)consumer->config->max_waiting,
@@ -299,10 +299,11 @@ static void take_request(struct rb_js_consumer *consumer, struct rb_slice reply,
     if (rb_arena_create(512, &arena) != RB_OK) {
         return;
     }
-    if (read_body(consumer, arena, reply, text, &body) && check_limits(consumer, reply, &body) &&
+    if (read_body(consumer, arena, reply, text, &body) &&
+        check_pull_limits(consumer, reply, &body) &&
         (!body.no_wait ||
          ((deferred || !defer(consumer, reply, text)) && check_no_wait(consumer, reply, &body))) &&
-        has_room(consumer, reply, &body)) {
+        admits_pull(consumer, reply, &body)) {
         add_request(consumer, reply, &body);
     }
     rb_arena_destroy(arena);
@@ -460,7 +461,7 @@ void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer)
     }
 }
 
-static void beat(struct rb_js_consumer *consumer, struct rb_js_request *request)
+static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_request *request)
 {
     char fields[96];
     int len =
@@ -501,7 +502,7 @@ uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer)
             continue;
         }
         if (request->next_beat_ns != 0 && now_ns >= request->next_beat_ns) {
-            beat(consumer, request);
+            send_pull_heartbeat(consumer, request);
             request->next_beat_ns = now_ns + request->beat_ns;
         }
         if (request->expires_ns != 0 && request->expires_ns < due_ns) {

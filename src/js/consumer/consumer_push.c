@@ -24,7 +24,7 @@
 #define WINDOW_MAX (32u << 20)
 #define WINDOW_MIN (WINDOW_MAX / 16)
 #define UNDER_WAY_NS (5 * RB_SECOND_NS) /* an older delivery counts as received */
-#define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + RB_JS_SCOPE_MAX + 32)
+#define FLOW_SUBJECT_BYTES (2 * RB_JS_NAME_MAX + RB_JS_SCOPE_MAX + 32)
 
 /* A wildcard subscription that matches the deliver subject is not interest: a client that watches
  * all subjects must not start consumers. */
@@ -192,26 +192,26 @@ static void random_token(struct rb_env *env, char out[4])
 }
 
 static struct rb_slice flow_subject(const struct rb_js_consumer *consumer, const char *token,
-                                    char out[SUBJECT_BYTES])
+                                    char out[FLOW_SUBJECT_BYTES])
 {
     uint8_t scope[RB_JS_SCOPE_MAX];
     int scope_len = (int)rb_js_consumer_scope(consumer, scope);
-    int len =
-        snprintf(out, SUBJECT_BYTES, "$JS.FC.%.*s%.*s.%.*s.%.4s", scope_len, (const char *)scope,
-                 RB_S_ARG(consumer->stream->name), RB_S_ARG(consumer->name), token);
-    rb_assert(len > 0 && len < SUBJECT_BYTES);
+    int len = snprintf(out, FLOW_SUBJECT_BYTES, "$JS.FC.%.*s%.*s.%.*s.%.4s", scope_len,
+                       (const char *)scope, RB_S_ARG(consumer->stream->name),
+                       RB_S_ARG(consumer->name), token);
+    rb_assert(len > 0 && len < FLOW_SUBJECT_BYTES);
     return rb_slice_of(out, (size_t)len);
 }
 
 static void send_request(struct rb_js_consumer *consumer, const char *token)
 {
-    char subject[SUBJECT_BYTES];
+    char subject[FLOW_SUBJECT_BYTES];
     rb_js_outbox_status(consumer, consumer->config->deliver_subject,
                         flow_subject(consumer, token, subject), RB_S("100 FlowControl Request"),
                         RB_S(""), false);
 }
 
-static void ask(struct rb_js_consumer *consumer)
+static void send_flow_control(struct rb_js_consumer *consumer)
 {
     struct rb_js_flow *flow = consumer->inside->flow;
     random_token(rb_js_consumer_js(consumer)->env, flow->token);
@@ -255,7 +255,7 @@ void rb_js_consumer_pushed(struct rb_js_consumer *consumer, uint64_t bytes)
     }
     flow->sent += bytes;
     if (flow->asked == 0 && flow->sent > flow->window / 2) {
-        ask(consumer);
+        send_flow_control(consumer);
     }
 }
 
@@ -266,7 +266,7 @@ void rb_js_consumer_flow_idle(struct rb_js_consumer *consumer)
     if (in->flow != NULL && in->active && in->flow->asked == 0 && !in->flow->compares &&
         consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && max > 0 &&
         rb_js_consumer_unacked(consumer) >= (uint64_t)max) {
-        ask(consumer);
+        send_flow_control(consumer);
     }
 }
 
@@ -306,10 +306,10 @@ void rb_js_consumer_flow(struct rb_js_consumer *consumer, struct rb_slice token,
     rb_js_consumer_ready(consumer);
 }
 
-static void beat(struct rb_js_consumer *consumer)
+static void send_push_heartbeat(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    char subject[SUBJECT_BYTES], fields[200 + SUBJECT_BYTES];
+    char subject[FLOW_SUBJECT_BYTES], fields[200 + FLOW_SUBJECT_BYTES];
     int len =
         snprintf(fields, sizeof(fields), "Nats-Last-Consumer: %llu\r\nNats-Last-Stream: %llu\r\n",
                  (unsigned long long)consumer->delivered.consumer_seq,
@@ -342,10 +342,10 @@ uint64_t rb_js_consumer_beat_due(struct rb_js_consumer *consumer)
     }
     if (begins || now_ns >= in->sent_ns + interval_ns) {
         in->sent_ns = now_ns;
-        beat(consumer);
+        send_push_heartbeat(consumer);
         if (consumer->config->ack_policy == RB_JS_ACK_FLOW_CONTROL && in->flow != NULL &&
             in->flow->asked == 0 && in->acks.live > 0) {
-            ask(consumer); /* only this request can confirm the pending messages */
+            send_flow_control(consumer); /* only this request can confirm the pending messages */
         }
     }
     return in->sent_ns + interval_ns;

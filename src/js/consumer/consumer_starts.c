@@ -48,7 +48,7 @@ bool rb_js_starts_add(struct rb_js_starts *starts, uint64_t seq)
     return true;
 }
 
-static int compare(const void *a, const void *b)
+static int compare_starts(const void *a, const void *b)
 {
     uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
     return (left > right) - (left < right);
@@ -128,7 +128,7 @@ enum rb_js_starts_sorted rb_js_starts_sort(struct rb_js_starts *starts,
     uint64_t items = (uint64_t)steps * STEP_ITEMS;
     if (starts->count <= FEW) {
         if (starts->count > 0 && sort->joined == 0) {
-            qsort(starts->seqs, starts->count, sizeof(uint64_t), compare);
+            qsort(starts->seqs, starts->count, sizeof(uint64_t), compare_starts);
         }
     } else if (sort->places == NULL) {
         sort->places = rb_alloc(starts->budget, sizeof(*sort->places));
@@ -233,7 +233,7 @@ bool rb_js_starts_remove(struct rb_js_starts *starts, uint64_t seq)
     return unsent;
 }
 
-static uint64_t each(const struct rb_js_starts *starts, uint32_t from, uint32_t *at)
+static uint64_t each_start(const struct rb_js_starts *starts, uint32_t from, uint32_t *at)
 {
     *at = *at < from ? from : *at;
     while (*at < starts->count) {
@@ -247,10 +247,10 @@ static uint64_t each(const struct rb_js_starts *starts, uint32_t from, uint32_t 
 
 uint64_t rb_js_starts_each(const struct rb_js_starts *starts, uint32_t *at)
 {
-    return starts->left == 0 ? 0 : each(starts, starts->at, at);
+    return starts->left == 0 ? 0 : each_start(starts, starts->at, at);
 }
 
 uint64_t rb_js_starts_each_logged(const struct rb_js_starts *starts, uint32_t *at)
 {
-    return each(starts, starts->logged_at, at);
+    return each_start(starts, starts->logged_at, at);
 }

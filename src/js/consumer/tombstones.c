@@ -18,7 +18,7 @@ struct tombstone {
     uint8_t names[];
 };
 
-static void release(struct tombstone *tombstone)
+static void release_tombstone(struct tombstone *tombstone)
 {
     struct rb_js_account *const account = tombstone->account;
     for (uint32_t i = 0; i < 2; i++) {
@@ -55,7 +55,7 @@ void rb_js_tombstone_add(struct rb_js_account *account, struct rb_slice stream,
         return;
     }
     if (account->tombstone_count == TOMBSTONES_MAX) {
-        release(RB_CONTAINER(account->tombstones.next, struct tombstone, link));
+        release_tombstone(RB_CONTAINER(account->tombstones.next, struct tombstone, link));
     }
     struct rb_writer names = rb_writer_over(tombstone->names, stream.len + consumer.len);
     rb_write_slice(&names, stream);
@@ -81,7 +81,7 @@ void rb_js_tombstone_remove(struct rb_js_account *account, struct rb_slice strea
     RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
         if (rb_slice_equal(tombstone->consumer, consumer) &&
             rb_slice_equal(tombstone->stream, stream)) {
-            release(tombstone);
+            release_tombstone(tombstone);
         }
     }
 }
@@ -90,7 +90,7 @@ void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stre
 {
     RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
         if (tombstone->consumer.len > 0 && rb_slice_equal(tombstone->stream, stream)) {
-            release(tombstone);
+            release_tombstone(tombstone);
         }
     }
 }
@@ -98,11 +98,11 @@ void rb_js_tombstones_resign(struct rb_js_account *account, struct rb_slice stre
 void rb_js_tombstones_close(struct rb_js_account *account)
 {
     RB_LIST_EACH_SAFE (struct tombstone, tombstone, &account->tombstones, link) {
-        release(tombstone);
+        release_tombstone(tombstone);
     }
 }
 
 void rb_js_tombstone_timer(struct rb_timer *timer)
 {
-    release(RB_CONTAINER(timer, struct tombstone, timer));
+    release_tombstone(RB_CONTAINER(timer, struct tombstone, timer));
 }

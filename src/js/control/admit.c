@@ -215,7 +215,7 @@ static bool frees_subjects(const struct rb_js_admission *admission)
     return frees && admission->error.code == 0;
 }
 
-static void reply(struct rb_js_account *account, struct rb_js_admission *admission)
+static void reply_admission(struct rb_js_account *account, struct rb_js_admission *admission)
 {
     struct rb_js *js = account->js;
     const struct rb_js_call call = { .take = take_decided,
@@ -265,7 +265,7 @@ static void validate_first(struct rb_js_account *account)
     if (ticket != NULL && ticket->admission != NULL) {
         rb_wheel_arm(&js->wheel, &ticket->timed.timer, js->now_ns);
     }
-    reply(account, admission);
+    reply_admission(account, admission);
 }
 
 /* Invariant 5. */
@@ -311,7 +311,7 @@ static void asked(struct rb_js_account *account, struct rb_js_admission *admissi
     ticket = ticket != NULL ? ticket : add_ticket(account);
     if (ticket == NULL) {
         rb_js_error_set(&admission->error, RB_JS_E_RESOURCES, NULL);
-        reply(account, admission);
+        reply_admission(account, admission);
         return;
     }
     ticket->admission = admission;
@@ -412,7 +412,7 @@ void rb_js_admit_end(struct rb_js_account *account)
         free_ticket(ticket);
         if (admission != NULL) {
             rb_js_error_set(&admission->error, RB_JS_E_RESOURCES, NULL);
-            reply(account, admission);
+            reply_admission(account, admission);
         }
     }
     while (account->admitting.count > 0) {

@@ -3,7 +3,7 @@
 #include "core/account/bindings.h"
 #include "js/control/control_inside.h"
 
-static void take(struct rb_js *js, struct rb_js_call *call)
+static void on_forwarded(struct rb_js *js, struct rb_js_call *call)
 {
     struct rb_js_request *request =
         js->closing ? NULL : rb_js_request_unpack(call->account, call->body);
@@ -24,7 +24,7 @@ void rb_js_control_forward(struct rb_js_request *request)
         return;
     }
     rb_js_request_pack(request, RB_S(""), &out);
-    const struct rb_js_call call = { .take = take,
+    const struct rb_js_call call = { .take = on_forwarded,
                                      .to = rb_js_account_home(js->homes, request->rest),
                                      .account_name = request->rest,
                                      .body = rb_out_slice(&out) };

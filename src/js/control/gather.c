@@ -58,7 +58,7 @@ static enum rb_err send(struct rb_js_account *account, uint64_t node, uint8_t ki
     return err;
 }
 
-static struct rb_js_gather *find(const struct rb_js_account *account, uint64_t ticket)
+static struct rb_js_gather *find_gather(const struct rb_js_account *account, uint64_t ticket)
 {
     const struct rb_list *all = &account->requests.gathers;
     for (struct rb_list *at = all->next; at != all; at = at->next) {
@@ -88,7 +88,7 @@ static bool is_new(struct rb_js_gather *gather, uint64_t node, bool *ret_last)
 static void take_answer(struct rb_js_account *account, uint64_t node, uint64_t ticket,
                         struct rb_slice payload)
 {
-    struct rb_js_gather *gather = find(account, ticket);
+    struct rb_js_gather *gather = find_gather(account, ticket);
     bool last;
     if (gather == NULL || !is_new(gather, node, &last)) {
         return;
@@ -183,7 +183,7 @@ static void ask_all(struct rb_js_gather *gather)
     }
 }
 
-static void fired(struct rb_js_api_timed *timed)
+static void on_gather_timer(struct rb_js_api_timed *timed)
 {
     struct rb_js_gather *gather = RB_CONTAINER(timed, struct rb_js_gather, timed);
     struct rb_js_request *request = gather->request;
@@ -239,7 +239,7 @@ enum rb_err rb_js_gather_begin(struct rb_js_request *request,
     }
     js->env->entropy(js->env->ctx, &gather->ticket, sizeof(gather->ticket));
     gather->until_ns = js->now_ns + options->wait_ns;
-    gather->timed.fired = fired;
+    gather->timed.fired = on_gather_timer;
     rb_timer_init(&gather->timed.timer, RB_JS_TIMER_API);
     rb_list_append(&request->account->requests.gathers, &gather->link);
     request->gather = gather;

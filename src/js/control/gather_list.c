@@ -4,8 +4,8 @@
 #include "js/control/gather_inside.h"
 #include "js/meta/assignment.h"
 
-#define WAIT_NS UINT64_C(4000000000) /* as nats-server */
-#define AGAIN_NS UINT64_C(1000000000)
+#define LIST_WAIT_NS UINT64_C(4000000000) /* as nats-server */
+#define LIST_RETRY_NS UINT64_C(1000000000)
 
 /* A stream on the page. */
 struct listed {
@@ -67,7 +67,7 @@ static void answer_infos(struct rb_js_request *request, bool complete)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-static struct listed *find(struct page *page, struct rb_slice name)
+static struct listed *find_in_page(struct page *page, struct rb_slice name)
 {
     uint64_t low = 0, high = page->count;
     while (low < high) {
@@ -103,7 +103,7 @@ static bool take_info(struct rb_js_request *request, struct rb_slice answer)
     struct rb_out *texts = &request->lists[1];
     struct rb_reader in = rb_reader_over(answer);
     uint8_t kind = rb_read_u8(&in);
-    struct listed *listed = find(page, rb_read_slice(&in, rb_read_u8(&in)));
+    struct listed *listed = find_in_page(page, rb_read_slice(&in, rb_read_u8(&in)));
     if (rb_reader_ok(&in) && listed != NULL && !listed->replied) {
         struct rb_slice text = rb_slice_of(in.at, (size_t)(in.end - in.at));
         listed->replied = true;
@@ -122,8 +122,8 @@ void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t o
 {
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_INFOS,
                                                   .payload = rb_out_slice(&request->lists[0]),
-                                                  .wait_ns = WAIT_NS,
-                                                  .again_ns = AGAIN_NS,
+                                                  .wait_ns = LIST_WAIT_NS,
+                                                  .again_ns = LIST_RETRY_NS,
                                                   .take = take_info,
                                                   .is_hopeless = is_hopeless,
                                                   .done = answer_infos };

@@ -7,7 +7,7 @@
 #include "proto/node_hash.h"
 
 #define CONSUMER_MOVE_NS UINT64_C(10000000000)
-#define LOOK_NS UINT64_C(2000000)
+#define LEADER_POLL_NS UINT64_C(2000000)
 #define EFFECT_NS UINT64_C(4000000000) /* most clients wait for five seconds */
 #define SPREAD_NS UINT64_C(250000000)  /* for the other servers to act on a removal */
 
@@ -142,7 +142,7 @@ static void look_for_effect(struct rb_js_api_timed *timed)
     } else if (js->now_ns >= begun->until_ns) {
         rb_js_answer_code(request, RB_JS_E_UNAVAILABLE, NULL);
     } else {
-        rb_wheel_arm(&js->wheel, &timed->timer, js->now_ns + LOOK_NS);
+        rb_wheel_arm(&js->wheel, &timed->timer, js->now_ns + LEADER_POLL_NS);
     }
 }
 

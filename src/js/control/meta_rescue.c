@@ -48,7 +48,7 @@ static void put_quorums(struct rb_out *out, const struct rb_js_meta_status *stat
     rb_json_set_int(out, "new_quorum", quorum);
 }
 
-static void advise(struct rb_js *js, const struct rb_js_meta_status *status, int64_t quorum)
+static void advise_rescue(struct rb_js *js, const struct rb_js_meta_status *status, int64_t quorum)
 {
     struct rb_out members;
     rb_out_init(&members, js->budget);
@@ -85,7 +85,7 @@ void rb_js_control_meta_rescue(struct rb_js_request *request)
     put_server(&out, js);
     if (error.code == 0) {
         put_quorums(&out, status, doc.quorum_needed);
-        advise(js, status, doc.quorum_needed);
+        advise_rescue(js, status, doc.quorum_needed);
     }
     rb_js_answer_send(request, &out, RB_S(""));
 }

@@ -31,7 +31,7 @@
 #include "js/meta/assign.h"
 #include "js/meta/meta.h"
 
-#define LOOK_NS UINT64_C(50000000)
+#define RESPONDER_POLL_NS UINT64_C(50000000)
 #define LAST_LOOKS 2u
 #define STREAM_WAIT_NS UINT64_C(500000000)
 #define LED_NS UINT64_C(25000000)
@@ -170,8 +170,9 @@ static enum verdict verdict_of(const struct rb_js_request *request)
 static void wait_more(struct rb_js_request *request)
 {
     uint64_t now_ns = request->js->now_ns;
-    uint64_t pause_ns =
-        request->last_looks > 0 ? LOOK_NS : rb_js_pause_ns(now_ns - request->since_ns, LOOK_NS);
+    uint64_t pause_ns = request->last_looks > 0
+                            ? RESPONDER_POLL_NS
+                            : rb_js_pause_ns(now_ns - request->since_ns, RESPONDER_POLL_NS);
     rb_wheel_arm(&request->js->wheel, &request->timed.timer, now_ns + pause_ns);
 }
 
@@ -271,7 +272,7 @@ static bool hand_off(struct rb_js_request *request)
            rb_js_hand_off(request, rb_js_other_home(request->account, request->name));
 }
 
-static void look(struct rb_js_request *request)
+static void poll_responder(struct rb_js_request *request)
 {
     if (hand_off(request)) {
         return;
@@ -344,9 +345,9 @@ static bool has_led(const struct rb_js_request *request)
             (stream->led_until_ns != 0 && request->since_ns < stream->led_until_ns + LED_NS));
 }
 
-static void fired(struct rb_js_api_timed *timed)
+static void on_responder_timer(struct rb_js_api_timed *timed)
 {
-    look(RB_CONTAINER(timed, struct rb_js_request, timed));
+    poll_responder(RB_CONTAINER(timed, struct rb_js_request, timed));
 }
 
 void rb_js_choose_responder(struct rb_js_request *request)
@@ -359,10 +360,10 @@ void rb_js_choose_responder(struct rb_js_request *request)
         rb_js_barrier_add(&request->barrier);
         return;
     }
-    request->timed.fired = fired;
+    request->timed.fired = on_responder_timer;
     if (request->since_ns == 0) {
         request->since_ns = request->js->now_ns;
         request->left_here = has_led(request);
     }
-    look(request);
+    poll_responder(request);
 }

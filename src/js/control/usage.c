@@ -6,10 +6,10 @@
 #include "js/meta/assignment.h"
 #include "js/stream/tiers.h"
 
-#define WAIT_NS UINT64_C(2000000000)
-#define AGAIN_NS UINT64_C(500000000)
+#define USAGE_WAIT_NS UINT64_C(2000000000)
+#define USAGE_RETRY_NS UINT64_C(500000000)
 
-static bool take(struct rb_js_request *request, struct rb_slice answer)
+static bool add_usage(struct rb_js_request *request, struct rb_slice answer)
 {
     struct rb_js_usage *sum = request->state, one = { 0 };
     if (answer.len == sizeof(one) || answer.len == RB_JS_USAGE_PLAIN_BYTES) {
@@ -70,9 +70,9 @@ void rb_js_cluster_account_info(struct rb_js_request *request)
 {
     struct rb_js_usage *sum = rb_js_request_take(request, sizeof(*sum));
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_USAGE,
-                                                  .wait_ns = WAIT_NS,
-                                                  .again_ns = AGAIN_NS,
-                                                  .take = take,
+                                                  .wait_ns = USAGE_WAIT_NS,
+                                                  .again_ns = USAGE_RETRY_NS,
+                                                  .take = add_usage,
                                                   .done = answer };
     if (sum == NULL) {
         return;

@@ -27,7 +27,7 @@
 #include "js/stream/rules.h"
 #include "js/stream/tiers.h"
 
-#define AGAIN_NS UINT64_C(10000000)
+#define VALIDATE_RETRY_NS UINT64_C(10000000)
 /* After that time a delete stands, though nobody knows of a majority that has ended the stream. Most clients wait
  * for five seconds. */
 #define ENDED_NS UINT64_C(4000000000)
@@ -93,7 +93,7 @@ static void validate_again(struct rb_js_request *request)
     request->timed.fired = run_again;
     uint64_t now_ns = request->js->now_ns;
     rb_wheel_arm(&request->js->wheel, &request->timed.timer,
-                 now_ns + rb_js_pause_ns(now_ns - request->since_ns, AGAIN_NS));
+                 now_ns + rb_js_pause_ns(now_ns - request->since_ns, VALIDATE_RETRY_NS));
 }
 
 /* Rule 3. If the record was decided after all, the stream's leader has answered. */

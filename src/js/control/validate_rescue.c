@@ -17,7 +17,7 @@
 #include "js/control/gather_inside.h"
 #include "js/lifecycle/lifecycle.h"
 
-#define WAIT_NS UINT64_C(2000000000)
+#define RESCUE_WAIT_NS UINT64_C(2000000000)
 #define OFFLINE UINT64_MAX /* as last_term: the server has a replica, and cannot read it now */
 #define ANSWER_MAX (3 * 8 + 4 + RB_JS_MEMBERS_MAX * 8)
 
@@ -379,8 +379,8 @@ static void inquire(struct rb_js_request *request, bool unasked)
     const struct rb_js_gather_options options = { .question = RB_JS_ASK_REMAINS,
                                                   .payload =
                                                       rb_slice_of(which, rb_writer_len(&out)),
-                                                  .wait_ns = WAIT_NS,
-                                                  .again_ns = WAIT_NS / 8,
+                                                  .wait_ns = RESCUE_WAIT_NS,
+                                                  .again_ns = RESCUE_WAIT_NS / 8,
                                                   .take = take_remains,
                                                   .done = have_remains };
     *inquiry = (struct inquiry){ .validation = v, .unasked = unasked };

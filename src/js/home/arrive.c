@@ -25,7 +25,7 @@ static struct head head_of(const struct rb_js_call *call)
     return head;
 }
 
-static void take_written(struct rb_js *js, struct rb_js_call *call)
+static void on_move_written(struct rb_js *js, struct rb_js_call *call)
 {
     if (js->start != NULL) {
         rb_js_move_written(js, call->number, head_of(call).new_group,
@@ -101,7 +101,7 @@ void rb_js_arrivals_turn(struct rb_js *js)
             continue;
         }
         const struct head head = { arrival->group, (uint64_t)err };
-        const struct rb_js_call call = { .take = take_written,
+        const struct rb_js_call call = { .take = on_move_written,
                                          .to = arrival->call->from,
                                          .number = arrival->call->number,
                                          .body = rb_slice_of(&head, sizeof(head)) };
@@ -143,7 +143,7 @@ static enum rb_err settle_group(struct rb_js *js, uint64_t group, enum rb_err fo
     return err != RB_OK || rb_js_recover_add(js, group) ? err : RB_ERR_MEMORY;
 }
 
-static enum rb_err step(struct rb_js *js)
+static enum rb_err step_settling(struct rb_js *js)
 {
     struct rb_js_settling *own = &js->start->settling;
     enum rb_err err = RB_OK;
@@ -182,7 +182,7 @@ bool rb_js_arrivals_settle(struct rb_js *js)
     const struct rb_js_settling *own = &js->start->settling;
     enum rb_err err = RB_OK;
     while (err == RB_OK && !own->op.in_flight && own->step != RB_JS_SETTLING_ENDED) {
-        err = step(js);
+        err = step_settling(js);
     }
     if (err != RB_OK && err != RB_ERR_FULL) {
         rb_js_start_fail(js, "a stream that moves between shards cannot be settled", err);

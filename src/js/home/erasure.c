@@ -18,7 +18,7 @@
 #include "js/stream/stream.h"
 #include "ringbus/msgwipe.h"
 
-#define STEP_NS (RB_SECOND_NS / 10)
+#define ERASURE_STEP_NS (RB_SECOND_NS / 10)
 #define PAUSE_NS (10 * RB_SECOND_NS)
 #define LATE_NS (60 * RB_SECOND_NS)
 #define WARN_NS (600 * RB_SECOND_NS)
@@ -152,7 +152,7 @@ void rb_js_erasure_step(struct rb_js *js)
         return;
     }
     erasure->noted = true;
-    rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + STEP_NS);
+    rb_wheel_arm(&js->wheel, &erasure->timer, js->now_ns + ERASURE_STEP_NS);
     if (rb_js_states_note_erasure(js) == RB_OK && rb_js_states_durable(js) == RB_OK) {
         const bool may_begin = js->now_ns >= erasure->begin_ns;
         (void)all_have_joined(js);

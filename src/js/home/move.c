@@ -19,7 +19,7 @@
 
 #define MOVES_MAX 32u /* under way at once */
 #define CHECKPOINTS_MAX 2u
-#define READ_BYTES (128u << 10)
+#define MOVE_READ_BYTES (128u << 10)
 #define READ_BYTES_MAX (48u << 20)
 #define RECORDS_MAX 512u
 #define SEND_BYTES (256u << 10)
@@ -303,7 +303,7 @@ static bool is_busy(const struct move *move)
 }
 
 /* RB_ERR_BUSY, RB_ERR_FULL: an event of log, disk or store, or a call, brings the next step. */
-static enum rb_err step(struct rb_js *js, struct move *move)
+static enum rb_err step_move(struct rb_js *js, struct move *move)
 {
     switch (move->step) {
     case SAVES:
@@ -347,7 +347,7 @@ static bool begin_move(struct rb_js *js, struct rb_js_leaver *leaver)
     rb_out_init(&move->records, js->budget);
     move->read = (struct rb_wal_read){ .owner = move,
                                        .tag = RB_JS_READ_MOVE,
-                                       .len = READ_BYTES,
+                                       .len = MOVE_READ_BYTES,
                                        .records = move->found,
                                        .record_max = RECORDS_MAX };
     move->op.owner = js;
@@ -384,7 +384,7 @@ bool rb_js_moves_turn(struct rb_js *js)
     RB_LIST_EACH_SAFE (struct move, move, &moves->begun, link) {
         enum rb_err err = RB_OK;
         while (err == RB_OK && !is_busy(move) && !move->waits) {
-            err = step(js, move);
+            err = step_move(js, move);
         }
         if (err != RB_OK && err != RB_ERR_BUSY && err != RB_ERR_FULL) {
             give_up(js, move, err);

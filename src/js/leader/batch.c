@@ -39,7 +39,7 @@ struct commit {
     uint8_t text[]; /* id, reply */
 };
 
-static struct rb_js_batch *find(struct rb_js_stream *stream, struct rb_slice id)
+static struct rb_js_batch *find_batch(struct rb_js_stream *stream, struct rb_slice id)
 {
     RB_LIST_EACH (struct rb_js_batch, batch, &stream->leader->batches, link) {
         if (rb_slice_equal(rb_slice_of(batch->id, batch->id_len), id)) {
@@ -49,7 +49,7 @@ static struct rb_js_batch *find(struct rb_js_stream *stream, struct rb_slice id)
     return NULL;
 }
 
-static void drop(struct rb_js_batch *batch)
+static void drop_batch(struct rb_js_batch *batch)
 {
     struct rb_js_stream *stream = batch->stream;
     struct rb_js *js = stream->account->js;
@@ -64,7 +64,7 @@ static void drop(struct rb_js_batch *batch)
 void rb_js_batches_drop(struct rb_js_stream *stream)
 {
     while (!rb_list_empty(&stream->leader->batches)) {
-        drop(RB_CONTAINER(stream->leader->batches.next, struct rb_js_batch, link));
+        drop_batch(RB_CONTAINER(stream->leader->batches.next, struct rb_js_batch, link));
     }
 }
 
@@ -94,7 +94,7 @@ static void advise(struct rb_js_stream *stream, struct rb_slice id, const char *
 static void abandon(struct rb_js_batch *batch, const char *reason)
 {
     advise(batch->stream, rb_slice_of(batch->id, batch->id_len), reason);
-    drop(batch);
+    drop_batch(batch);
 }
 
 uint64_t rb_js_batches_due(struct rb_js_stream *stream)
@@ -112,7 +112,7 @@ uint64_t rb_js_batches_due(struct rb_js_stream *stream)
     return UINT64_MAX;
 }
 
-static struct rb_js_batch *make(struct rb_js_stream *stream, struct rb_slice id)
+static struct rb_js_batch *make_batch(struct rb_js_stream *stream, struct rb_slice id)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_batch *batch = rb_alloc(js->budget, sizeof(*batch));
@@ -255,7 +255,7 @@ static enum rb_err propose_text(struct rb_js_batch *batch, struct rb_js_waiter *
                : RB_ERR_MEMORY;
 }
 
-static enum rb_err propose(struct rb_js_batch *batch, struct rb_slice reply)
+static enum rb_err propose_batch(struct rb_js_batch *batch, struct rb_slice reply)
 {
     struct rb_js_stream *stream = batch->stream;
     struct rb_js_pools *pools = &stream->account->js->pools;
@@ -286,15 +286,15 @@ static void commit(struct rb_js_batch *batch, struct rb_slice reply, bool marker
     struct rb_js_stream *stream = batch->stream;
     uint8_t flags = rb_js_stream_space_flags(stream, batch->bytes, batch->bytes);
     if (flags != 0) {
-        drop(batch);
+        drop_batch(batch);
         rb_js_stream_reject(stream, reply,
                             (flags & RB_COMMAND_NO_ROOM) != 0 ? RB_JS_E_RESOURCES
                                                               : RB_JS_E_ACCOUNT_RESOURCES,
                             NULL);
         return;
     }
-    enum rb_err err = marker && !mark_last(batch) ? RB_ERR_MEMORY : propose(batch, reply);
-    drop(batch);
+    enum rb_err err = marker && !mark_last(batch) ? RB_ERR_MEMORY : propose_batch(batch, reply);
+    drop_batch(batch);
     if (err != RB_OK) {
         rb_js_stream_refuse(stream, reply, err);
     }
@@ -333,7 +333,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
                                      struct rb_slice reply, uint64_t sequence, bool marker)
 {
     struct rb_js *js = stream->account->js;
-    struct rb_js_batch *batch = find(stream, id);
+    struct rb_js_batch *batch = find_batch(stream, id);
     if (batch != NULL) {
         return batch;
     }
@@ -353,7 +353,7 @@ static struct rb_js_batch *batch_for(struct rb_js_stream *stream, struct rb_slic
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_TOO_MANY, NULL);
         return NULL;
     }
-    batch = make(stream, id);
+    batch = make_batch(stream, id);
     if (batch == NULL) {
         rb_js_stream_refuse(stream, reply, RB_ERR_MEMORY);
     }
@@ -367,7 +367,7 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
     struct rb_js_stream *stream = batch->stream;
     uint32_t most = (uint32_t)rb_or_default(stream->account->js->settings->batch_msgs, MSGS_MAX);
     if (kind == COMMIT_INVALID) {
-        drop(batch);
+        drop_batch(batch);
         rb_js_stream_reject(stream, reply, RB_JS_E_ATOMIC_COMMIT, NULL);
     } else if (level_unmet(headers)) {
         abandon(batch, "unsupported");

@@ -29,8 +29,8 @@
 #include "ringbus/check.h"
 
 #define ID_MAX 64u
-#define PER_STREAM 1000u
-#define TOTAL 50000u
+#define FAST_PER_STREAM 1000u
+#define FAST_TOTAL 50000u
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define FLOW_DEFAULT 10u
 #define FLOW_ALONE 500u /* shared by the open batches of a stream */
@@ -284,7 +284,7 @@ uint64_t rb_js_fast_due(struct rb_js_stream *stream)
     return UINT64_MAX;
 }
 
-static struct rb_js_fast *make(struct rb_js_stream *stream, const struct ask *ask)
+static struct rb_js_fast *make_fast(struct rb_js_stream *stream, const struct ask *ask)
 {
     struct rb_js *js = stream->account->js;
     struct rb_js_fast *fast = rb_alloc(js->budget, sizeof(*fast));
@@ -314,8 +314,8 @@ static struct rb_js_fast *make(struct rb_js_stream *stream, const struct ask *as
 }
 
 /* Finds the message's batch, or begins one with its first message. NULL: answered. */
-static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct ask *ask,
-                                    struct rb_slice reply)
+static struct rb_js_fast *fast_batch_for(struct rb_js_stream *stream, const struct ask *ask,
+                                         struct rb_slice reply)
 {
     struct rb_js *js = stream->account->js;
     if (!need_batches(stream)) {
@@ -332,12 +332,12 @@ static struct rb_js_fast *batch_for(struct rb_js_stream *stream, const struct as
         return NULL;
     }
     uint64_t total = atomic_load_explicit(&js->shared->fast_batches, memory_order_relaxed);
-    if (map->count >= rb_or_default(js->settings->batch_inflight_per_stream, PER_STREAM) ||
-        total >= rb_or_default(js->settings->batch_inflight_total, TOTAL)) {
+    if (map->count >= rb_or_default(js->settings->batch_inflight_per_stream, FAST_PER_STREAM) ||
+        total >= rb_or_default(js->settings->batch_inflight_total, FAST_TOTAL)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_TOO_MANY, NULL);
         return NULL;
     }
-    fast = make(stream, ask);
+    fast = make_fast(stream, ask);
     if (fast == NULL) {
         rb_js_stream_refuse(stream, reply, RB_ERR_MEMORY);
     }
@@ -368,7 +368,7 @@ static bool check_flow(struct rb_js_fast *fast, struct rb_slice reply)
     return true;
 }
 
-static void finish(struct rb_js_fast *fast, struct rb_slice reply)
+static void finish_fast(struct rb_js_fast *fast, struct rb_slice reply)
 {
     say_end(fast, reply, fast->stream_seq, false, fast->arrived);
     end(fast);
@@ -378,7 +378,7 @@ static void finish(struct rb_js_fast *fast, struct rb_slice reply)
 static void end_with(struct rb_js_fast *fast, struct rb_slice reply)
 {
     if (fast->pending == 0) {
-        finish(fast, reply);
+        finish_fast(fast, reply);
         return;
     }
     fast->ending = true;
@@ -414,7 +414,7 @@ static void was_duplicate(struct rb_js_fast *fast, const struct ask *ask, struct
         say_end(fast, reply, outcome->seq, true, 1);
         end(fast);
     } else {
-        finish(fast, end_reply(fast, reply));
+        finish_fast(fast, end_reply(fast, reply));
     }
 }
 
@@ -425,7 +425,7 @@ static void was_refused(struct rb_js_fast *fast, const struct ask *ask, struct r
     if (ask->gap_ok && ask->operation != LAST) {
         say_error(stream, reply, ask->sequence, &outcome->error);
         if (fast->ending && fast->pending == 0) {
-            finish(fast, end_reply(fast, reply));
+            finish_fast(fast, end_reply(fast, reply));
         }
         return;
     }
@@ -435,7 +435,7 @@ static void was_refused(struct rb_js_fast *fast, const struct ask *ask, struct r
     } else {
         say_error(stream, reply, ask->sequence, &outcome->error);
         fast->arrived = ask->sequence - 1; /* invariant 3 */
-        finish(fast, reply);
+        finish_fast(fast, reply);
     }
     fast->end_too_late = fast->end_reply != NULL;
 }
@@ -446,7 +446,7 @@ static void was_stored(struct rb_js_fast *fast, const struct ask *ask, struct rb
     fast->stream_seq = outcome->seq;
     fast->stored = fast->pending == 0 ? fast->arrived : ask->sequence;
     if (fast->ending && fast->pending == 0) {
-        finish(fast, end_reply(fast, reply));
+        finish_fast(fast, end_reply(fast, reply));
     } else {
         (void)check_flow(fast, reply);
     }
@@ -524,8 +524,8 @@ static bool follows(struct rb_js_fast *fast, const struct ask *ask, struct rb_sl
     return false;
 }
 
-static enum rb_err propose(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
-                           struct rb_command *command)
+static enum rb_err propose_fast(struct rb_js_fast *fast, const struct ask *ask,
+                                struct rb_slice reply, struct rb_command *command)
 {
     struct rb_js_group *group = &fast->stream->group;
     command->flags |= RB_COMMAND_FAST;
@@ -554,7 +554,7 @@ static void take_message(struct rb_js_fast *fast, const struct ask *ask, struct 
         end_with(fast, reply);
         return;
     }
-    enum rb_err err = propose(fast, ask, reply, command);
+    enum rb_err err = propose_fast(fast, ask, reply, command);
     if (err != RB_OK) { /* as if the message was lost: the next one will show the gap */
         rb_js_stream_refuse(stream, reply, err);
         if (fast->previous == 0) {
@@ -569,8 +569,8 @@ static void take_message(struct rb_js_fast *fast, const struct ask *ask, struct 
     }
 }
 
-static void take(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
-                 struct rb_command *command)
+static void on_fast_message(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
+                            struct rb_command *command)
 {
     touch(fast);
     if (ask->operation == PING) {
@@ -632,7 +632,7 @@ static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb
         end(fast);
         return;
     }
-    take(fast, ask, reply, command);
+    on_fast_message(fast, ask, reply, command);
     rb_js_pools_give(&stream->account->js->pools, copy, bytes);
 }
 
@@ -655,14 +655,14 @@ void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, str
         rb_js_stream_reject(stream, reply, RB_JS_E_BATCH_ID, NULL);
         return;
     }
-    struct rb_js_fast *fast = batch_for(stream, &ask, reply);
+    struct rb_js_fast *fast = fast_batch_for(stream, &ask, reply);
     if (fast == NULL) {
         return;
     }
     if (headers != NULL && rb_js_headers_has(headers, RB_JS_H_API_LEVEL)) {
         take_level(fast, &ask, reply, command, headers->value[RB_JS_H_API_LEVEL]);
     } else {
-        take(fast, &ask, reply, command);
+        on_fast_message(fast, &ask, reply, command);
     }
     release(fast);
 }

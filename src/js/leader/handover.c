@@ -46,7 +46,8 @@ bool rb_js_handover_is_sure(const struct rb_js_stream *stream)
 }
 
 /* `rivals`: the flags which say that another replica claims the lead. */
-static bool take(struct rb_js_stream *stream, const struct rb_msg *msg, uint8_t rivals)
+static bool on_handover_message(struct rb_js_stream *stream, const struct rb_msg *msg,
+                                uint8_t rivals)
 {
     struct rb_js_handover *const handover = stream->handover;
     const bool doubtful = (msg->flags & (rivals | RB_MSG_UNCHECKED)) != 0;
@@ -72,7 +73,7 @@ static bool take(struct rb_js_stream *stream, const struct rb_msg *msg, uint8_t 
 
 static bool take_named(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
-    return take(ctx, msg, RB_MSG_CONTESTED);
+    return on_handover_message(ctx, msg, RB_MSG_CONTESTED);
 }
 
 /* Invariant 1. A request that has come through the system account can name no group. */
@@ -81,7 +82,7 @@ bool rb_js_handover_take(struct rb_account *account, void *ctx, const struct rb_
     struct rb_js_stream *const stream = ctx;
     return (stream->handover != NULL && stream->handover->queue[0] != '\0' &&
             (msg->flags & RB_MSG_OF_SYSTEM) == 0) ||
-           take(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);
+           on_handover_message(stream, msg, RB_MSG_CONTESTED | RB_MSG_NEW_LEADER);
 }
 
 /* Invariant 2: the membership is all that counts. */

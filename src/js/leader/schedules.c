@@ -17,7 +17,7 @@ struct rb_js_arming {
     struct rb_js_stream *stream;
 };
 
-static uint64_t due_ns(const struct rb_js_schedule *schedule)
+static uint64_t schedule_due_ns(const struct rb_js_schedule *schedule)
 {
     struct rb_cron cron;
     struct rb_zones *zones = &schedule->stream->account->js->zones;
@@ -44,7 +44,7 @@ static void arm(struct rb_js_schedule *schedule, uint64_t least_ns)
     if (leader == NULL || leader->opening == 0) {
         return;
     }
-    uint64_t due = due_ns(schedule);
+    uint64_t due = schedule_due_ns(schedule);
     schedule->opening = leader->opening;
     schedule->in_flight = false;
     if (due == UINT64_MAX) {
@@ -170,7 +170,7 @@ static void put_lines(struct rb_out *out, struct rb_slice block)
 }
 
 /* RFC 3339 in the zone. */
-static void put_time(struct rb_out *out, const struct rb_zone *zone, uint64_t time_ns)
+static void put_zoned_time(struct rb_out *out, const struct rb_zone *zone, uint64_t time_ns)
 {
     char text[RB_TIME_TEXT_MAX];
     const int32_t offset_s = rb_zone_offset(zone, (int64_t)(time_ns / RB_SECOND_NS));
@@ -185,7 +185,7 @@ static uint64_t next_after(const struct rb_js_schedule *schedule, const struct r
     if (!rb_cron_parse(rb_js_schedule_pattern(schedule), &cron) || cron.kind == RB_CRON_AT) {
         return 0;
     }
-    uint64_t next = rb_cron_next(&cron, zone, due_ns(schedule));
+    uint64_t next = rb_cron_next(&cron, zone, schedule_due_ns(schedule));
     if (next <= js->wall_ns) {
         next = rb_cron_next(&cron, zone, js->wall_ns);
     }
@@ -206,7 +206,7 @@ static void put_message(struct rb_out *out, const struct rb_js_schedule *schedul
     if (next == 0) {
         rb_out_put(out, RB_S("purge"));
     } else {
-        put_time(out, zone, next);
+        put_zoned_time(out, zone, next);
     }
     rb_out_put(out, RB_S("\r\n"));
     if (rb_js_headers_has(headers, RB_JS_H_SCHEDULE_TTL)) {
@@ -233,8 +233,8 @@ static void produced(struct rb_js_waiter *waiter, enum rb_err err, const void *o
     }
 }
 
-static void propose(struct rb_js_schedule *schedule, const struct rb_message *own,
-                    const struct rb_message *base)
+static void propose_scheduled(struct rb_js_schedule *schedule, const struct rb_message *own,
+                              const struct rb_message *base)
 {
     struct rb_js_stream *stream = schedule->stream;
     struct rb_js_headers headers;
@@ -285,7 +285,7 @@ static void produce(struct rb_js_schedule *schedule)
         }
         base = err == RB_OK ? base : own;
     }
-    propose(schedule, &own, &base);
+    propose_scheduled(schedule, &own, &base);
 }
 
 void rb_js_schedule_timer(struct rb_js_schedule *schedule)
@@ -299,7 +299,7 @@ void rb_js_schedule_timer(struct rb_js_schedule *schedule)
     if (stream->state->frozen) {
         arm(schedule,
             RB_SECOND_NS / 10); /* a checkpoint has to find the schedules that it counted */
-    } else if (due_ns(schedule) > js->wall_ns) {
+    } else if (schedule_due_ns(schedule) > js->wall_ns) {
         arm(schedule, 0); /* the wall clock is behind the schedule */
     } else {
         produce(schedule);

@@ -87,7 +87,7 @@ static void count_hashed(struct rb_js_upload *upload, uint64_t bytes)
     upload->leader->unhashed_bytes -= counted;
 }
 
-static void drop(struct rb_js_upload *upload)
+static void drop_upload(struct rb_js_upload *upload)
 {
     struct rb_budget *const budget = upload->leader->stream->account->js->budget;
     rb_list_remove(&upload->link);
@@ -115,7 +115,7 @@ static void doubt_all(struct rb_js_leader *leader)
 }
 
 /* Proposes the metadata that waits, or refuses it for the reason `why`. The answer may cause further publishes. */
-static void finish(struct rb_js_upload *upload, const char *why)
+static void finish_upload(struct rb_js_upload *upload, const char *why)
 {
     struct rb_js_stream *const stream = upload->leader->stream;
     struct rb_slice reply = upload->held.reply;
@@ -133,7 +133,7 @@ static void finish(struct rb_js_upload *upload, const char *why)
     }
     stream->contested = upload->held.contested;
     upload->held.reply = rb_slice_of(NULL, 0);
-    drop(upload);
+    drop_upload(upload);
     if (why != NULL) {
         doubt_all(stream->leader);
     }
@@ -165,7 +165,7 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
         return false;
     }
     if (upload->held.replaced) {
-        finish(upload, "a later change of the object has replaced this one");
+        finish_upload(upload, "a later change of the object has replaced this one");
         return false;
     }
     const uint64_t seq = rb_msgstore_first(stream->store, &upload->subject, 1, upload->seq);
@@ -173,9 +173,9 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
         count_hashed(upload, UINT64_MAX);
         if (upload->held.reply.len > 0 &&
             (stream->group.applied >= upload->index || !rb_js_group_busy(&stream->group))) {
-            finish(upload, is_whole(upload)
-                               ? NULL
-                               : "the object's chunks do not have its digest: put it again");
+            finish_upload(upload, is_whole(upload)
+                                      ? NULL
+                                      : "the object's chunks do not have its digest: put it again");
         }
         return false;
     }
@@ -196,7 +196,7 @@ static bool read_some(struct rb_chore *chore, uint32_t steps)
             return true;
         }
     }
-    finish(upload, "a chunk of the object cannot be read: put it again");
+    finish_upload(upload, "a chunk of the object cannot be read: put it again");
     return false;
 }
 
@@ -221,7 +221,7 @@ static bool verify(struct rb_js_upload *upload)
 
 /* ---------------------------------------------------------------- messages */
 
-static struct rb_js_upload *find(struct rb_js_leader *leader, struct rb_slice subject)
+static struct rb_js_upload *find_upload(struct rb_js_leader *leader, struct rb_slice subject)
 {
     struct rb_js_upload *const upload =
         rb_map_find(&leader->uploads_by_subject, rb_slice_hash(subject), subject);
@@ -242,7 +242,7 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
         if (oldest->held.reply.len > 0) {
             return NULL;
         }
-        drop(oldest);
+        drop_upload(oldest);
         doubt_all(leader);
     }
     struct rb_js_upload *const upload = rb_alloc(budget, sizeof(*upload));
@@ -260,7 +260,7 @@ static struct rb_js_upload *add(struct rb_js_leader *leader, struct rb_slice sub
     if (!rb_slice_set(budget, &upload->subject, subject) ||
         rb_map_insert(&leader->uploads_by_subject, hash_subject(upload), upload) != RB_OK ||
         (rb_msgstore_subject(leader->stream->store, subject, &chunks) && !verify(upload))) {
-        drop(upload);
+        drop_upload(upload);
         return NULL;
     }
     return upload;
@@ -287,7 +287,7 @@ static bool is_suspect(struct rb_js_upload *upload, struct rb_slice body)
 
 static void watch_chunk(struct rb_js_leader *leader, struct rb_slice subject, struct rb_slice body)
 {
-    struct rb_js_upload *upload = find(leader, subject);
+    struct rb_js_upload *upload = find_upload(leader, subject);
     leader->chunk_index = rb_js_group_newest(&leader->stream->group);
     if (upload == NULL && (upload = add(leader, subject)) == NULL) {
         doubt_all(leader);
@@ -300,7 +300,7 @@ static void watch_chunk(struct rb_js_leader *leader, struct rb_slice subject, st
     upload->unhashed_bytes += body.len;
     leader->unhashed_bytes += body.len;
     if (!verify(upload)) {
-        drop(upload);
+        drop_upload(upload);
         doubt_all(leader);
     }
 }
@@ -344,7 +344,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     (void)snprintf(text, sizeof(text), "$O.%.*s.C.%.*s", (int)(dot - bucket), (const char *)bucket,
                    RB_S_ARG(info->nuid));
     const struct rb_slice subject = rb_slice_text(text);
-    struct rb_js_upload *upload = find(leader, subject);
+    struct rb_js_upload *upload = find_upload(leader, subject);
     const bool has_digest = read_digest(info, digest) && rb_subject_valid_literal(subject);
     if (upload != NULL && upload->held.reply.len > 0) {
         return has_digest ? RB_ERR_FULL : rb_js_ingest_propose(stream, command, reply);
@@ -353,7 +353,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
         (upload == NULL ? !may_end_put(leader, subject)
                         : upload->digest == NULL && upload->chunk_count == info->chunks)) {
         if (upload != NULL) {
-            drop(upload);
+            drop_upload(upload);
         }
         return rb_js_ingest_propose(stream, command, reply);
     }
@@ -367,7 +367,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     if (!verify(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
         !rb_slice_set(budget, &upload->held.payload, command->text) ||
         !rb_slice_set(budget, &upload->held.reply, reply)) {
-        drop(upload);
+        drop_upload(upload);
         doubt_all(leader);
         return RB_ERR_MEMORY;
     }
@@ -452,7 +452,7 @@ void rb_js_uploads_init(struct rb_js_leader *leader)
 void rb_js_uploads_drop(struct rb_js_leader *leader)
 {
     RB_LIST_EACH_SAFE (struct rb_js_upload, upload, &leader->uploads, link) {
-        drop(upload);
+        drop_upload(upload);
     }
     rb_map_deinit(&leader->uploads_by_subject);
 }

@@ -38,7 +38,7 @@ static bool do_slice(struct rb_js_stream *stream, struct rb_js_outcome *outcome,
     return done;
 }
 
-static bool run(struct rb_chore *chore, uint32_t steps)
+static bool run_apply(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_stream, work.chore);
     struct rb_js_work *work = &stream->work;
@@ -83,7 +83,7 @@ static bool keep_outcome(struct rb_js_stream *stream)
 
 void rb_js_work_init(struct rb_js_work *work)
 {
-    rb_chore_init(&work->chore, "a stream's command", run);
+    rb_chore_init(&work->chore, "a stream's command", run_apply);
 }
 
 /* False: the command is not finished, and its group is suspended. */

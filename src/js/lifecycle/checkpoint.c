@@ -141,7 +141,7 @@ static bool has_state_to_save(const struct rb_js_stream *stream)
             (stream->phase == RB_JS_STREAM_OPENING && stream->life->imported));
 }
 
-static bool run(struct rb_chore *chore, uint32_t steps)
+static bool run_checkpoint(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_stream *stream = RB_CONTAINER(chore, struct rb_js_life, saving.chore)->stream;
     struct rb_js_saving *saving = &stream->life->saving;
@@ -171,11 +171,11 @@ static bool run(struct rb_chore *chore, uint32_t steps)
 
 void rb_js_saving_init(struct rb_js_saving *saving)
 {
-    rb_chore_init(&saving->chore, "writing a stream's checkpoint", run);
+    rb_chore_init(&saving->chore, "writing a stream's checkpoint", run_checkpoint);
 }
 
 /* Saves all at once if there is little, or if no client waits. */
-static void begin(struct rb_js_stream *stream)
+static void begin_checkpoint(struct rb_js_stream *stream)
 {
     struct rb_js_life *const life = stream->life;
     struct rb_js *js = stream->account->js;
@@ -214,7 +214,7 @@ enum rb_err rb_js_checkpoint_view(struct rb_js_stream *stream, struct rb_js_repl
     }
     stream->life->view_point = point;
     stream->life->saving.viewing = true;
-    begin(stream);
+    begin_checkpoint(stream);
     return RB_OK;
 }
 
@@ -241,7 +241,7 @@ void rb_js_checkpoint(struct rb_js_stream *stream, bool force)
         rb_js_saving_stop(stream);
     }
     if (may_begin(stream) && (force || is_worth_it(stream))) {
-        begin(stream);
+        begin_checkpoint(stream);
     }
 }
 

@@ -326,8 +326,8 @@ void rb_js_grow_step(struct rb_js_stream *stream)
     }
 }
 
-static void begin(struct rb_js_stream *stream, enum stage stage, uint64_t number,
-                  struct rb_js_change *change)
+static void begin_growth(struct rb_js_stream *stream, enum stage stage, uint64_t number,
+                         struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
     struct rb_raft_members first = { .count = 1 };
@@ -357,7 +357,7 @@ void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
     enum stage stage = stream->group.options.log == NULL ? SPILL
                        : stream->group_origin.len > 0    ? DRAIN /* memory was refused before */
                                                          : RECORD;
-    begin(stream, stage, number, change);
+    begin_growth(stream, stage, number, change);
 }
 
 void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct rb_js_change *change)
@@ -367,5 +367,5 @@ void rb_js_stream_refound(struct rb_js_stream *stream, uint64_t number, struct r
     if (js->api.snapshots_end != NULL) {
         js->api.snapshots_end(stream);
     }
-    begin(stream, RECORD, number, change);
+    begin_growth(stream, RECORD, number, change);
 }

@@ -13,7 +13,7 @@
 #include "js/replica/replica.h"
 #include "ringbus/msgmend.h"
 
-static void lead(void *owner, bool leads)
+static void on_lead_change(void *owner, bool leads)
 {
     struct rb_js_stream *stream = owner;
     struct rb_js *js = stream->account->js;
@@ -130,8 +130,8 @@ enum rb_err rb_js_stream_open_replica(struct rb_js_stream *stream)
         .needs_state = !stream->account->hidden, /* its configuration, to begin with */
         .leads = rb_js_stream_leads(stream),
         .passive = stream->unconfirmed,
-        .hooks = { lead, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless, received,
-                   store_of },
+        .hooks = { on_lead_change, want_snapshot, failed, withdraw, is_ready, hand_over, leaderless,
+                   received, store_of },
     };
     struct rb_slice members = rb_slice_of(reader.at, (size_t)(reader.end - reader.at));
     if (options.peers == NULL) {

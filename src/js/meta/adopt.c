@@ -20,7 +20,7 @@
 #include "js/replica/peers.h"
 
 #define LOOKED_MAX 1000u
-#define ARENA_BYTES 4096
+#define ADOPT_ARENA_BYTES 4096
 #define ROUND_NS UINT64_C(5000000000)
 #define NEXT_NS UINT64_C(20000000) /* between two streams that are offered */
 #define HURRY 50u
@@ -28,8 +28,8 @@
 /* ---- the cluster's streams ---- */
 
 /* Without memory the answer is `unknown`. */
-static bool overlaps(struct rb_js_account *account, const struct rb_js_stream_config *config,
-                     bool unknown)
+static bool overlaps_assigned(struct rb_js_account *account,
+                              const struct rb_js_stream_config *config, bool unknown)
 {
     struct rb_js_claimed claimed;
     return rb_js_claims_compare(account, config, NULL, &claimed) ? claimed.overlap : unknown;
@@ -81,8 +81,8 @@ static void add_members(const struct rb_js_account *account, struct rb_js_meta_r
 }
 
 /* An error is not told: the other home asks again. */
-static void propose(struct rb_js_account *account, struct rb_arena *arena,
-                    struct rb_js_meta_record *doc, uint64_t node)
+static void propose_adoption(struct rb_js_account *account, struct rb_arena *arena,
+                             struct rb_js_meta_record *doc, uint64_t node)
 {
     const struct rb_js_server *server =
         rb_js_server_numbered(rb_js_meta_servers(account->js), node);
@@ -104,7 +104,7 @@ void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t cre
 {
     char text[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(ADOPT_ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
     struct rb_js_meta_record *doc = rb_arena_take(arena, sizeof(*doc));
@@ -115,8 +115,8 @@ void rb_js_adopt_take(struct rb_js_account *account, uint64_t node, uint64_t cre
     if (doc != NULL &&
         rb_doc_read(arena, &rb_js_stream_config_type, config, false, &doc->config, text) &&
         rb_js_assignment_find(account, doc->config.name) == NULL &&
-        !overlaps(account, &doc->config, true)) {
-        propose(account, arena, doc, node);
+        !overlaps_assigned(account, &doc->config, true)) {
+        propose_adoption(account, arena, doc, node);
     }
     rb_arena_destroy(arena);
 }
@@ -142,7 +142,7 @@ static void take_conflict(struct rb_js *js, struct rb_js_call *call)
 }
 
 /* In the account's home. The body is a configuration. */
-static void take_offer(struct rb_js *js, struct rb_js_call *call)
+static void on_stream_offer(struct rb_js *js, struct rb_js_call *call)
 {
     struct rb_js_stream_config *config;
     if (js->closing || !js->meta->current ||
@@ -154,7 +154,7 @@ static void take_offer(struct rb_js *js, struct rb_js_call *call)
                                          .to = call->from,
                                          .account_name = call->account_name,
                                          .body = config->name };
-    if (overlaps(call->account, config, false)) {
+    if (overlaps_assigned(call->account, config, false)) {
         (void)rb_js_call_send(js, &conflict);
     } else {
         rb_js_report_owned(call->account, call->number, call->body);
@@ -162,7 +162,7 @@ static void take_offer(struct rb_js *js, struct rb_js_call *call)
 }
 
 /* A stream from before the cluster has the local name of its account, which a hub may use for another. */
-static bool check_account(struct rb_js_stream *stream)
+static bool check_adopted_account(struct rb_js_stream *stream)
 {
     const struct rb_js_account *const account = stream->account;
     const bool same = rb_slice_equal(account->account->name, account->ledger->name);
@@ -172,12 +172,12 @@ static bool check_account(struct rb_js_stream *stream)
     return same;
 }
 
-static void offer(struct rb_js_meta *meta, struct rb_js_stream *stream)
+static void offer_stream(struct rb_js_meta *meta, struct rb_js_stream *stream)
 {
-    if (!check_account(stream)) {
+    if (!check_adopted_account(stream)) {
         return;
     }
-    struct rb_js_call call = rb_js_call_to_account(stream->account, take_offer);
+    struct rb_js_call call = rb_js_call_to_account(stream->account, on_stream_offer);
     struct rb_out config;
     rb_out_init(&config, meta->js->budget);
     rb_doc_write(&config, &rb_js_stream_config_type, stream->config);
@@ -210,7 +210,7 @@ static void keep_place(struct rb_js_adopts *own, const struct rb_js_stream *stre
 }
 
 /* Some streams of an account. False: the next one's turn has come. */
-static bool look(struct rb_js_meta *meta, struct rb_js_account *account, uint32_t *left)
+static bool scan_account(struct rb_js_meta *meta, struct rb_js_account *account, uint32_t *left)
 {
     struct rb_js_adopts *own = &meta->adopts;
     struct rb_slice server = meta->js->settings->server_name;
@@ -236,7 +236,7 @@ static bool look(struct rb_js_meta *meta, struct rb_js_account *account, uint32_
         if (is_unknown(stream, server) && !rb_js_listed_no_more(stream)) {
             own->all_listed = false;
             own->due_ns = meta->js->now_ns + NEXT_NS / (meta->js->awaits_records ? HURRY : 1);
-            offer(meta, stream);
+            offer_stream(meta, stream);
             return true;
         }
         stream = stream->link.next == &account->streams
@@ -266,7 +266,8 @@ void rb_js_adopt_turn(struct rb_js_meta *meta)
             own->account = NULL;
             meta->js->awaits_records &= !own->all_listed;
             own->due_ns = meta->js->now_ns + ROUND_NS / (meta->js->awaits_records ? HURRY : 1);
-        } else if (!look(meta, RB_CONTAINER(own->account, struct rb_js_account, link), &left)) {
+        } else if (!scan_account(meta, RB_CONTAINER(own->account, struct rb_js_account, link),
+                                 &left)) {
             own->account = own->account->next;
             own->name_len = 0;
             left -= left > 0;

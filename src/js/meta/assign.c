@@ -265,7 +265,7 @@ static bool is_first(const struct rb_js_duty *duty)
                        rb_js_duty_number(duty->assignment) > duty->js->homes->forgot_through));
 }
 
-static uint64_t make(struct rb_js_duty *duty)
+static uint64_t make_stream(struct rb_js_duty *duty)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
     struct rb_raft_members first = { .count = 0 };
@@ -479,7 +479,7 @@ static uint64_t carry_out(struct rb_js_duty *duty)
         return let_go(duty, stream, why);
     }
     if (stream == NULL) { /* the first election may need the vote of one that is leaving */
-        return member || is_first(duty) ? make(duty) : RB_JS_DUTY_DONE;
+        return member || is_first(duty) ? make_stream(duty) : RB_JS_DUTY_DONE;
     }
     if (stream->phase != RB_JS_STREAM_SERVING) {
         struct rb_js_error error;
@@ -526,7 +526,7 @@ static void leave_behind(struct rb_js_duty *duty)
     }
 }
 
-static void look(struct rb_js_duty *duty)
+static void examine_duty(struct rb_js_duty *duty)
 {
     if (duty->state == RB_JS_DUTY_CONFIGURES && duty->assignment != NULL) {
         leave_behind(duty);
@@ -562,7 +562,7 @@ bool rb_js_assign_turn(struct rb_js *js)
         struct rb_js_duty *duty = RB_CONTAINER(rb_list_pop(&now), struct rb_js_duty, link);
         const struct rb_js_assignment *assignment = duty->assignment;
         check_assignment(assignment);
-        look(duty);
+        examine_duty(duty);
         check_assignment(assignment);
     }
     rb_list_splice(&js->duties, &now);

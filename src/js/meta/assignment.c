@@ -12,7 +12,7 @@
 #include "js/stream/stream.h"
 #include "proto/node_hash.h"
 
-#define ARENA_BYTES 256 /* small, since every server keeps one for each stream */
+#define ASSIGNMENT_ARENA_BYTES 256 /* small, since every server keeps one for each stream */
 
 static const struct rb_doc_field answer_fields[] = {
     { "type", RB_DOC_STRING, 0, offsetof(struct rb_js_assignment_answer, type) },
@@ -142,8 +142,8 @@ static uint64_t hash_name(const void *item)
     return rb_slice_hash(((const struct rb_js_assignment *)item)->doc->config.name);
 }
 
-static struct rb_js_assignment *make(struct rb_js_account *account,
-                                     const struct rb_js_meta_record *doc)
+static struct rb_js_assignment *make_assignment(struct rb_js_account *account,
+                                                const struct rb_js_meta_record *doc)
 {
     struct rb_js *js = account->js;
     struct rb_js_assignment *assignment = rb_alloc(js->budget, sizeof(*assignment));
@@ -177,7 +177,7 @@ enum rb_err rb_js_assignment_set(struct rb_js_account *account, const struct rb_
                                  uint64_t version, struct rb_js_assignment **ret_assignment)
 {
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(ASSIGNMENT_ARENA_BYTES, &arena) != RB_OK) {
         return RB_ERR_MEMORY;
     }
     struct rb_js_meta_record *copy = rb_arena_take(arena, sizeof(*copy));
@@ -186,7 +186,7 @@ enum rb_err rb_js_assignment_set(struct rb_js_account *account, const struct rb_
     if (copy != NULL && rb_doc_copy(arena, &rb_js_meta_record_type, doc, copy)) {
         assignment = rb_js_assignment_any(account, doc->config.name);
         before = assignment == NULL ? NULL : assignment->doc;
-        assignment = assignment == NULL ? make(account, copy) : assignment;
+        assignment = assignment == NULL ? make_assignment(account, copy) : assignment;
     }
     if (assignment == NULL) {
         rb_arena_destroy(arena);

@@ -13,7 +13,7 @@
 #include "js/stream/stream.h"
 #include "js/stream/tiers.h"
 
-#define ARENA_BYTES 4096
+#define CLAIMS_ARENA_BYTES 4096
 #define GIVEN_UP_MIN 256u
 /* A subject with '*' may visit much of the set. A configuration with more of them is made a set itself. */
 #define STARS_MAX 16u
@@ -69,7 +69,7 @@ static void count(struct rb_js_claims *claims, const struct rb_js_meta_record *d
     }
 }
 
-static bool add(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
+static bool add_claims(struct rb_js_claims *claims, const struct rb_doc_strings *subjects)
 {
     claims->subject_count += subjects->count;
     for (uint32_t i = 0; i < subjects->count; i++) {
@@ -117,7 +117,7 @@ void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_
     give_up(claims, subjects_of(before));
     claims->given_up_count += subjects_of(before)->count;
     if (claims->given_up_count > GIVEN_UP_MIN + claims->subject_count / 2 || /* invariant 2 */
-        !add(claims, subjects_of(doc))) {
+        !add_claims(claims, subjects_of(doc))) {
         rb_js_claims_forget(account);
     }
 }
@@ -125,7 +125,7 @@ void rb_js_claims_change(struct rb_js_account *account, const struct rb_js_meta_
 static bool collect(struct rb_js_account *account)
 {
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(CLAIMS_ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
     account->claims = rb_arena_take(arena, sizeof(*account->claims));

@@ -136,7 +136,7 @@ bool rb_js_feed_wants_all(struct rb_js_feed *feed)
     return feed->wants_all && atomic_exchange(&feed->wants_all, false);
 }
 
-static void add(struct rb_js_feed *feed, struct item *item)
+static void add_item(struct rb_js_feed *feed, struct item *item)
 {
     item->left = feed->joined & item->posted.homes;
     *(feed->last == NULL ? &feed->first : &feed->last->next) = item;
@@ -175,7 +175,7 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
     (void)pthread_mutex_lock(&feed->lock);
     bool room = posted->kind != RB_JS_POSTED_RECORD || feed->bytes < RECORD_BYTES_MAX;
     if (room) {
-        add(feed, item);
+        add_item(feed, item);
     }
     (void)pthread_mutex_unlock(&feed->lock);
     if (!room) {

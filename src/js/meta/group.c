@@ -31,13 +31,13 @@
 #include "ringbus/check.h"
 
 #define POSTED_MAX 64u /* records per turn */
-#define ARENA_BYTES 1024
+#define GROUP_ARENA_BYTES 1024
 #define CLEANED_MAX 256u
 #define CLEAN_NS UINT64_C(1000000000)
 #define CAMPAIGNS_MAX 8u
-#define CAMPAIGN_NS UINT64_C(50000000) /* the others may still write their part */
+#define META_CAMPAIGN_NS UINT64_C(50000000) /* the others may still write their part */
 #define STATUS_NS UINT64_C(1000000)
-#define RETRY_NS UINT64_C(10000000)
+#define GROUP_RETRY_NS UINT64_C(10000000)
 #define CONFIG                                                                                     \
     "{\"name\":\"" RB_JS_META_STREAM "\",\"max_consumers\":-1,\"max_msgs\":-1,\"max_bytes\":-1,"   \
     "\"max_msg_size\":-1,\"max_msgs_per_subject\":1,\"num_replicas\":1}"
@@ -77,13 +77,13 @@ static struct rb_raft_members first_members(const struct rb_js_meta *meta)
     return (struct rb_raft_members){ .count = 0 };
 }
 
-static void make(struct rb_js_meta *meta)
+static void make_group(struct rb_js_meta *meta)
 {
     char text[RB_DOC_ERROR_MAX];
     struct rb_js_account *account = rb_js_account_hidden(meta->js);
     struct rb_arena *arena;
     if (account == NULL || rb_js_stream_any(account, RB_S(RB_JS_META_STREAM)) != NULL ||
-        rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+        rb_arena_create(GROUP_ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
     struct rb_js_stream_config *config = rb_arena_take(arena, sizeof(*config));
@@ -336,7 +336,7 @@ static void begin_lead(struct rb_js_meta *meta, struct rb_js_stream *stream)
     struct rb_js_group_status status = rb_js_group_status(&stream->group);
     if (status.leader.node == 0 && status.commit_index == 0 &&
         rb_js_replica_log(&stream->group).runs) {
-        group->campaign_ns = meta->js->now_ns + ++group->campaigns * CAMPAIGN_NS;
+        group->campaign_ns = meta->js->now_ns + ++group->campaigns * META_CAMPAIGN_NS;
         rb_js_replica_campaign(&stream->group);
     }
 }
@@ -488,7 +488,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     }
     if (stream == NULL && !group->making && meta->identity.cluster != 0 &&
         meta->identity.phase == RB_JS_IDENTITY_KNOWN) {
-        make(meta);
+        make_group(meta);
     }
     if (stream != NULL) {
         stream->group.options.apply = apply;
@@ -503,7 +503,7 @@ bool rb_js_meta_group_turn(struct rb_js_meta *meta)
     }
     group->due_ns = stream == NULL || all_posted ? UINT64_MAX
                     : worked                     ? meta->js->now_ns
-                                                 : meta->js->now_ns + RETRY_NS;
+                                                 : meta->js->now_ns + GROUP_RETRY_NS;
     tell_lead(meta, stream, all_posted);
     rb_js_feed_proposals(meta->feed, &group->proposed);
     while (!rb_list_empty(&group->proposed) &&

@@ -52,7 +52,7 @@ static uint64_t complete(struct rb_js_duty *duty, struct rb_js_group *group)
 }
 
 /* Offers the lead to one member after the other. */
-static uint64_t give_away(struct rb_js_duty *duty, struct rb_js_group *group)
+static uint64_t offer_lead(struct rb_js_duty *duty, struct rb_js_group *group)
 {
     const struct rb_js_meta_record *doc = duty->assignment->doc;
     uint32_t at = duty->attempts++ % doc->members.count;
@@ -91,7 +91,7 @@ static uint64_t change_members(struct rb_js_duty *duty, struct rb_js_stream *str
         return wait_ns;
     }
     if (!is_member(doc, duty->js->node)) {
-        return give_away(duty, group);
+        return offer_lead(duty, group);
     }
     wait_ns = remove_next(duty, group, true);
     if (wait_ns != 0) {

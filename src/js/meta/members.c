@@ -87,7 +87,7 @@ bool rb_js_members_is(struct rb_js_meta *meta, uint64_t node, enum rb_js_gone_ki
 }
 
 /* Nothing is said about the server any more. */
-static void forget(struct rb_js_meta *meta, uint64_t node)
+static void forget_server(struct rb_js_meta *meta, uint64_t node)
 {
     const struct rb_js_gone_server server = { .node = node, .kind = RB_JS_GONE_NOT };
     /* An error: the next second tries again. */
@@ -101,7 +101,7 @@ static void end_emptying(struct rb_js_meta *meta)
     for (uint32_t i = 0; i < gone->count; i++) {
         if (gone->items[i].kind == RB_JS_GONE_EMPTIES &&
             rb_js_feed_replaced(meta->feed, gone->version)) {
-            forget(meta, gone->items[i].node);
+            forget_server(meta, gone->items[i].node);
             return;
         }
     }
@@ -273,7 +273,7 @@ bool rb_js_members_tend(struct rb_js_meta *meta, struct rb_js_stream *stream)
             continue;
         }
         if (rb_js_members_gone(meta, other->node, 0)) {
-            forget(meta, other->node); /* or another leader would remove it again */
+            forget_server(meta, other->node); /* or another leader would remove it again */
             return false;
         }
         if (rb_js_group_find(&stream->group, other->node, &member) ||

@@ -15,7 +15,7 @@
 #include "js/replica/peers.h"
 #include "ringbus/check.h"
 
-#define ARENA_BYTES 1024
+#define META_ARENA_BYTES 1024
 #define TAKEN_MAX 16u /* records per turn: each takes some 20 us */
 #define RETRY_NS UINT64_C(100000000)
 #define ANSWER_MIN_NS UINT64_C(1000000000) /* left for the leader; else it gets its whole time */
@@ -23,7 +23,7 @@
 /* ---- assignments ---- */
 
 /* What the assignment was before it was proposed does not count any more. */
-static void let_go(struct rb_js_pending *pending)
+static void drop_previous(struct rb_js_pending *pending)
 {
     if (pending->arena != NULL) {
         rb_arena_destroy(pending->arena);
@@ -33,11 +33,11 @@ static void let_go(struct rb_js_pending *pending)
     pending->assignment = NULL;
 }
 
-static void forget(struct rb_js_assignment *assignment)
+static void forget_assignment(struct rb_js_assignment *assignment)
 {
     check_assignment(assignment);
     if (assignment->pending != NULL) {
-        let_go(assignment->pending);
+        drop_previous(assignment->pending);
     }
     rb_js_assignment_free(assignment);
 }
@@ -162,7 +162,7 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
     }
     if (!account->is_home && !concerns_server(account, doc)) {
         if (assignment != NULL) {
-            forget(assignment);
+            forget_assignment(assignment);
         }
         return true;
     }
@@ -183,7 +183,7 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
     if (pending != NULL) {
         pending->record = record->number;
         pending->until_ns = answered ? 0 : pending->until_ns;
-        let_go(pending);
+        drop_previous(pending);
     }
     if (pending != NULL && !answered && doc->answer != NULL && doc->number == record->number) {
         assignment->fresh_term = meta->term;
@@ -223,11 +223,11 @@ static bool take_record(struct rb_js_meta *meta, const struct rb_js_posted *reco
     if (record->body.len == 0) {
         struct rb_js_assignment *assignment = rb_js_assignment_any(account, stream_name);
         if (assignment != NULL) {
-            forget(assignment);
+            forget_assignment(assignment);
         }
         return true;
     }
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(META_ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
     bool done = set_assignment(meta, account, record, arena);
@@ -246,7 +246,7 @@ static void sweep(struct rb_js_meta *meta)
             struct rb_js_assignment *assignment = RB_CONTAINER(link, struct rb_js_assignment, link);
             next = link->next;
             if (assignment->pass != meta->pass && assignment->version != 0) {
-                forget(assignment);
+                forget_assignment(assignment);
             }
         }
     }
@@ -268,7 +268,7 @@ static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *resu
     }
 }
 
-static bool take(struct rb_js_meta *meta, const struct rb_js_posted *posted)
+static bool on_posted(struct rb_js_meta *meta, const struct rb_js_posted *posted)
 {
     switch (posted->kind) {
     case RB_JS_POSTED_CURRENT:
@@ -312,7 +312,7 @@ static bool take_posted(struct rb_js_meta *meta)
     }
     meta->retry_ns = 0;
     while (count < TAKEN_MAX && rb_js_feed_next(meta->feed, meta->home, &posted)) {
-        if (!take(meta, &posted)) {
+        if (!on_posted(meta, &posted)) {
             meta->retry_ns = meta->js->now_ns + RETRY_NS;
             break;
         }
@@ -499,7 +499,7 @@ enum rb_err rb_js_meta_propose(struct rb_js_account *account, const struct rb_js
     const struct rb_js_assignment *assignment = rb_js_assignment_any(account, doc->config.name);
     struct rb_js_meta_record own = *doc;
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(META_ARENA_BYTES, &arena) != RB_OK) {
         return RB_ERR_MEMORY;
     }
     enum rb_err err =
@@ -699,7 +699,8 @@ void rb_js_meta_end(struct rb_js *js)
         struct rb_js_account *account = RB_CONTAINER(at, struct rb_js_account, link);
         rb_js_remote_usage_expire(account, UINT64_MAX);
         while (!rb_list_empty(&account->assignments)) {
-            forget(RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
+            forget_assignment(
+                RB_CONTAINER(account->assignments.next, struct rb_js_assignment, link));
         }
     }
 }

@@ -317,7 +317,7 @@ static bool kept_are_full(const struct choice *c, const struct rb_js_server *ser
     return false;
 }
 
-static void answer(const struct choice *c, struct rb_doc_strings *ret_members)
+static void copy_chosen(const struct choice *c, struct rb_doc_strings *ret_members)
 {
     ret_members->count = c->wanted;
     for (uint32_t i = 0; i < c->wanted; i++) {
@@ -338,7 +338,7 @@ static bool place_in(const struct rb_js_place *place, const struct rb_js_server 
     c.wanted = config->num_replicas > 1 ? (uint32_t)config->num_replicas : 1;
     rb_assert(c.wanted <= RB_JS_MEMBERS_MAX && server_count <= RB_RAFT_MEMBERS_MAX);
     if (c.kept >= c.wanted) {
-        answer(&c, ret_members);
+        copy_chosen(&c, ret_members);
         return true;
     }
     if (kept_are_full(&c, servers, server_count)) {
@@ -370,7 +370,7 @@ static bool place_in(const struct rb_js_place *place, const struct rb_js_server 
         explain(reasons, member_count == 0, error);
         return false;
     }
-    answer(&c, ret_members);
+    copy_chosen(&c, ret_members);
     return true;
 }
 

@@ -112,7 +112,7 @@ static uint64_t total(const struct bytes *bytes, bool memory)
     return (uint64_t)sum;
 }
 
-static void report(struct rb_js_meta *meta, struct rb_js_account *account)
+static void report_usage(struct rb_js_meta *meta, struct rb_js_account *account)
 {
     uint64_t nodes[RB_JS_SERVERS_MAX];
     struct bytes sums[RB_JS_SERVERS_MAX] = { 0 };
@@ -170,7 +170,7 @@ void rb_js_remote_usage_turn(struct rb_js_meta *meta)
         rb_js_remote_usage_expire(account, js->now_ns);
         if (limited && !account->hidden &&
             (changed || js->now_ns >= account->reported.at_ns + REPEAT_NS)) {
-            report(meta, account);
+            report_usage(meta, account);
         }
         meta->usage_counts |= limited && !account->hidden && account->stream_count > 0;
         meta->usage_waits |= (limited && account->reported.some) || account->remote_usage != NULL;

@@ -139,8 +139,8 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
     members->count = kept->count;
 }
 
-static void propose(struct round *round, struct rb_js_assignment *assignment,
-                    const struct rb_doc_strings *members)
+static void propose_members(struct round *round, struct rb_js_assignment *assignment,
+                            const struct rb_doc_strings *members)
 {
     struct rb_js_meta_record doc = *assignment->doc;
     struct rb_slice leaving[3 * RB_JS_MEMBERS_MAX];
@@ -182,7 +182,7 @@ static bool give_away(struct round *round, struct rb_js_assignment *assignment,
     if (members.count < kept->count) {
         return false;
     }
-    propose(round, assignment, &members);
+    propose_members(round, assignment, &members);
     return true;
 }
 
@@ -202,7 +202,7 @@ static void move_elsewhere(struct round *round, struct rb_js_assignment *assignm
         members = stay;
     }
     if (members.count > 0) {
-        propose(round, assignment, &members);
+        propose_members(round, assignment, &members);
     }
 }
 
@@ -352,11 +352,11 @@ static void replace(struct round *round, struct rb_js_assignment *assignment)
     }
     choose(round, &doc->config, &kept, &members);
     if (lost || members.count > kept.count) {
-        propose(round, assignment, &members);
+        propose_members(round, assignment, &members);
     }
 }
 
-static void look(struct round *round, struct rb_js_assignment *assignment)
+static void examine_assignment(struct round *round, struct rb_js_assignment *assignment)
 {
     const struct rb_doc_strings *dropping = &assignment->doc->dropping;
     struct rb_js_rounds *rounds = &round->meta->rounds;
@@ -416,7 +416,7 @@ void rb_js_replace_replicas(struct rb_js_meta *meta)
         assignment->round_number = rounds->number;
         rb_list_append(&looked, link);
         check_assignment(assignment);
-        look(&round, assignment);
+        examine_assignment(&round, assignment);
         check_assignment(assignment);
     }
     rb_list_splice(&rounds->assignments, &looked);

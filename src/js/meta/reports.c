@@ -14,7 +14,7 @@
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 
-#define ARENA_BYTES 1024
+#define REPORT_ARENA_BYTES 1024
 #define REPORTS_MAX 256u /* per second */
 
 /* ---- replicas that have to go ---- */
@@ -31,7 +31,8 @@ static bool is_listed(const struct rb_js_meta_record *doc, struct rb_slice serve
 }
 
 /* A replica stays when the server is to have one of the same stream. */
-static bool add(struct rb_arena *arena, struct rb_js_meta_record *doc, struct rb_slice drop)
+static bool add_dropping(struct rb_arena *arena, struct rb_js_meta_record *doc,
+                         struct rb_slice drop)
 {
     char text[RB_JS_DROP_MAX];
     struct rb_slice server = rb_js_drop_server(drop);
@@ -92,12 +93,12 @@ bool rb_js_drops_set(struct rb_arena *arena, const struct rb_js_meta_record *bef
         return false;
     }
     for (uint32_t i = 0; i < before->dropping.count; i++) {
-        good = good && add(arena, doc, before->dropping.items[i]);
+        good = good && add_dropping(arena, doc, before->dropping.items[i]);
     }
     const struct rb_slice *server;
     for (uint32_t i = 0; !before->deleted && (server = rb_js_holder(before, i)) != NULL; i++) {
         char text[RB_JS_DROP_MAX];
-        good = good && add(arena, doc, rb_js_drop_item(text, *server, before->created));
+        good = good && add_dropping(arena, doc, rb_js_drop_item(text, *server, before->created));
     }
     return good;
 }
@@ -138,7 +139,7 @@ void rb_js_drops_forget(struct rb_js_assignment *assignment, uint64_t node)
 {
     struct rb_js_meta_record doc = *assignment->doc;
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(REPORT_ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
     const struct rb_doc_strings *before = &assignment->doc->dropping;
@@ -205,8 +206,8 @@ static void pass_answered(struct rb_js_account *account, struct rb_slice stream,
     }
 }
 
-static void take(struct rb_js_assignment *assignment, enum rb_js_meta_note kind, uint64_t version,
-                 uint64_t node)
+static void on_report(struct rb_js_assignment *assignment, enum rb_js_meta_note kind,
+                      uint64_t version, uint64_t node)
 {
     if (assignment->version != version || version == 0) {
         return; /* invariant 1 */
@@ -287,7 +288,7 @@ void rb_js_report_take(struct rb_js_meta *meta, struct rb_home_id from, enum rb_
     if (assignment != NULL && kind == RB_JS_META_ANSWERED) {
         take_answered(assignment, number);
     } else if (assignment != NULL) {
-        take(assignment, kind, number, node);
+        on_report(assignment, kind, number, node);
     }
     check_assignment(assignment);
 }

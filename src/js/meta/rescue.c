@@ -23,7 +23,7 @@
 #include "js/meta/meta_inside.h"
 
 #define ALLOWED_NS (300 * RB_SECOND_NS)
-#define PATIENCE_NS (5 * RB_SECOND_NS) /* without a leader, before the log says why */
+#define LEADERLESS_LOG_NS (5 * RB_SECOND_NS) /* without a leader, before the log says why */
 #define TELL_NS (60 * RB_SECOND_NS)
 #define STEP_MAX (UINT64_C(1) << 28) /* invariant 3: by one rescue, and by all */
 #define STEPS_MAX (UINT64_C(1) << 36)
@@ -162,7 +162,7 @@ static void find_lacking(struct rb_js_meta *meta, const struct rb_js_stream *str
     rb_out_deinit(&names);
 }
 
-static bool is_better(const struct rb_js_facts *a, const struct rb_js_facts *b)
+static bool has_newer_log(const struct rb_js_facts *a, const struct rb_js_facts *b)
 {
     return a->log_term != b->log_term     ? a->log_term > b->log_term
            : a->log_index != b->log_index ? a->log_index > b->log_index
@@ -184,7 +184,7 @@ static bool founds(const struct rb_js_meta *meta)
             continue;
         }
         const bool at_edge = facts->server.is_edge && !rb_js_other_is_near(meta, form->others[i]);
-        if (!facts->rescues || (!at_edge && is_better(facts, &form->own))) {
+        if (!facts->rescues || (!at_edge && has_newer_log(facts, &form->own))) {
             return false;
         }
         count++;
@@ -262,7 +262,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
     if (stream == NULL || meta->identity.phase != RB_JS_IDENTITY_KNOWN || meta->form->removed ||
         meta->doubted || rb_js_stream_group_number(stream) != meta->identity.cluster) {
         rescue->told_ns =
-            now_ns + PATIENCE_NS; /* servers that found a cluster late need that long, too */
+            now_ns + LEADERLESS_LOG_NS; /* servers that found a cluster late need that long, too */
         return;
     }
     if (rb_js_meta_leader(meta, stream) != 0) {
@@ -272,7 +272,7 @@ void rb_js_rescue_tend(struct rb_js_meta *meta)
         }
         return;
     }
-    if (now_ns < meta->form->led_ns + PATIENCE_NS) {
+    if (now_ns < meta->form->led_ns + LEADERLESS_LOG_NS) {
         return;
     }
     find_lacking(meta, stream);

@@ -86,7 +86,7 @@ static void take_consumer(struct meta_log *meta, uint32_t op, const json_t *assi
     }
 }
 
-static bool take(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
+static bool on_meta_entry(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
 {
     struct meta_log *meta = (struct meta_log *)log;
     json_error_t why = { .text = "it cannot be decompressed" };
@@ -157,7 +157,9 @@ static bool join(struct rb_natsstore *store, json_t *stream, const json_t *folde
 
 bool rb_natsstore_assign(struct rb_natsstore *store, char error[RB_NATSSTORE_ERROR_MAX])
 {
-    struct meta_log meta = { { .group = "_meta_", .take = take }, json_object(), .error = error };
+    struct meta_log meta = { { .group = "_meta_", .take = on_meta_entry },
+                             json_object(),
+                             .error = error };
     json_t *folders = json_object_get(store->manifest, "streams"), *stream;
     (void)RB_NATSSTORE_FAIL(error, "the start was canceled");
     bool good = rb_natsstore_log_read(store, &meta.log);

@@ -22,7 +22,7 @@ static int by_number(const void *a, const void *b)
     return (left > right) - (left < right);
 }
 
-static int list(struct rb_natsstore_blocks *blocks, const char *folder, const char *name)
+static int list_blocks(struct rb_natsstore_blocks *blocks, const char *folder, const char *name)
 {
     RB_NATSSTORE_PRINT(blocks->directory, "%s/%s", folder, name);
     json_t *names = rb_natsstore_list(folder, name);
@@ -53,9 +53,9 @@ int rb_natsstore_blocks_open(struct rb_natsstore_blocks *blocks, struct rb_natss
 {
     char moved_key[64];
     *blocks = (struct rb_natsstore_blocks){ .store = store, .account = account, .name = name };
-    int result = list(blocks, folder, PURGE_FOLDER);
+    int result = list_blocks(blocks, folder, PURGE_FOLDER);
     if (result == 0 && blocks->count == 0) {
-        result = list(blocks, folder, "msgs");
+        result = list_blocks(blocks, folder, "msgs");
         RB_NATSSTORE_PRINT(moved_key, PURGE_FOLDER "/%u.key",
                            blocks->count == 0 ? 0 : blocks->numbers[blocks->count - 1]);
         blocks->count -= blocks->count > 0 && rb_natsstore_exists(folder, moved_key);

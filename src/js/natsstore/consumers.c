@@ -10,7 +10,7 @@
 #include "base/varint.h"
 #include "js/natsstore/natsstore_inside.h"
 
-#define ARENA_BYTES 1024
+#define CONSUMER_ARENA_BYTES 1024
 #define NO_STATE "\x16\x02\0\0\0\0\0\0"
 
 struct consumer_log {
@@ -119,7 +119,7 @@ static void take_ack(struct consumer_log *own, struct rb_reader data)
     }
 }
 
-static bool take(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
+static bool on_consumer_entry(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
 {
     struct consumer_log *own = (struct consumer_log *)log;
     struct rb_reader reader = rb_reader_over(data);
@@ -165,8 +165,9 @@ void rb_natsstore_replay_consumer(struct rb_natsstore *store, struct rb_natsstor
     char why[RB_DOC_ERROR_MAX];
     struct rb_js_consumer_config config;
     struct rb_arena *arena;
-    struct consumer_log own = { { .group = rb_natsstore_text(consumer, "group"), .take = take } };
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    struct consumer_log own = { { .group = rb_natsstore_text(consumer, "group"),
+                                  .take = on_consumer_entry } };
+    if (rb_arena_create(CONSUMER_ARENA_BYTES, &arena) != RB_OK) {
         return;
     }
     (void)rb_doc_read(arena, &rb_js_consumer_config_type,

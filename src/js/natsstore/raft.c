@@ -61,8 +61,8 @@ static struct rb_slice load_snapshot(const char *folder, struct rb_natsstore_log
     return data;
 }
 
-static bool take_record(struct rb_natsstore_log *log, const struct rb_archive_record *record,
-                        const char *file)
+static bool on_raft_record(struct rb_natsstore_log *log, const struct rb_archive_record *record,
+                           const char *file)
 {
     struct rb_reader reader = rb_reader_over(record->text);
     (void)rb_read_slice(&reader, RB_NATSSTORE_ID_LEN);
@@ -114,7 +114,7 @@ static bool read_entries(struct rb_natsstore *store, const char *folder,
         RB_NATSSTORE_PRINT(file, "msgs/%u.blk", blocks.numbers[i]);
         goes_on = rb_natsstore_block_load(&blocks, i);
         while (goes_on && rb_natsstore_block_next(&blocks, false, &record)) {
-            goes_on = take_record(log, &record, file);
+            goes_on = on_raft_record(log, &record, file);
         }
         if (blocks.why[0] != '\0' && !(blocks.torn && i + 1 == blocks.count)) {
             note_damage(log, file, blocks.why);

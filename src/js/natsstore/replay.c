@@ -11,7 +11,7 @@
 #include "js/natsstore/natsstore_inside.h"
 #include "proto/header.h"
 
-#define ARENA_BYTES 512
+#define REPLAY_ARENA_BYTES 512
 #define STATE_MAGIC 42u
 
 struct stream_log {
@@ -243,7 +243,7 @@ static bool take_removal(struct stream_log *own, uint32_t op, struct rb_slice da
     char why[RB_DOC_ERROR_MAX];
     struct removal removal;
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(REPLAY_ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
     const bool goes_on = !rb_doc_read(arena, &removal_type, data, false, &removal, why) ||
@@ -252,7 +252,7 @@ static bool take_removal(struct stream_log *own, uint32_t op, struct rb_slice da
     return goes_on;
 }
 
-static bool take(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
+static bool on_stream_entry(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data)
 {
     struct stream_log *own = (struct stream_log *)log;
     if (is_of_batch(op)) {
@@ -279,7 +279,7 @@ bool rb_natsstore_replay(struct rb_natsstore_reading *reading)
         goes_on =
             emit(&own, &(struct rb_command){ .type = RB_COMMAND_PURGE, .seq = own.first_seq });
     }
-    own.log.take = take;
+    own.log.take = on_stream_entry;
     own.in_tail = !own.anchored;
     goes_on = goes_on && rb_natsstore_log_read(reading->store, &own.log);
     reading->totals->term = own.log.term;

@@ -17,17 +17,17 @@
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 
-#define MAGIC RB_S("\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFFRBJB")
+#define BUNDLE_MAGIC RB_S("\xFF\xFF\xFF\xFF\xFF\xFF\xFF\xFFRBJB")
 #define VERSION 1u
 
 bool rb_js_is_bundle(struct rb_slice frame)
 {
-    return rb_slice_starts(frame, MAGIC);
+    return rb_slice_starts(frame, BUNDLE_MAGIC);
 }
 
 void rb_js_bundle_write_head(struct rb_writer *out, const struct rb_js_pulse *pulse)
 {
-    rb_write_slice(out, MAGIC);
+    rb_write_slice(out, BUNDLE_MAGIC);
     rb_write_u32(out, VERSION);
     rb_write_u64(out, pulse->cluster);
     rb_write_u64(out, pulse->epoch);
@@ -55,7 +55,7 @@ void rb_js_bundle_write_parcel(struct rb_writer *out, const struct rb_js_parcel 
 enum rb_err rb_js_bundle_read_head(struct rb_reader *reader, struct rb_js_pulse *ret_pulse)
 {
     struct rb_js_pulse pulse;
-    if (!rb_js_is_bundle(rb_read_slice(reader, MAGIC.len))) {
+    if (!rb_js_is_bundle(rb_read_slice(reader, BUNDLE_MAGIC.len))) {
         return RB_ERR_CORRUPT;
     }
     if (rb_read_u32(reader) != VERSION) {

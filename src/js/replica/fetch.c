@@ -6,7 +6,7 @@
  * reader is free, because a quiet group has no timer and receives no messages. */
 #include "js/replica/replica_inside.h"
 
-#define READ_BYTES (256u << 10)
+#define FETCH_READ_BYTES (256u << 10)
 #define READ_BYTES_MAX (RB_WAL_BODY_MAX + (64u << 10))
 
 static bool has(const struct rb_js_reader *reader, uint64_t index)
@@ -15,7 +15,7 @@ static bool has(const struct rb_js_reader *reader, uint64_t index)
            index < reader->read.index + reader->read.record_count;
 }
 
-static bool is_busy(const struct rb_js_reader *reader)
+static bool is_reading(const struct rb_js_reader *reader)
 {
     return reader->read.in_flight || reader->bodies.op.in_flight;
 }
@@ -25,7 +25,7 @@ static bool is_free(const struct rb_js_reader *reader, uint64_t turn)
 {
     const struct rb_js_replica *owner = reader->replica;
     bool kept = owner != NULL && owner->tail.fetched && !rb_js_group_stopped(owner->group);
-    return !is_busy(reader) && reader->used_turn < turn && !kept;
+    return !is_reading(reader) && reader->used_turn < turn && !kept;
 }
 
 /* The least recently used of the free readers. */
@@ -64,7 +64,7 @@ static enum rb_err begin(struct rb_js_replica *r, struct rb_js_reader *reader, u
     reader->replica = NULL;
     reader->good = reader->lost = false;
     rb_js_fetch_staged_free(p, reader);
-    for (uint32_t bytes = READ_BYTES; err == RB_ERR_INVALID && bytes <= 2 * READ_BYTES_MAX;
+    for (uint32_t bytes = FETCH_READ_BYTES; err == RB_ERR_INVALID && bytes <= 2 * READ_BYTES_MAX;
          bytes *= 2) {
         if (!grow_buffer(p, reader, bytes)) {
             return RB_ERR_MEMORY;
@@ -93,7 +93,7 @@ enum rb_err rb_js_fetch(struct rb_js_replica *r, uint64_t index,
         if (reader->replica != r) {
             continue;
         }
-        if (is_busy(reader) || reader->lost) {
+        if (is_reading(reader) || reader->lost) {
             if (reader->read.index == index) {
                 return reader->lost ? RB_ERR_CORRUPT : RB_ERR_BUSY;
             }
@@ -192,7 +192,7 @@ void rb_js_fetch_forget(struct rb_js_replica *r)
 bool rb_js_peers_reading(const struct rb_js_peers *p)
 {
     for (uint32_t i = 0; i < RB_JS_READERS_MAX; i++) {
-        if (is_busy(&p->readers[i])) {
+        if (is_reading(&p->readers[i])) {
             return true;
         }
     }

@@ -9,7 +9,7 @@
  * 4. Of many servers, two get each other's heartbeats less often unless one leads a group of the other. */
 #include "js/replica/relay_inside.h"
 
-#define PATIENCE_NS UINT64_C(600000000000)
+#define BEAT_PATIENCE_NS UINT64_C(600000000000)
 #define MOVES_MAX 64u  /* leads given away per heartbeat */
 #define FEW_SERVERS 4u /* invariant 4: others */
 #define RARE_BEATS 5u  /* half the time of an election */
@@ -81,7 +81,7 @@ bool rb_js_difference_lasts(const struct rb_js_peers *p, struct rb_js_difference
         return false;
     }
     difference->since_ns = p->now_ns;
-    difference->patience_ns *= difference->patience_ns < PATIENCE_NS ? 2 : 1;
+    difference->patience_ns *= difference->patience_ns < BEAT_PATIENCE_NS ? 2 : 1;
     return true;
 }
 
@@ -109,7 +109,7 @@ static void watch_single(struct rb_js_peers *p, struct rb_js_remote *remote)
     }
 }
 
-static void watch(struct rb_js_peers *p, struct rb_js_remote *remote)
+static void watch_remote(struct rb_js_peers *p, struct rb_js_remote *remote)
 {
     const bool bundles = remote->peer->way == RB_JS_WAY_BUNDLES;
     /* Invariant 4 of peers_known.c. */
@@ -164,7 +164,7 @@ void rb_js_peers_beat(struct rb_js_peers *p)
     p->watches = false;
     for (uint32_t i = 0; i < p->node_count; i++) {
         for (uint32_t home = 0; home < p->nodes[i].home_count; home++) {
-            watch(p, &p->nodes[i].remotes[home]);
+            watch_remote(p, &p->nodes[i].remotes[home]);
         }
     }
     if (p->options.relay != NULL && relay_carries(p)) {

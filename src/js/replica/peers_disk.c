@@ -7,7 +7,7 @@
  * when writes are STUCK or FAILING. */
 #include "js/replica/replica_inside.h"
 
-#define PATIENCE_NS UINT64_C(1000000000)
+#define DISK_PATIENCE_NS UINT64_C(1000000000)
 
 static bool is_healthy(const struct rb_js_disk *disk)
 {
@@ -42,8 +42,8 @@ bool rb_js_disk_beat(struct rb_js_peers *p)
     rb_wal_stats(p->options.log, &stats);
     p->durable = stats.durable > p->durable ? stats.durable : p->durable;
     disk->free_ns = stats.full ? disk->free_ns : p->now_ns;
-    bool exhausted = disk->spent || disk->free_ns + PATIENCE_NS < p->now_ns;
-    bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + PATIENCE_NS < p->now_ns;
+    bool exhausted = disk->spent || disk->free_ns + DISK_PATIENCE_NS < p->now_ns;
+    bool stuck = stats.oldest_write_ns != 0 && stats.oldest_write_ns + DISK_PATIENCE_NS < p->now_ns;
     disk->space = exhausted ? RB_JS_DISK_EXHAUSTED : stats.full ? RB_JS_DISK_FULL : RB_JS_DISK_FREE;
     disk->writes = stats.failure != RB_OK ? RB_JS_DISK_FAILING
                    : stuck                ? RB_JS_DISK_STUCK

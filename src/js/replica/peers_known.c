@@ -18,7 +18,7 @@
 #define REMOTE_BYTES 40u
 #define REMOTES_MAX 400u
 #define BODY_MAX (8 + REMOTES_MAX * REMOTE_BYTES)
-#define READ_BYTES 32768u
+#define KNOWN_READ_BYTES 32768u
 #define LOSS_KEY 1u
 #define INTERVAL_NS UINT64_C(1000000000)
 
@@ -67,11 +67,12 @@ void rb_js_known_read(struct rb_js_peers *p)
     if (p->known.is_read || read->in_flight) {
         return;
     }
-    read->bytes = read->bytes != NULL ? read->bytes : rb_disk_alloc(p->options.disk, READ_BYTES);
+    read->bytes =
+        read->bytes != NULL ? read->bytes : rb_disk_alloc(p->options.disk, KNOWN_READ_BYTES);
     if (read->bytes == NULL) {
         return;
     }
-    read->len = READ_BYTES;
+    read->len = KNOWN_READ_BYTES;
     read->tag = RB_JS_READ_PEERS;
     read->records = &p->known.record;
     read->record_max = 1;
@@ -253,6 +254,6 @@ bool rb_js_peers_close(struct rb_js_peers *p)
 
 void rb_js_known_free(struct rb_js_peers *p)
 {
-    rb_disk_free(p->options.disk, p->known.read.bytes, READ_BYTES);
+    rb_disk_free(p->options.disk, p->known.read.bytes, KNOWN_READ_BYTES);
     p->known.read.bytes = NULL;
 }

@@ -5,7 +5,7 @@
 /* Longest message in pieces: one entry, as long as a log may accept them. */
 #define LONG_MAX (RB_WAL_BODY_MAX + RB_JS_MESSAGE_BYTES + RB_JS_MESSAGE_ENTRY_BYTES)
 
-static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *why)
+static void refuse_frame(struct rb_js_peers *p, struct rb_home_id from, const char *why)
 {
     p->stats.frames_refused++;
     rb_js_peers_complain(p, "a frame from shard %u of server %.8s is refused: %s", from.home,
@@ -14,10 +14,10 @@ static void refuse(struct rb_js_peers *p, struct rb_home_id from, const char *wh
 
 void rb_js_peers_refuse(struct rb_js_peers *p, struct rb_home_id from, enum rb_err err)
 {
-    refuse(p, from,
-           err == RB_OK                ? "it belongs to another cluster"
-           : err == RB_ERR_UNSUPPORTED ? "its version is not known"
-                                       : "damaged");
+    refuse_frame(p, from,
+                 err == RB_OK                ? "it belongs to another cluster"
+                 : err == RB_ERR_UNSUPPORTED ? "its version is not known"
+                                             : "damaged");
 }
 
 static void dispatch_message(struct rb_js_replica *r, const struct rb_js_remote *remote)
@@ -60,7 +60,7 @@ static void dispatch_messages(struct rb_js_peers *p, struct rb_js_remote *remote
     while (reader.at != reader.end) {
         const uint8_t *begin = reader.at;
         if (rb_js_message_read(&reader, &p->received) != RB_OK) {
-            refuse(p, remote->end, "it has a malformed message or an unknown command");
+            refuse_frame(p, remote->end, "it has a malformed message or an unknown command");
             return;
         }
         struct rb_js_replica *r = rb_js_peers_replica(p, p->received.group);

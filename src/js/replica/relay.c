@@ -10,12 +10,12 @@
 
 #define BUNDLES_PER_BEAT 10u
 
-static bool same_group(const void *item, struct rb_slice key)
+static bool same_listing(const void *item, struct rb_slice key)
 {
     return memcmp(&((const struct rb_js_listing *)item)->number, key.ptr, sizeof(uint64_t)) == 0;
 }
 
-static uint64_t hash_group(const void *item)
+static uint64_t hash_listing(const void *item)
 {
     return rb_js_frame_mark(((const struct rb_js_listing *)item)->number, 0);
 }
@@ -33,7 +33,7 @@ enum rb_err rb_js_relay_create(const struct rb_js_relay_options *options,
     relay->low_ns = INT64_MIN;
     relay->high_ns = INT64_MAX;
     (void)pthread_mutex_init(&relay->lock, NULL);
-    rb_map_init(&relay->listings, NULL, 0, same_group, hash_group);
+    rb_map_init(&relay->listings, NULL, 0, same_listing, hash_listing);
     for (uint32_t i = 0; i < RB_SHARDS_MAX; i++) {
         rb_list_init(&relay->homes[i].inbox.list);
     }
@@ -218,10 +218,10 @@ enum rb_err rb_js_relay_list(struct rb_js_replica *r)
     }
     relay_lock(relay);
     if (r->listing.number != 0) {
-        (void)rb_map_remove(&relay->listings, hash_group(&r->listing), &r->listing);
+        (void)rb_map_remove(&relay->listings, hash_listing(&r->listing), &r->listing);
     }
     r->listing = (struct rb_js_listing){ r->number, r->peers->options.home };
-    enum rb_err err = rb_map_insert(&relay->listings, hash_group(&r->listing), &r->listing);
+    enum rb_err err = rb_map_insert(&relay->listings, hash_listing(&r->listing), &r->listing);
     r->listing.number = err == RB_OK ? r->number : 0;
     rb_js_relay_unlock(r->peers, 0);
     return err;
@@ -232,7 +232,7 @@ void rb_js_relay_unlist(struct rb_js_replica *r)
     if (r->listing.number != 0) {
         struct rb_js_relay *relay = r->peers->options.relay;
         relay_lock(relay);
-        (void)rb_map_remove(&relay->listings, hash_group(&r->listing), &r->listing);
+        (void)rb_map_remove(&relay->listings, hash_listing(&r->listing), &r->listing);
         rb_js_relay_unlock(r->peers, 0);
     }
 }

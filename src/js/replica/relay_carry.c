@@ -121,7 +121,7 @@ static uint64_t find_hung(const struct rb_js_peers *p)
 }
 
 /* Invariant 2. Returns the homes to wake. */
-static uint64_t watch(struct rb_js_peers *p, struct rb_js_relay_peer *peer)
+static uint64_t watch_peer(struct rb_js_peers *p, struct rb_js_relay_peer *peer)
 {
     struct rb_js_news *news = &peer->news;
     const bool falls_silent = !news->silent && peer->heard_ns + p->options.election_ns < p->now_ns;
@@ -152,7 +152,7 @@ void rb_js_relay_pulse(struct rb_js_peers *p)
             peer->queues[channel].blocked = false; /* only a frame dials a link again */
         }
         if (peer->news.way == RB_JS_WAY_BUNDLES) {
-            homes |= watch(p, peer);
+            homes |= watch_peer(p, peer);
         }
         if (peer->news.way == RB_JS_WAY_BUNDLES &&
             rb_js_peers_beats_to(p, peer->node, &peer->sums)) {

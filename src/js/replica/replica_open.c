@@ -19,7 +19,7 @@
  *    its entries, and notes its former incarnation as its vote: its owner may let it go on (rb_js_replica_was_only()). */
 #include "js/replica/replica_inside.h"
 
-#define READ_BYTES 8192u
+#define OPEN_READ_BYTES 8192u
 #define VERSION 1u
 #define SHORT_VOTE_BYTES 48u /* without the last renewal */
 
@@ -449,11 +449,11 @@ static void read_next(struct rb_js_replica *r)
         return;
     }
     read->bytes =
-        read->bytes != NULL ? read->bytes : rb_disk_alloc(r->peers->options.disk, READ_BYTES);
+        read->bytes != NULL ? read->bytes : rb_disk_alloc(r->peers->options.disk, OPEN_READ_BYTES);
     if (read->bytes == NULL) {
         return;
     }
-    read->len = READ_BYTES;
+    read->len = OPEN_READ_BYTES;
     read->owner = r;
     read->tag = RB_JS_READ_PEERS;
     read->records = &opening->record;
@@ -485,7 +485,7 @@ void rb_js_opening_free(struct rb_js_replica *r)
 {
     struct rb_js_opening *opening = r->opening;
     if (opening != NULL) {
-        rb_disk_free(r->peers->options.disk, opening->read.bytes, READ_BYTES);
+        rb_disk_free(r->peers->options.disk, opening->read.bytes, OPEN_READ_BYTES);
         rb_free(r->peers->options.budget, opening, sizeof(*opening));
         r->opening = NULL;
     }

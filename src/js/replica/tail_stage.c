@@ -8,7 +8,7 @@
 #include "js/replica/replica_inside.h"
 
 /** Then an entry is logged whole: only a silent log makes a home give its leads away. */
-#define PATIENCE_NS UINT64_C(2000000000)
+#define STAGE_PATIENCE_NS UINT64_C(2000000000)
 
 void rb_js_tail_stage(struct rb_js_replica *r, const struct rb_js_entry *newest)
 {
@@ -34,7 +34,7 @@ enum rb_err rb_js_tail_place(struct rb_js_replica *r, const struct rb_js_entry *
         return RB_ERR_MISSING;
     }
     enum rb_err err = rb_js_stage_encode(r->group, entry, out, ret_body);
-    return err == RB_ERR_FULL && r->peers->now_ns > entry->proposed_ns + PATIENCE_NS
+    return err == RB_ERR_FULL && r->peers->now_ns > entry->proposed_ns + STAGE_PATIENCE_NS
                ? RB_ERR_MISSING
                : err;
 }

@@ -177,7 +177,7 @@ static void write_place(struct rb_out *out, const char *name,
 }
 
 /* A number that the client chose follows the stream's, as in nats-server. */
-static int64_t replicas_shown(const struct rb_js_consumer *consumer)
+static int64_t consumer_replicas_shown(const struct rb_js_consumer *consumer)
 {
     int64_t own = consumer->config->num_replicas;
     int64_t of_stream = consumer->stream->config->num_replicas;
@@ -190,7 +190,7 @@ static void write_consumer_config(struct rb_out *out, const struct rb_js_consume
 {
     struct rb_js_consumer_config config = *consumer->config;
     const struct rb_js_settings *settings = consumer->stream->account->js->settings;
-    config.num_replicas = replicas_shown(consumer);
+    config.num_replicas = consumer_replicas_shown(consumer);
     if (dynamic) {
         write_dynamic(out, settings, &rb_js_consumer_config_type, &config, &config.metadata);
     } else {

@@ -10,7 +10,7 @@
 #include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
-static struct rb_js_receiving *find(const struct rb_js *js, uint64_t number)
+static struct rb_js_receiving *find_receiving(const struct rb_js *js, uint64_t number)
 {
     RB_LIST_EACH (struct rb_js_receiving, receiving, &js->snapshots->receivings, link) {
         if (receiving->number == number) {
@@ -35,7 +35,7 @@ void rb_js_snapshots_want(struct rb_js_stream *stream, uint64_t from, uint64_t i
     }
     size_t count = rb_list_count(&js->snapshots->receivings);
     uint64_t number = rb_js_stream_group_number(stream);
-    struct rb_js_receiving *receiving = find(js, number);
+    struct rb_js_receiving *receiving = find_receiving(js, number);
     if (receiving != NULL && receiving->state == RECEIVING_ASKS) {
         receiving->from = from; /* whoever leads at present */
     }
@@ -283,7 +283,7 @@ static void note_last(struct rb_js_receiving *receiving, const struct frame *fra
 
 void rb_js_receiving_heard(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
-    struct rb_js_receiving *receiving = find(js, frame->number);
+    struct rb_js_receiving *receiving = find_receiving(js, frame->number);
     if (receiving == NULL || from.node != receiving->from) {
         return;
     }

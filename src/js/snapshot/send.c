@@ -13,7 +13,7 @@
 #include "js/replica/peers.h"
 #include "js/snapshot/inside.h"
 
-static struct sending *find(const struct rb_js *js, uint64_t number)
+static struct sending *find_sending(const struct rb_js *js, uint64_t number)
 {
     RB_LIST_EACH (struct sending, sending, &js->snapshots->sendings, link) {
         if (sending->number == number) {
@@ -182,7 +182,7 @@ static void tell_gone(struct rb_js *js, struct rb_home_id to, const struct frame
 
 void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
-    struct sending *sending = find(js, frame->number);
+    struct sending *sending = find_sending(js, frame->number);
     if (frame->view != 0 && (sending == NULL || sending->view != frame->view)) {
         tell_gone(js, from, frame);
         return;
@@ -229,7 +229,7 @@ void rb_js_sending_asked(struct rb_js *js, struct rb_home_id from, const struct 
 
 void rb_js_sending_done(struct rb_js *js, struct rb_home_id from, const struct frame *frame)
 {
-    struct sending *sending = find(js, frame->number);
+    struct sending *sending = find_sending(js, frame->number);
     bool all = sending != NULL && sending->view == frame->view;
     for (uint32_t i = 0; all && i < sending->reader_count; i++) {
         struct reader *reader = &sending->readers[i];

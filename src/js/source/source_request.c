@@ -7,7 +7,7 @@
 #include "js/state/state.h"
 #include "proto/header.h"
 
-#define ARENA_BYTES 2048
+#define REQUEST_ARENA_BYTES 2048
 
 /* A stream from nats-server may have left a durable consumer at its origin, whose name that server made in its own way. */
 static void name_as_nats(const struct rb_js_source *source, char out[RB_JS_NAME_MAX + 1])
@@ -428,7 +428,7 @@ bool rb_js_source_take_answer(void *ctx, struct rb_slice tag, const struct rb_ms
     if (source->state != RB_JS_SOURCE_ASKED || source->stream->phase == RB_JS_STREAM_DELETING) {
         return true;
     }
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(REQUEST_ARENA_BYTES, &arena) != RB_OK) {
         rb_js_source_failed(source);
         return true;
     }

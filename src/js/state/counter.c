@@ -15,8 +15,8 @@
 
 #define SOURCES RB_S("Nats-Counter-Sources")
 #define STALE_MIN 1024u
-#define LOOKS 8
-#define ARENA_BYTES 1024
+#define COUNTER_CHECKS 8
+#define COUNTER_ARENA_BYTES 1024
 #define REFUSED_TEXT "memory was refused while a message was counted"
 
 struct rb_js_counter {
@@ -81,8 +81,8 @@ void rb_js_counters_deinit(struct rb_js_counters *counters)
 
 /* ---- what is known ---- */
 
-static bool put(struct rb_js_counters *counters, struct rb_slice subject, uint64_t seq,
-                const struct rb_js_counter_value *value)
+static bool put_counter(struct rb_js_counters *counters, struct rb_slice subject, uint64_t seq,
+                        const struct rb_js_counter_value *value)
 {
     size_t bytes =
         sizeof(struct rb_js_counter) + subject.len + value->total.len + value->sources.len;
@@ -120,14 +120,14 @@ static bool is_newest(const struct rb_js_stream *stream, const struct rb_js_coun
 
 /* Drops totals of subjects without messages: while those are the larger half, each message drops
  * some. */
-static void tidy(struct rb_js_stream *stream, struct rb_js_counters *counters)
+static void reclaim_counters(struct rb_js_stream *stream, struct rb_js_counters *counters)
 {
     struct rb_msgstore_state state;
     rb_msgstore_state(stream->store, &state);
     if (counters->map.count < STALE_MIN || counters->map.count / 2 < state.subjects) {
         return;
     }
-    for (int i = 0; i < LOOKS; i++) {
+    for (int i = 0; i < COUNTER_CHECKS; i++) {
         uint32_t before = counters->tidy_at;
         struct rb_js_counter *counter = rb_map_next(&counters->map, &counters->tidy_at);
         if (counter == NULL) {
@@ -160,8 +160,8 @@ bool rb_js_counter_find(struct rb_js_stream *stream, struct rb_slice subject,
 bool rb_js_counter_note(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq,
                         const struct rb_js_counter_value *value)
 {
-    tidy(stream, &stream->state->counters);
-    return put(&stream->state->counters, subject, seq, value);
+    reclaim_counters(stream, &stream->state->counters);
+    return put_counter(&stream->state->counters, subject, seq, value);
 }
 
 struct body {
@@ -202,7 +202,7 @@ bool rb_js_counter_note_stored(struct rb_js_stream *stream, const struct rb_comm
 {
     struct rb_arena *arena;
     struct rb_js_counter_value value;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(COUNTER_ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
     bool noted = rb_js_counter_read(arena, command->text, command->header_len, &value) &&
@@ -380,7 +380,7 @@ static bool read_source(const struct rb_command *command, struct rb_slice header
     struct rb_slice origin = source_field(header, 0), subject = source_field(header, 4);
     struct rb_js_counter_value value;
     struct rb_arena *arena;
-    if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
+    if (rb_arena_create(COUNTER_ARENA_BYTES, &arena) != RB_OK) {
         from->refused = true;
         return false;
     }
@@ -542,5 +542,5 @@ enum rb_err rb_js_counter_load(struct rb_js_counters *counters, struct rb_reader
     if (!rb_reader_ok(reader) || subject.len > RB_MSGSTORE_SUBJECT_MAX) {
         return RB_ERR_CORRUPT;
     }
-    return put(counters, subject, seq, &value) ? RB_OK : RB_ERR_MEMORY;
+    return put_counter(counters, subject, seq, &value) ? RB_OK : RB_ERR_MEMORY;
 }

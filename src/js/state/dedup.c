@@ -35,7 +35,7 @@ void rb_js_dedup_init(struct rb_js_dedup *dedup, struct rb_js_pools *pools)
     rb_map_init(&dedup->map, pools->budget, 0, seen_equal, seen_hash);
 }
 
-static void drop(struct rb_js_dedup *dedup, struct seen *seen)
+static void drop_seen(struct rb_js_dedup *dedup, struct seen *seen)
 {
     rb_list_remove(&seen->link);
     bool found = rb_map_remove(&dedup->map, seen_hash(seen), seen);
@@ -62,7 +62,7 @@ bool rb_js_dedup_add(struct rb_js_dedup *dedup, struct rb_slice id, uint64_t seq
         seen = rb_map_find(&dedup->map, rb_slice_hash(id), id);
     }
     if (seen != NULL) {
-        drop(dedup, seen);
+        drop_seen(dedup, seen);
     }
     seen = rb_js_pools_take(dedup->pools, sizeof(*seen) + id.len);
     if (seen == NULL) {
@@ -89,7 +89,7 @@ bool rb_js_dedup_forget(struct rb_js_dedup *dedup, uint64_t time_ns, uint32_t mo
         if (most-- == 0) {
             return true;
         }
-        drop(dedup, RB_CONTAINER(dedup->order.next, struct seen, link));
+        drop_seen(dedup, RB_CONTAINER(dedup->order.next, struct seen, link));
     }
     return false;
 }

@@ -5,7 +5,7 @@
 
 #include "js/group/saved.h"
 
-#define LOOKS 64 /* messages checked in one call */
+#define EXPIRY_CHECKS 64 /* messages checked in one call */
 /* Marks a saved due time of a stream that allows no TTL. Release 0.3.0 obeys each due time whatever
  * the configuration says, and reads a marked one as a time after the year 2400. */
 #define INACTIVE (UINT64_C(3) << 62)
@@ -118,7 +118,7 @@ static enum found find_oldest(struct rb_js_expiry *expiry, const struct rb_msgst
                               uint64_t *ret_seq, uint64_t *ret_ns)
 {
     struct rb_msgstore_entry entry;
-    for (int i = 0; i < LOOKS; i++) {
+    for (int i = 0; i < EXPIRY_CHECKS; i++) {
         uint64_t seq = rb_msgstore_next(store, expiry->age_seq);
         if (seq == 0 || !rb_msgstore_find(store, seq, &entry)) {
             return FOUND_NONE;
@@ -144,7 +144,7 @@ bool rb_js_expiry_next(struct rb_js_expiry *expiry, const struct rb_msgstore *st
     for (int i = 0;
          config->allow_msg_ttl && expiry->heap.len > 0 && expiry->heap.items[0].due_ns <= now_ns;
          i++) {
-        if (i == LOOKS) {
+        if (i == EXPIRY_CHECKS) {
             return true;
         }
         uint64_t seq = expiry->heap.items[0].seq;
@@ -172,7 +172,7 @@ uint64_t rb_js_expiry_due(struct rb_js_expiry *expiry, const struct rb_msgstore 
     const uint64_t max_age_ns = (uint64_t)config->max_age;
     struct rb_msgstore_entry entry;
     uint64_t seq, time_ns;
-    for (int i = 0; i < LOOKS && expiry->heap.len > 0 &&
+    for (int i = 0; i < EXPIRY_CHECKS && expiry->heap.len > 0 &&
                     !rb_msgstore_find(store, expiry->heap.items[0].seq, &entry);
          i++) {
         rb_js_heap_remove(&expiry->heap, 0);

@@ -104,8 +104,8 @@ void rb_js_places_deinit(struct rb_js_places *places)
     rb_map_deinit(&places->map);
 }
 
-static struct rb_js_place *find(const struct rb_js_places *places,
-                                const struct rb_js_source_header *key)
+static struct rb_js_place *find_position(const struct rb_js_places *places,
+                                         const struct rb_js_source_header *key)
 {
     return places->count == 0
                ? NULL
@@ -115,7 +115,7 @@ static struct rb_js_place *find(const struct rb_js_places *places,
 void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key)
 {
     static const struct rb_js_place none;
-    const struct rb_js_place *place = find(places, key);
+    const struct rb_js_place *place = find_position(places, key);
     place = place == NULL ? &none : place;
     key->seq = place->seq;
     key->time_ns = place->time_ns;
@@ -137,7 +137,8 @@ uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_so
 }
 
 /* NULL: memory refused. */
-static struct rb_js_place *add(struct rb_js_places *places, const struct rb_js_source_header *key)
+static struct rb_js_place *add_position(struct rb_js_places *places,
+                                        const struct rb_js_source_header *key)
 {
     if (places->count == places->cap && !RB_GROW(places->budget, places->items, places->cap, 4)) {
         return NULL;
@@ -165,9 +166,9 @@ static struct rb_js_place *add(struct rb_js_places *places, const struct rb_js_s
 
 bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header)
 {
-    struct rb_js_place *place = find(places, header);
+    struct rb_js_place *place = find_position(places, header);
     if (place == NULL) {
-        place = add(places, header);
+        place = add_position(places, header);
     }
     if (place == NULL) {
         return false;
@@ -187,14 +188,14 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
 struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
                                        const struct rb_js_source_header *key)
 {
-    const struct rb_js_place *place = find(places, key);
+    const struct rb_js_place *place = find_position(places, key);
     return place == NULL ? (struct rb_js_epochs){ 0 } : place->epochs;
 }
 
 void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
                             const struct rb_js_epochs *epochs)
 {
-    struct rb_js_place *place = find(places, key);
+    struct rb_js_place *place = find_position(places, key);
     if (place != NULL) {
         place->epochs = *epochs;
     }
@@ -215,7 +216,7 @@ static void save_detail(const struct rb_js_place *place, uint64_t time_ns, struc
 static void load_detail(struct rb_js_places *places, const struct rb_js_source_header *saved,
                         struct rb_slice rest)
 {
-    struct rb_js_place *place = find(places, saved);
+    struct rb_js_place *place = find_position(places, saved);
     const struct rb_slice word = next_word(&rest);
     uint64_t seq;
     if (place == NULL || !rb_slice_decimal(saved->identity, 19, &seq) || seq != place->seq) {

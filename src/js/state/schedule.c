@@ -14,7 +14,7 @@
 #include "proto/subject.h"
 #include "ringbus/check.h"
 
-#define LOOKS 2
+#define SCHEDULE_CHECKS 2
 #define REPLACED UINT64_MAX /* next_ns: never due */
 
 static bool schedule_equal(const void *item, struct rb_slice key)
@@ -86,11 +86,11 @@ static void note_changed(struct rb_js_schedule *schedule)
 
 /* A leader notices when a schedule is due that its message is gone. On other replicas nothing is
  * ever due, so each new schedule checks some old ones. */
-static void tidy(struct rb_js_stream *stream)
+static void reclaim_schedules(struct rb_js_stream *stream)
 {
     struct rb_js_schedule_set *set = &stream->state->schedules;
     struct rb_msgstore_entry there;
-    for (int i = 0; i < LOOKS; i++) {
+    for (int i = 0; i < SCHEDULE_CHECKS; i++) {
         uint32_t before = set->tidy_at;
         struct rb_js_schedule *schedule = rb_map_next(&set->map, &set->tidy_at);
         if (schedule == NULL) {
@@ -148,9 +148,9 @@ static bool insert(struct rb_js_schedule_set *set, struct rb_js_schedule *schedu
 }
 
 /* Likewise; `schedule` may be NULL. */
-static bool put(struct rb_js_stream *stream, struct rb_js_schedule *schedule)
+static bool put_schedule(struct rb_js_stream *stream, struct rb_js_schedule *schedule)
 {
-    tidy(stream);
+    reclaim_schedules(stream);
     if (schedule == NULL || !insert(&stream->state->schedules, schedule)) {
         return false;
     }
@@ -368,9 +368,10 @@ void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *sch
         bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
         uint64_t stored_ns = kept ? command->time_ns : stream->clock_ns;
         if (rb_js_headers_has(&headers, RB_JS_H_SCHEDULE)) {
-            if (!put(stream,
-                     make(stream, command->subject, headers.value[RB_JS_H_SCHEDULE],
-                          rb_header_get(block, RB_JS_ZONE_HEADER), outcome->seq, stored_ns))) {
+            if (!put_schedule(stream,
+                              make(stream, command->subject, headers.value[RB_JS_H_SCHEDULE],
+                                   rb_header_get(block, RB_JS_ZONE_HEADER), outcome->seq,
+                                   stored_ns))) {
                 rb_js_stream_go_offline(stream, "memory was refused for a schedule");
                 rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
             }

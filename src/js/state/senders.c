@@ -27,7 +27,7 @@ static uint64_t higher(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-static struct rb_js_sender *find(const struct rb_js_sender_list *list, uint64_t id)
+static struct rb_js_sender *find_sender(const struct rb_js_sender_list *list, uint64_t id)
 {
     if (list->newest == NULL || list->newest->id == id) {
         return list->newest;
@@ -41,7 +41,7 @@ static void unlink_sender(struct rb_js_sender_list *list, const struct rb_js_sen
     *(sender->newer == NULL ? &list->newest : &sender->newer->older) = sender->older;
 }
 
-static void drop(struct rb_js_sender_list *list, struct rb_js_sender *sender)
+static void drop_sender(struct rb_js_sender_list *list, struct rb_js_sender *sender)
 {
     unlink_sender(list, sender);
     (void)rb_map_remove(&list->by_id, sender_hash(sender), sender);
@@ -56,7 +56,7 @@ bool rb_js_senders_free(struct rb_js_senders *senders, struct rb_budget *budget,
             if (most-- == 0) {
                 return true;
             }
-            drop(list, list->oldest);
+            drop_sender(list, list->oldest);
         }
         if (list->by_id.budget != NULL) {
             rb_map_deinit(&list->by_id);
@@ -69,7 +69,7 @@ bool rb_js_senders_free(struct rb_js_senders *senders, struct rb_budget *budget,
 
 static uint64_t number_in(const struct rb_js_sender_list *list, uint64_t id)
 {
-    const struct rb_js_sender *sender = find(list, id);
+    const struct rb_js_sender *sender = find_sender(list, id);
     return sender == NULL ? 0 : sender->number;
 }
 
@@ -88,8 +88,8 @@ uint64_t rb_js_senders_last(const struct rb_js_senders *senders, uint64_t id)
 }
 
 /* Returns one that is not linked yet. NULL: memory refused. */
-static struct rb_js_sender *add(struct rb_js_sender_list *list, struct rb_budget *budget,
-                                uint64_t id)
+static struct rb_js_sender *add_sender(struct rb_js_sender_list *list, struct rb_budget *budget,
+                                       uint64_t id)
 {
     struct rb_js_sender *sender = rb_alloc(budget, sizeof(*sender));
     if (sender == NULL) {
@@ -107,14 +107,14 @@ static struct rb_js_sender *add(struct rb_js_sender_list *list, struct rb_budget
 }
 
 /* Makes it the newest of its kind. False: memory refused. */
-static bool put(struct rb_js_senders *senders, struct rb_budget *budget,
-                enum rb_js_sender_kind kind, uint64_t id, uint64_t number, uint64_t stamp)
+static bool put_sender(struct rb_js_senders *senders, struct rb_budget *budget,
+                       enum rb_js_sender_kind kind, uint64_t id, uint64_t number, uint64_t stamp)
 {
     struct rb_js_sender_list *list = &senders->lists[kind];
-    struct rb_js_sender *sender = find(list, id);
+    struct rb_js_sender *sender = find_sender(list, id);
     if (sender != NULL) {
         unlink_sender(list, sender);
-    } else if ((sender = add(list, budget, id)) == NULL) {
+    } else if ((sender = add_sender(list, budget, id)) == NULL) {
         return false;
     }
     *sender = (struct rb_js_sender){
@@ -125,7 +125,7 @@ static bool put(struct rb_js_senders *senders, struct rb_budget *budget,
     if (kind != RB_JS_KEPT && list->by_id.count > RB_JS_SENDERS_MAX) {
         senders->forgotten =
             higher(senders->forgotten, higher(list->oldest->number, list->oldest->stamp));
-        drop(list, list->oldest);
+        drop_sender(list, list->oldest);
     }
     return true;
 }
@@ -133,23 +133,24 @@ static bool put(struct rb_js_senders *senders, struct rb_budget *budget,
 bool rb_js_senders_note(struct rb_js_senders *senders, struct rb_budget *budget, uint64_t id,
                         uint64_t number, uint64_t stamp)
 {
-    const struct rb_js_sender *ended = stamp == 0 ? NULL : find(&senders->lists[RB_JS_ENDED], id);
+    const struct rb_js_sender *ended =
+        stamp == 0 ? NULL : find_sender(&senders->lists[RB_JS_ENDED], id);
     const enum rb_js_sender_kind kind =
         ended != NULL && ended->stamp > stamp ? RB_JS_ENDED : RB_JS_KEPT;
-    return put(senders, budget, RB_JS_RECENT, id, number, 0) &&
-           (stamp == 0 || put(senders, budget, kind, id, number, stamp));
+    return put_sender(senders, budget, RB_JS_RECENT, id, number, 0) &&
+           (stamp == 0 || put_sender(senders, budget, kind, id, number, stamp));
 }
 
 bool rb_js_senders_end(struct rb_js_senders *senders, struct rb_budget *budget, uint64_t id,
                        uint64_t stamp)
 {
-    struct rb_js_sender *kept = find(&senders->lists[RB_JS_KEPT], id);
+    struct rb_js_sender *kept = find_sender(&senders->lists[RB_JS_KEPT], id);
     if (kept == NULL || kept->stamp >= stamp) {
         return true;
     }
     const uint64_t number = kept->number;
-    drop(&senders->lists[RB_JS_KEPT], kept);
-    return put(senders, budget, RB_JS_ENDED, id, number, stamp);
+    drop_sender(&senders->lists[RB_JS_KEPT], kept);
+    return put_sender(senders, budget, RB_JS_ENDED, id, number, stamp);
 }
 
 void rb_js_senders_save(const struct rb_js_senders *senders, struct rb_out *out)
@@ -171,7 +172,7 @@ enum rb_err rb_js_senders_load(struct rb_js_senders *senders, struct rb_budget *
     }
     for (; count > 0; count--) {
         const uint64_t id = rb_read_u64(reader);
-        if (!put(senders, budget, RB_JS_RECENT, id, rb_read_u64(reader), 0)) {
+        if (!put_sender(senders, budget, RB_JS_RECENT, id, rb_read_u64(reader), 0)) {
             return RB_ERR_MEMORY;
         }
     }
@@ -242,6 +243,7 @@ enum rb_err rb_js_senders_load_item(struct rb_js_senders *senders, struct rb_bud
         senders->forgotten = stamp;
         return RB_OK;
     }
-    return put(senders, budget, (enum rb_js_sender_kind)kind, id, number, stamp) ? RB_OK
-                                                                                 : RB_ERR_MEMORY;
+    return put_sender(senders, budget, (enum rb_js_sender_kind)kind, id, number, stamp)
+               ? RB_OK
+               : RB_ERR_MEMORY;
 }

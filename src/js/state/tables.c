@@ -96,7 +96,7 @@ static bool free_some(struct rb_js_tables *tables, uint32_t most)
     return false;
 }
 
-static bool run(struct rb_chore *chore, uint32_t steps)
+static bool run_tables(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_tables *tables = RB_CONTAINER(chore, struct rb_js_tables, chore);
     if (tables->part == FREES) {
@@ -126,9 +126,9 @@ enum rb_err rb_js_tables_begin(struct rb_js_stream *stream, struct rb_slice byte
     rb_js_places_init(&tables->places, js->budget);
     rb_js_schedule_set_init(&tables->schedules, js->budget);
     rb_js_counters_init(&tables->counters, &js->pools);
-    rb_chore_init(&tables->chore, "reading or freeing a stream's state", run);
+    rb_chore_init(&tables->chore, "reading or freeing a stream's state", run_tables);
     stream->state->tables = tables;
-    if (run(&tables->chore, js->core->chores.slice_steps)) {
+    if (run_tables(&tables->chore, js->core->chores.slice_steps)) {
         rb_chores_add(&js->core->chores, &tables->chore);
     }
     return RB_OK;

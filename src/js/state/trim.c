@@ -243,7 +243,7 @@ static bool trim_unwanted(struct rb_js_stream *stream, struct rb_js_trim *trim, 
 /* ---- all parts ---- */
 
 /* Runs all parts. True: done. */
-static bool run(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
+static bool run_trim(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *steps)
 {
     static bool (*const parts[])(struct rb_js_stream *stream, struct rb_js_trim *trim,
                                  uint32_t *steps) = {
@@ -269,7 +269,7 @@ static bool run(struct rb_js_stream *stream, struct rb_js_trim *trim, uint32_t *
 static bool step(struct rb_js_stream *stream, struct rb_js_work *work,
                  struct rb_js_outcome *outcome, uint32_t steps)
 {
-    if (!run(stream, &stream->state->trim, &steps)) {
+    if (!run_trim(stream, &stream->state->trim, &steps)) {
         return true;
     }
     outcome->value = stream->state->trim.removed;
@@ -291,7 +291,7 @@ void rb_js_trim_stored(struct rb_js_stream *stream, const struct rb_js_trim *giv
      * complete. */
     bool whole = work->step != NULL || stream->state->batching;
     uint32_t steps = whole ? UINT32_MAX : stream->account->js->core->chores.slice_steps;
-    if (!run(stream, &trim, &steps)) {
+    if (!run_trim(stream, &trim, &steps)) {
         rb_js_trim(stream, &trim, "removing what a message replaces");
     }
 }

@@ -15,7 +15,7 @@ static uint32_t count_of(const struct rb_js_epochs *epochs)
     return epochs->len / RB_JS_EPOCH_BYTES;
 }
 
-static struct epoch nth(const struct rb_js_epochs *epochs, uint32_t n)
+static struct epoch nth_epoch(const struct rb_js_epochs *epochs, uint32_t n)
 {
     struct rb_reader reader = rb_reader_over(
         rb_slice_of(epochs->bytes + (size_t)n * RB_JS_EPOCH_BYTES, RB_JS_EPOCH_BYTES));
@@ -60,7 +60,7 @@ struct rb_js_epochs rb_js_epochs_parse(struct rb_slice text)
 
 uint32_t rb_js_epochs_newest(const struct rb_js_epochs *epochs)
 {
-    return epochs->len == 0 ? 0 : nth(epochs, count_of(epochs) - 1).id;
+    return epochs->len == 0 ? 0 : nth_epoch(epochs, count_of(epochs) - 1).id;
 }
 
 void rb_js_epochs_add(struct rb_js_epochs *epochs, uint32_t id, uint64_t after_seq)
@@ -82,7 +82,7 @@ void rb_js_epochs_add(struct rb_js_epochs *epochs, uint32_t id, uint64_t after_s
 static uint64_t before_nth(const struct rb_js_epochs *epochs, uint32_t n, uint64_t seq)
 {
     for (; n < count_of(epochs); n++) {
-        seq = nth(epochs, n).after_seq < seq ? nth(epochs, n).after_seq : seq;
+        seq = nth_epoch(epochs, n).after_seq < seq ? nth_epoch(epochs, n).after_seq : seq;
     }
     return seq;
 }
@@ -96,7 +96,7 @@ struct rb_js_fork rb_js_epochs_compare(const struct rb_js_epochs *copy,
     const uint32_t current = count_of(origin) - 1;
     for (uint32_t o = count_of(origin); o-- > 0;) {
         for (uint32_t c = 0; c < count_of(copy); c++) {
-            if (nth(copy, c).id != nth(origin, o).id) {
+            if (nth_epoch(copy, c).id != nth_epoch(origin, o).id) {
                 continue;
             }
             const uint64_t end_seq = before_nth(copy, c + 1, UINT64_MAX);
@@ -108,7 +108,8 @@ struct rb_js_fork rb_js_epochs_compare(const struct rb_js_epochs *copy,
         }
     }
     uint32_t unknown = 0; /* the copy may have had epochs before those of its list */
-    while (unknown < current && nth(origin, unknown).after_seq < nth(copy, 0).after_seq) {
+    while (unknown < current &&
+           nth_epoch(origin, unknown).after_seq < nth_epoch(copy, 0).after_seq) {
         unknown++;
     }
     return (struct rb_js_fork){ .foreign_seq = before_nth(origin, unknown, UINT64_MAX) + 1 };

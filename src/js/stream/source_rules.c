@@ -10,7 +10,7 @@
 #include "proto/subject.h"
 #include "proto/transform.h"
 
-struct check {
+struct source_check {
     struct rb_js_account *account;
     struct rb_js_stream_config *config;
     struct rb_js_error *error;
@@ -29,7 +29,7 @@ static const struct codes source_codes = { RB_JS_E_SOURCE_NAME,          RB_JS_E
                                            RB_JS_E_SOURCE_OVERLAP,       RB_JS_E_SOURCE_MSG_SIZE,
                                            RB_JS_E_SOURCE_CONSUMER };
 
-static bool refused(struct check *c, uint16_t code)
+static bool source_refused(struct source_check *c, uint16_t code)
 {
     return rb_js_error_set(c->error, code, NULL);
 }
@@ -52,7 +52,8 @@ static uint32_t source_count(const struct rb_js_stream_config *config)
     return config->mirror != NULL ? 1 : config->sources.count;
 }
 
-static const struct rb_js_source_config *nth(const struct rb_js_stream_config *config, uint32_t n)
+static const struct rb_js_source_config *nth_source(const struct rb_js_stream_config *config,
+                                                    uint32_t n)
 {
     return config->mirror != NULL ? config->mirror : source_at(config, n);
 }
@@ -62,7 +63,7 @@ static struct rb_slice everything(struct rb_slice subject)
     return subject.len == 0 ? RB_S(">") : subject;
 }
 
-static bool check_consumer(struct check *c, const struct rb_js_source_config *source,
+static bool check_consumer(struct source_check *c, const struct rb_js_source_config *source,
                            const struct codes *codes)
 {
     const struct rb_js_source_consumer *consumer = source->consumer;
@@ -72,7 +73,7 @@ static bool check_consumer(struct check *c, const struct rb_js_source_config *so
     if (!rb_js_name_valid(consumer->name) || !rb_subject_valid(consumer->deliver_subject) ||
         rb_subject_has_wildcard(consumer->deliver_subject) || source->opt_start_seq > 0 ||
         source->opt_start_time != RB_DOC_NO_TIME || source->filter_subject.len > 0) {
-        return refused(c, codes->consumer);
+        return source_refused(c, codes->consumer);
     }
     return true;
 }
@@ -83,7 +84,7 @@ struct selection {
     uint32_t empty_count; /* transforms without a subject */
 };
 
-static bool select_subjects(struct check *c, const struct rb_js_source_config *source,
+static bool select_subjects(struct source_check *c, const struct rb_js_source_config *source,
                             struct selection *selection)
 {
     *selection = (struct selection){ .empty_count = 0 };
@@ -93,7 +94,7 @@ static bool select_subjects(struct check *c, const struct rb_js_source_config *s
         rb_steps_take(1);
         selection->empty_count += subject.len == 0;
         if (rb_subject_valid(subject) && !rb_subject_set_add(&selection->subjects, subject)) {
-            return refused(c, RB_JS_E_RESOURCES);
+            return source_refused(c, RB_JS_E_RESOURCES);
         }
     }
     return true;
@@ -101,8 +102,8 @@ static bool select_subjects(struct check *c, const struct rb_js_source_config *s
 
 /* Checks the filters: no two of a mirror may match the same subject, and none of a source may lie
  * in another. */
-static bool check_overlap(struct check *c, const struct rb_js_source_config *source, uint32_t at,
-                          struct selection *selection, const struct codes *codes)
+static bool check_overlap(struct source_check *c, const struct rb_js_source_config *source,
+                          uint32_t at, struct selection *selection, const struct codes *codes)
 {
     struct rb_slice subject = transform_at(source, at)->src;
     struct rb_subject_set *all = &selection->subjects;
@@ -115,11 +116,11 @@ static bool check_overlap(struct check *c, const struct rb_js_source_config *sou
     } else {
         overlap = rb_subject_set_overlaps(all, subject, 2) > 1;
     }
-    return !overlap || refused(c, codes->overlap);
+    return !overlap || source_refused(c, codes->overlap);
 }
 
 /* A mirror's transforms are checked one after the other; a source's overlaps only after all of them. */
-static bool check_transforms(struct check *c, const struct rb_js_source_config *source,
+static bool check_transforms(struct source_check *c, const struct rb_js_source_config *source,
                              const struct codes *codes)
 {
     struct selection selection;
@@ -138,24 +139,24 @@ static bool check_transforms(struct check *c, const struct rb_js_source_config *
 }
 
 /* The configuration of the stream that is copied; NULL: it is not known. */
-static const struct rb_js_stream_config *origin_of(struct check *c,
+static const struct rb_js_stream_config *origin_of(struct source_check *c,
                                                    const struct rb_js_source_config *source)
 {
     struct rb_js_account *account = c->account;
     return source->external != NULL ? NULL : account->js->api.config_of(account, source->name);
 }
 
-static bool check_size(struct check *c, const struct rb_js_source_config *source,
+static bool check_size(struct source_check *c, const struct rb_js_source_config *source,
                        const struct codes *codes)
 {
     const struct rb_js_stream_config *origin = origin_of(c, source);
     return origin == NULL || c->config->max_msg_size <= 0 || origin->max_msg_size <= 0 ||
-           c->config->max_msg_size >= origin->max_msg_size || refused(c, codes->size);
+           c->config->max_msg_size >= origin->max_msg_size || source_refused(c, codes->size);
 }
 
 /* Checks a deliver subject: messages sent there must not match subjects of the streams that are
  * copied. */
-static bool check_deliver(struct check *c, struct rb_slice deliver)
+static bool check_deliver(struct source_check *c, struct rb_slice deliver)
 {
     char prefix[RB_MSGSTORE_SUBJECT_MAX + 1];
     (void)snprintf(prefix, sizeof(prefix), "%.*s", RB_S_ARG(deliver));
@@ -163,7 +164,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
         return rb_js_error_set(c->error, RB_JS_E_DELIVER_PREFIX_WILDCARD, prefix);
     }
     for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_source_config *source = nth(c->config, i);
+        const struct rb_js_source_config *source = nth_source(c->config, i);
         const struct rb_js_stream_config *origin = origin_of(c, source);
         for (uint32_t k = 0; origin != NULL && k < origin->subjects.count; k++) {
             struct rb_slice subject = origin->subjects.items[k];
@@ -178,7 +179,7 @@ static bool check_deliver(struct check *c, struct rb_slice deliver)
     return true;
 }
 
-static bool check_api(struct check *c, struct rb_slice api)
+static bool check_api(struct source_check *c, struct rb_slice api)
 {
     if (!rb_subject_valid(api) || rb_subject_has_wildcard(api)) {
         return rb_js_error_format(
@@ -195,11 +196,11 @@ static bool check_api(struct check *c, struct rb_slice api)
 }
 
 /* Checks API prefix and deliver subject of external sources; empty ones are skipped. */
-static bool check_external(struct check *c)
+static bool check_external(struct source_check *c)
 {
     struct rb_slice last = rb_slice_of(NULL, 0); /* most sources have the same */
     for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_external *external = nth(c->config, i)->external;
+        const struct rb_js_external *external = nth_source(c->config, i)->external;
         struct rb_slice deliver = external == NULL ? rb_slice_of(NULL, 0) : external->deliver;
         if (deliver.len > 0 && !rb_slice_equal(deliver, last) && !check_deliver(c, deliver)) {
             return false;
@@ -207,7 +208,7 @@ static bool check_external(struct check *c)
         last = deliver.len > 0 ? deliver : last;
     }
     for (uint32_t i = 0; i < source_count(c->config); i++) {
-        const struct rb_js_external *external = nth(c->config, i)->external;
+        const struct rb_js_external *external = nth_source(c->config, i)->external;
         if (external != NULL && external->api.len > 0 && !check_api(c, external->api)) {
             return false;
         }
@@ -215,7 +216,7 @@ static bool check_external(struct check *c)
     return true;
 }
 
-static bool check_mirror(struct check *c)
+static bool check_mirror(struct source_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     const struct rb_js_source_config *mirror = config->mirror;
@@ -232,7 +233,7 @@ static bool check_mirror(struct check *c)
         return false;
     }
     if (mirror->filter_subject.len > 0 && mirror->subject_transforms.count > 0) {
-        return refused(c, mirror_codes.filter);
+        return source_refused(c, mirror_codes.filter);
     }
     if (config->subject_delete_marker_ttl > 0) {
         return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG,
@@ -242,7 +243,7 @@ static bool check_mirror(struct check *c)
         return false;
     }
     if (mirror->external == NULL && !rb_js_name_valid(mirror->name)) {
-        return refused(c, mirror_codes.name);
+        return source_refused(c, mirror_codes.name);
     }
     if (!check_size(c, mirror, &mirror_codes)) {
         return false;
@@ -320,29 +321,29 @@ static uint64_t hash_consumer(const void *item)
 }
 
 /* Adds a source to those checked. False: an equal one exists, or no memory. */
-static bool add_new(struct check *c, struct rb_map *sources, uint64_t hash,
+static bool add_new(struct source_check *c, struct rb_map *sources, uint64_t hash,
                     const struct rb_js_source_config *source, uint16_t code)
 {
     if (rb_map_find(sources, hash, rb_slice_of(source, sizeof(*source))) != NULL) {
-        return refused(c, code);
+        return source_refused(c, code);
     }
     return rb_map_insert(sources, hash, (void *)(uintptr_t)source) == RB_OK ||
-           refused(c, RB_JS_E_RESOURCES);
+           source_refused(c, RB_JS_E_RESOURCES);
 }
 
 /* Checks one source. `all`: the sources before it; `consumers`: those of them with a consumer. */
-static bool check_source(struct check *c, const struct rb_js_source_config *source,
+static bool check_source(struct source_check *c, const struct rb_js_source_config *source,
                          struct rb_map *all, struct rb_map *consumers)
 {
     rb_steps_take(1);
     if (!rb_js_name_valid(source->name)) {
-        return refused(c, source_codes.name);
+        return source_refused(c, source_codes.name);
     }
     if (!add_new(c, all, rb_js_source_config_hash(source), source, RB_JS_E_SOURCE_DUPLICATE)) {
         return false;
     }
     if (source->filter_subject.len > 0 && source->subject_transforms.count > 0) {
-        return refused(c, source_codes.filter);
+        return source_refused(c, source_codes.filter);
     }
     if (!check_transforms(c, source, &source_codes) || !check_consumer(c, source, &source_codes)) {
         return false;
@@ -354,7 +355,7 @@ static bool check_source(struct check *c, const struct rb_js_source_config *sour
     return check_size(c, source, &source_codes);
 }
 
-static bool check_sources(struct check *c)
+static bool check_sources(struct source_check *c)
 {
     struct rb_map all, consumers;
     bool good = true;
@@ -448,11 +449,12 @@ static bool takes_back(const struct rb_js_stream_config *stream,
 
 /* Searches the sources of `stream` for `config`, and adds those whose messages `by` lets through
  * (NULL: all). A stream may be its own source unless takes_back(). */
-static bool step(struct walk *walk, const struct rb_js_stream_config *config,
-                 const struct rb_js_stream_config *stream, const struct rb_js_source_config *by)
+static bool search_sources(struct walk *walk, const struct rb_js_stream_config *config,
+                           const struct rb_js_stream_config *stream,
+                           const struct rb_js_source_config *by)
 {
     for (uint32_t i = 0; i < source_count(stream); i++) {
-        const struct rb_js_source_config *source = nth(stream, i);
+        const struct rb_js_source_config *source = nth_source(stream, i);
         bool own = source->external == NULL && rb_slice_equal(source->name, config->name);
         if (own && takes_back(stream, source)) {
             return true;
@@ -472,7 +474,7 @@ static bool takes_all(const struct rb_js_source_config *source)
 static bool leads_back(struct walk *walk, struct rb_js_account *account,
                        const struct rb_js_stream_config *config)
 {
-    if (step(walk, config, config, NULL)) {
+    if (search_sources(walk, config, config, NULL)) {
         return true;
     }
     for (uint32_t at = 0; at < walk->count && !walk->failed; at++) {
@@ -486,14 +488,14 @@ static bool leads_back(struct walk *walk, struct rb_js_account *account,
             (takes_all(source) && !note_address(walk, origin))) {
             continue; /* no message passes here, or this source was visited */
         }
-        if (step(walk, config, origin, source)) {
+        if (search_sources(walk, config, origin, source)) {
             return true;
         }
     }
     return false;
 }
 
-static bool check_cycles(struct check *c)
+static bool check_cycles(struct source_check *c)
 {
     struct walk walk = { .budget = c->account->js->budget };
     rb_map_init(&walk.seen, walk.budget, 0, address_equal, address_hash);
@@ -501,13 +503,13 @@ static bool check_cycles(struct check *c)
     rb_map_deinit(&walk.seen);
     rb_free(walk.budget, walk.found, walk.cap * sizeof(*walk.found));
     return back ? rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, "detected cycle")
-                : !walk.failed || refused(c, RB_JS_E_RESOURCES);
+                : !walk.failed || source_refused(c, RB_JS_E_RESOURCES);
 }
 
 bool rb_js_source_filters(const struct rb_js_stream_config *config, struct rb_js_error *error)
 {
     for (uint32_t i = 0; i < source_count(config); i++) {
-        const struct rb_js_source_config *source = nth(config, i);
+        const struct rb_js_source_config *source = nth_source(config, i);
         if (source->filter_subject.len > 0 && !rb_subject_valid(source->filter_subject)) {
             return rb_js_error_format(error, RB_JS_E_STREAM_CREATE,
                                       config->mirror != NULL
@@ -534,12 +536,12 @@ bool rb_js_source_new_filters(const struct rb_js_stream_config *config, struct r
 bool rb_js_source_rules(struct rb_js_account *account, struct rb_js_stream_config *config,
                         struct rb_js_error *error)
 {
-    struct check c = { account, config, error };
+    struct source_check c = { account, config, error };
     if (config->mirror != NULL && !check_mirror(&c)) {
         return false;
     }
     if (config->sources.count > 0 && config->allow_msg_schedules) {
-        return refused(&c, RB_JS_E_SOURCE_WITH_SCHEDULES);
+        return source_refused(&c, RB_JS_E_SOURCE_WITH_SCHEDULES);
     }
     if (!check_sources(&c) || !check_external(&c)) {
         return false;

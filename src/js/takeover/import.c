@@ -114,7 +114,7 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
     }
 }
 
-static enum rb_err make(struct rb_js_import *import, const struct rb_command *command)
+static enum rb_err make_stream(struct rb_js_import *import, const struct rb_command *command)
 {
     char why[RB_DOC_ERROR_MAX];
     struct rb_js_stream *stream;
@@ -163,7 +163,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_comman
         begun.config != NULL) {
         *import = begun;
         rb_js_compare_init(&import->comparison);
-        err = make(import, command);
+        err = make_stream(import, command);
     }
     if (err == RB_ERR_MEMORY) {
         rb_arena_destroy(arena);

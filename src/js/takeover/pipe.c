@@ -160,7 +160,7 @@ static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
            put_again(pipe, stream);
 }
 
-static void *run(void *arg)
+static void *run_pipe(void *arg)
 {
     struct rb_js_pipe *pipe = arg;
     struct rb_js_takeover *takeover = pipe->takeover;
@@ -183,7 +183,7 @@ static void *run(void *arg)
 
 bool rb_js_pipe_start(struct rb_js_pipe *pipe)
 {
-    pipe->started = rb_thread_start(&pipe->thread, run, pipe);
+    pipe->started = rb_thread_start(&pipe->thread, run_pipe, pipe);
     return pipe->started;
 }
 

@@ -255,7 +255,7 @@ static bool survey(struct rb_js_takeover *takeover, char *error)
             has_room(takeover, takeover->options.directory, error));
 }
 
-static struct rb_js_takeover *make(const struct rb_js_takeover_options *options)
+static struct rb_js_takeover *make_takeover(const struct rb_js_takeover_options *options)
 {
     struct rb_js_takeover *takeover = calloc(1, sizeof(*takeover));
     if (takeover == NULL) {
@@ -403,7 +403,7 @@ bool rb_js_takeover_create(const struct rb_js_takeover_options *options,
                            struct rb_js_takeover **ret_takeover,
                            char error[RB_JS_TAKEOVER_ERROR_MAX])
 {
-    struct rb_js_takeover *takeover = make(options);
+    struct rb_js_takeover *takeover = make_takeover(options);
     bool needed = false;
     const bool good = takeover != NULL ? prepare(takeover, &needed, error)
                                        : RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
@@ -465,7 +465,7 @@ static enum rb_js_takeover_check check(struct rb_js_takeover *takeover, char *er
 enum rb_js_takeover_check rb_js_takeover_check(const struct rb_js_takeover_options *options,
                                                bool alone, char error[RB_JS_TAKEOVER_ERROR_MAX])
 {
-    struct rb_js_takeover *takeover = make(options);
+    struct rb_js_takeover *takeover = make_takeover(options);
     if (takeover == NULL) {
         (void)RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
         return RB_JS_CHECK_REFUSED;

@@ -356,7 +356,7 @@ static void decline(struct rb_js_takeover *takeover)
     rb_js_takeover_set_phase(takeover, RB_JS_TAKEOVER_DECLINED);
 }
 
-static void *run(void *arg)
+static void *run_takeover(void *arg)
 {
     struct rb_js_takeover *takeover = arg;
     (void)pthread_setname_np(pthread_self(), "take-over");
@@ -389,7 +389,7 @@ bool rb_js_takeover_start(struct rb_js_takeover *takeover, struct rb_js_homes *h
     if (done) {
         end(takeover);
     }
-    takeover->started = rb_thread_start(&takeover->thread, run, takeover);
+    takeover->started = rb_thread_start(&takeover->thread, run_takeover, takeover);
     return takeover->started;
 }
 

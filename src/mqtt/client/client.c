@@ -243,7 +243,7 @@ static struct rb_slice parse(struct rb_conn *conn, struct rb_slice input)
 
 /* Timer, output and end */
 
-static void fire(struct rb_conn *conn)
+static void on_client_timer(struct rb_conn *conn)
 {
     struct rb_mqtt_session *session = conn->mqtt;
     struct rb_core *core = conn->core;
@@ -307,7 +307,7 @@ struct rb_conn_kind rb_mqtt_kind(void)
     kind.parse = parse;
     kind.write_msg = rb_mqtt_write_msg;
     kind.selects = rb_mqtt_selects;
-    kind.timer = fire;
+    kind.timer = on_client_timer;
     kind.sent = sent;
     kind.verdict = take_verdict;
     kind.end = end;

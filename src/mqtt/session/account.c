@@ -124,7 +124,7 @@ fail_js:
     return NULL;
 }
 
-static void destroy(struct rb_mqtt_account *account)
+static void destroy_account(struct rb_mqtt_account *account)
 {
     struct rb_core *core = account->js.core;
     rb_assert(account->session_count == 0);
@@ -139,14 +139,14 @@ static void destroy(struct rb_mqtt_account *account)
 void rb_mqtt_account_free(struct rb_mqtt_account *account)
 {
     (void)rb_map_remove(&account->mqtt->accounts, account_hash(account), account);
-    destroy(account);
+    destroy_account(account);
 }
 
 void rb_mqtt_accounts_deinit(struct rb_mqtt *mqtt)
 {
     uint32_t at = 0;
     for (struct rb_mqtt_account *account; (account = rb_map_next(&mqtt->accounts, &at)) != NULL;) {
-        destroy(account);
+        destroy_account(account);
     }
     rb_map_deinit(&mqtt->accounts);
 }

@@ -349,7 +349,8 @@ static enum rb_mqtt_result answered(void *item, const struct rb_mqtt_answer *ans
     return RB_MQTT_DONE;
 }
 
-static void create(const struct rb_mqtt_consumer *consumer, const struct rb_mqtt_call *call)
+static void create_consumer(const struct rb_mqtt_consumer *consumer,
+                            const struct rb_mqtt_call *call)
 {
     struct rb_mqtt_js *js = &consumer->session->account->js;
     const struct rb_mqtt_options *options = rb_mqtt_options(js->core);
@@ -430,7 +431,7 @@ static void send_request(struct rb_mqtt_consumer *consumer)
         rb_mqtt_js_ask(js, "CONSUMER.DELETE", pubrels ? RB_MQTT_PUBRELS : RB_MQTT_MESSAGES,
                        consumer->name, &(struct rb_out){ 0 }, &call);
     } else if (consumer->sub == NULL || consumer->shared.len == 0 || listen_to(consumer)) {
-        create(consumer, &call);
+        create_consumer(consumer, &call);
     } else {
         rb_mqtt_fail_memory(consumer->session);
     }

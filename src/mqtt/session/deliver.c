@@ -129,7 +129,7 @@ static bool is_recorded(const struct rb_mqtt_delivery *delivery)
     return delivery->qos == 2 && delivery->session->expiry_s > 0;
 }
 
-static void destroy(struct rb_mqtt_delivery *delivery)
+static void destroy_delivery(struct rb_mqtt_delivery *delivery)
 {
     struct rb_mqtt_session *session = delivery->session;
     if (delivery->id != 0) {
@@ -150,8 +150,9 @@ static void destroy(struct rb_mqtt_delivery *delivery)
 }
 
 /* NULL: memory refused. */
-static struct rb_mqtt_delivery *create(struct rb_mqtt_session *session,
-                                       const struct rb_mqtt_delivery *model, struct rb_slice ack)
+static struct rb_mqtt_delivery *create_delivery(struct rb_mqtt_session *session,
+                                                const struct rb_mqtt_delivery *model,
+                                                struct rb_slice ack)
 {
     struct rb_mqtt_delivery *delivery =
         rb_realloc(rb_mqtt_budget(session), NULL, 0, sizeof(*delivery) + ack.len);
@@ -170,7 +171,7 @@ static struct rb_mqtt_delivery *create(struct rb_mqtt_session *session,
     if ((model->indexed &&
          rb_map_insert(&session->by_seq, seq_hash(delivery), delivery) != RB_OK) ||
         (model->id != 0 && rb_map_insert(&session->by_id, id_hash(delivery), delivery) != RB_OK)) {
-        destroy(delivery);
+        destroy_delivery(delivery);
         return NULL;
     }
     return delivery;
@@ -191,7 +192,7 @@ void rb_mqtt_delivery_tell(const struct rb_mqtt_delivery *delivery, struct rb_sl
 static void finish(struct rb_mqtt_delivery *delivery)
 {
     rb_mqtt_delivery_tell(delivery, RB_S(""));
-    destroy(delivery);
+    destroy_delivery(delivery);
 }
 
 static void move_to(struct rb_mqtt_delivery *delivery, struct rb_list *list,
@@ -503,16 +504,16 @@ bool rb_mqtt_write_msg(struct rb_delivery *delivery, struct rb_sub *core_sub)
         return true;
     }
     struct rb_mqtt_delivery *queued =
-        create(session,
-               &(struct rb_mqtt_delivery){
-                   .sub = sub, .bytes = (uint32_t)(msg->subject.len + msg->payload.len) },
-               RB_S(""));
+        create_delivery(session,
+                        &(struct rb_mqtt_delivery){
+                            .sub = sub, .bytes = (uint32_t)(msg->subject.len + msg->payload.len) },
+                        RB_S(""));
     if (queued == NULL) {
         return false;
     }
     enqueue(queued);
     if (!keep_message(queued, &message)) {
-        destroy(queued);
+        destroy_delivery(queued);
         return false;
     }
     return true;
@@ -548,7 +549,7 @@ void rb_mqtt_deliver_retained(struct rb_mqtt_sub *sub, uint64_t seq,
     if (!wanted || (delivery != NULL && delivery->state != RB_MQTT_RESTORED)) {
         return;
     }
-    if (delivery == NULL && (delivery = create(sub->session, &model, RB_S(""))) == NULL) {
+    if (delivery == NULL && (delivery = create_delivery(sub->session, &model, RB_S(""))) == NULL) {
         rb_mqtt_fail_memory(sub->session);
         return;
     }
@@ -605,7 +606,7 @@ void rb_mqtt_deliver_stored(struct rb_mqtt_sub *sub, uint64_t seq, uint64_t coun
     }
     model.dup = model.qos > 0 && count > 1 && seq <= sub->resend_seq[false];
     model.indexed = true;
-    if (delivery == NULL && (delivery = create(session, &model, ack)) == NULL) {
+    if (delivery == NULL && (delivery = create_delivery(session, &model, ack)) == NULL) {
         rb_mqtt_fail_memory(session);
         return;
     }
@@ -643,7 +644,7 @@ void rb_mqtt_take_ack(struct rb_mqtt_session *session, const struct rb_mqtt_pack
         }
     } else if (packet->type == RB_MQTT_PUBCOMP) {
         if (state == RB_MQTT_RELEASED && delivery->acked) {
-            destroy(delivery);
+            destroy_delivery(delivery);
         } else if (state == RB_MQTT_RELEASED) {
             delivery->state = RB_MQTT_COMPLETED;
             set_counted(delivery, false);
@@ -674,7 +675,7 @@ static enum rb_mqtt_result confirmed(void *item, const struct rb_mqtt_answer *an
     delivery->acked = answer->result == RB_MQTT_DONE;
     delivery->session->acks_due |= !delivery->acked;
     if (delivery->acked && delivery->state == RB_MQTT_COMPLETED) {
-        destroy(delivery);
+        destroy_delivery(delivery);
     }
     return answer->result;
 }
@@ -727,7 +728,7 @@ bool rb_mqtt_flight_restore(struct rb_mqtt_session *session, const struct rb_mqt
     if (!valid || model.id == 0 || find_id(session, model.id) != NULL) {
         return true;
     }
-    struct rb_mqtt_delivery *delivery = create(session, &model, ack);
+    struct rb_mqtt_delivery *delivery = create_delivery(session, &model, ack);
     if (delivery == NULL) {
         return false;
     }
@@ -757,7 +758,7 @@ void rb_mqtt_delivery_put_back(struct rb_mqtt_delivery *delivery, bool removed)
         drop_message(delivery);
         move_to(delivery, &delivery->session->flights, RB_MQTT_RESTORED);
     } else {
-        destroy(delivery);
+        destroy_delivery(delivery);
     }
 }
 
@@ -784,7 +785,7 @@ static void part_from(struct rb_mqtt_delivery *delivery)
     if (delivery->state < RB_MQTT_SENT) {
         rb_mqtt_delivery_put_back(delivery, true);
     } else if (delivery->state == RB_MQTT_COMPLETED) {
-        destroy(delivery);
+        destroy_delivery(delivery);
     } else {
         unindex(delivery);
         delivery->acked |= delivery->sub->group.len == 0;
@@ -817,7 +818,7 @@ void rb_mqtt_outbound_deinit(struct rb_mqtt_session *session)
     rb_list_splice(&session->flights, &session->outbox);
     RB_LIST_EACH_SAFE (struct rb_mqtt_delivery, delivery, &session->flights, link) {
         delivery->id = 0; /* no record follows */
-        destroy(delivery);
+        destroy_delivery(delivery);
     }
     rb_map_deinit(&session->by_id);
     rb_map_deinit(&session->by_seq);

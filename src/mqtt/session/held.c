@@ -221,7 +221,7 @@ void rb_mqtt_held_load(struct rb_mqtt_session *session)
 }
 
 /* A leader that keeps no senders refuses it. A write of the record since the purge began has said that the session ends. */
-static enum rb_mqtt_result ended(void *item, const struct rb_mqtt_answer *answer)
+static enum rb_mqtt_result held_ended(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
     session->purges = answer->result == RB_MQTT_RETRY;
@@ -234,16 +234,16 @@ static enum rb_mqtt_result purged_all(void *item, const struct rb_mqtt_answer *a
 {
     struct rb_mqtt_session *session = item;
     if (answer->result == RB_MQTT_DONE) {
-        rb_mqtt_js_end(
-            &session->account->js, &session->writer,
-            session->writer.lanes[RB_MQTT_LANE_RELEASED].sender,
-            (struct rb_mqtt_call){ .wait = &session->stores, .item = session, .answered = ended });
+        rb_mqtt_js_end(&session->account->js, &session->writer,
+                       session->writer.lanes[RB_MQTT_LANE_RELEASED].sender,
+                       (struct rb_mqtt_call){
+                           .wait = &session->stores, .item = session, .answered = held_ended });
     }
     return answer->result;
 }
 
 /* A stream that is too full for the empty message still has to be purged. */
-static enum rb_mqtt_result marked(void *item, const struct rb_mqtt_answer *answer)
+static enum rb_mqtt_result held_marked(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
     uint8_t key[RB_MQTT_HELD_KEY_MAX];
@@ -267,7 +267,8 @@ void rb_mqtt_held_purge(struct rb_mqtt_session *session)
     rb_mqtt_store_fenced(
         session, RB_MQTT_HELD, rb_mqtt_held_key(session, 0, key),
         &(struct rb_mqtt_message){ .payload = empty, .header_len = (uint32_t)empty.len }, &lines,
-        (struct rb_mqtt_call){ .wait = &session->stores, .item = session, .answered = marked });
+        (struct rb_mqtt_call){
+            .wait = &session->stores, .item = session, .answered = held_marked });
 }
 
 /* PUBLISH */

@@ -11,8 +11,8 @@
 #define RETAINED_KEY "$MQTT.mark."
 
 /* A held copy's mark goes with the session's copies. That of retained messages looks like a removed one, and expires. */
-static struct rb_slice key_of(const struct rb_mqtt_session *session, bool held,
-                              uint8_t out[RB_MQTT_HELD_KEY_MAX])
+static struct rb_slice mark_key(const struct rb_mqtt_session *session, bool held,
+                                uint8_t out[RB_MQTT_HELD_KEY_MAX])
 {
     if (held) {
         return rb_mqtt_held_key(session, 0, out);
@@ -36,7 +36,7 @@ void rb_mqtt_store_fenced(struct rb_mqtt_session *session, enum rb_mqtt_stream s
                       "Nats-Expected-Last-Subject-Sequence-Subject: %.*s%.*s\r\n"
                       "Nats-Expected-Last-Subject-Sequence: %0*d\r\n",
                       RB_S_ARG(rb_mqtt_stream_prefix(stream)),
-                      RB_S_ARG(key_of(session, held, mark)), RB_MQTT_MARK_DIGITS, 0);
+                      RB_S_ARG(mark_key(session, held, mark)), RB_MQTT_MARK_DIGITS, 0);
         call.mark_offset = message->header_len + (uint32_t)lines->len - RB_MQTT_MARK_DIGITS - 4;
     }
     rb_mqtt_js_store_with(js, stream, key, message, lines, &call);
@@ -66,7 +66,7 @@ bool rb_mqtt_step_mark(struct rb_mqtt_session *session)
     const struct rb_mqtt_call call = rb_mqtt_call_of(session, lane, marked);
     uint8_t key[RB_MQTT_HELD_KEY_MAX];
     rb_mqtt_js_store(
-        &session->account->js, held ? RB_MQTT_HELD : RB_MQTT_RETAINED, key_of(session, held, key),
+        &session->account->js, held ? RB_MQTT_HELD : RB_MQTT_RETAINED, mark_key(session, held, key),
         &(struct rb_mqtt_message){ .payload = header, .header_len = (uint32_t)header.len }, &call);
     return true;
 }

@@ -87,7 +87,7 @@ void rb_mqtt_answers_flush(struct rb_mqtt_session *session, uint32_t *steps)
     }
 }
 
-static void stores_done(struct rb_mqtt_wait *wait)
+static void publish_stored(struct rb_mqtt_wait *wait)
 {
     struct rb_mqtt_owed *owed = RB_CONTAINER(wait, struct rb_mqtt_owed, stores);
     if (owed->held == NULL || wait->result != RB_MQTT_DONE || !rb_mqtt_release_goes_on(owed)) {
@@ -104,7 +104,7 @@ struct rb_mqtt_owed *rb_mqtt_owe(struct rb_mqtt_session *session, uint8_t type, 
         return NULL;
     }
     *owed = (struct rb_mqtt_owed){ .session = session,
-                                   .stores = { .count = 1, .done = stores_done },
+                                   .stores = { .count = 1, .done = publish_stored },
                                    .bytes = (uint32_t)bytes,
                                    .id = id,
                                    .type = type };

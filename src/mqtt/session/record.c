@@ -25,7 +25,7 @@ json_t *rb_mqtt_record_parse(const struct rb_mqtt_message *message)
     return record;
 }
 
-static void found(void *item, uint64_t seq, const struct rb_mqtt_message *message)
+static void on_record(void *item, uint64_t seq, const struct rb_mqtt_message *message)
 {
     struct rb_mqtt_session *session = item;
     json_decref(session->record);
@@ -43,7 +43,7 @@ static enum rb_mqtt_result checked(void *item, const struct rb_mqtt_answer *answ
 
 /* The stream refuses a claim that rests on a stale record. But an owner that reads one takes itself for replaced, and
  * deletes its consumers. So that owner asks the leader. */
-static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answer)
+static enum rb_mqtt_result record_loaded(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_session *session = item;
     struct rb_mqtt_js *js = &session->account->js;
@@ -58,8 +58,8 @@ static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answe
 
 void rb_mqtt_record_load(struct rb_mqtt_session *session)
 {
-    struct rb_mqtt_call call = rb_mqtt_call_of(session, session, loaded);
-    call.found = found;
+    struct rb_mqtt_call call = rb_mqtt_call_of(session, session, record_loaded);
+    call.found = on_record;
     json_decref(session->record);
     session->record = NULL;
     session->record_seq = 0;
@@ -221,7 +221,7 @@ static void begin_message(const struct rb_mqtt_session *session, struct rb_out *
                   (unsigned long long)session->record_seq, removes ? RB_MQTT_TOMBSTONE : "");
 }
 
-static void store(struct rb_mqtt_session *session, struct rb_out *out, size_t header_len)
+static void store_record(struct rb_mqtt_session *session, struct rb_out *out, size_t header_len)
 {
     const struct rb_mqtt_call call = rb_mqtt_call_of(session, session, written);
     const struct rb_mqtt_message message = { .payload = rb_out_slice(out),
@@ -342,7 +342,7 @@ void rb_mqtt_record_claim(struct rb_mqtt_session *session)
     put_document(&out, head);
     json_decref(head);
     put_last_will(&out, session);
-    store(session, &out, header_len);
+    store_record(session, &out, header_len);
 }
 
 static void put_consumer(struct rb_out *out, struct rb_slice key,
@@ -473,5 +473,5 @@ void rb_mqtt_record_save(struct rb_mqtt_session *session, bool releases)
         }
         put_last_will(&out, session);
     }
-    store(session, &out, header_len);
+    store_record(session, &out, header_len);
 }

@@ -127,7 +127,7 @@ static void deliver_document(struct rb_mqtt_sub *sub, uint64_t seq,
     json_decref(document);
 }
 
-static void found(void *item, uint64_t seq, const struct rb_mqtt_message *stored)
+static void on_retained(void *item, uint64_t seq, const struct rb_mqtt_message *stored)
 {
     struct rb_mqtt_sub *sub = item;
     struct rb_mqtt_message message = *stored;
@@ -144,7 +144,7 @@ static void found(void *item, uint64_t seq, const struct rb_mqtt_message *stored
     }
 }
 
-static enum rb_mqtt_result loaded(void *item, const struct rb_mqtt_answer *answer)
+static enum rb_mqtt_result retained_loaded(void *item, const struct rb_mqtt_answer *answer)
 {
     struct rb_mqtt_sub *sub = item;
     if (answer->result == RB_MQTT_DONE && !answer->more && rb_mqtt_is_open(sub->session)) {
@@ -169,8 +169,8 @@ void rb_mqtt_retained_load(struct rb_mqtt_session *session)
         subs[count++] = RB_CONTAINER(link, struct rb_mqtt_sub, loading_link);
     }
     for (uint32_t i = 0; i < count; i++) {
-        struct rb_mqtt_call call = rb_mqtt_call_of(session, subs[i], loaded);
-        call.found = found;
+        struct rb_mqtt_call call = rb_mqtt_call_of(session, subs[i], retained_loaded);
+        call.found = on_retained;
         rb_mqtt_js_get(&session->account->js, RB_MQTT_RETAINED, subs[i]->subject,
                        subs[i]->retained_seq, LOADED_BYTES_MAX / count, &call);
     }

@@ -67,7 +67,7 @@ static struct rb_slice sid_of(const struct name *name, uint8_t out[SID_MAX])
     return rb_slice_of(out, rb_writer_len(&writer));
 }
 
-static struct rb_mqtt_sub *find(const struct rb_mqtt_session *session, const struct name *name)
+static struct rb_mqtt_sub *find_sub(const struct rb_mqtt_session *session, const struct name *name)
 {
     uint8_t sid[SID_MAX];
     return rb_mqtt_sub_find(session, sid_of(name, sid));
@@ -157,8 +157,8 @@ uint32_t rb_mqtt_sub_remove(struct rb_mqtt_sub *sub)
 static bool remove_filter(struct rb_mqtt_session *session, const struct name *name)
 {
     struct name parent;
-    struct rb_mqtt_sub *subs[] = { find(session, name),
-                                   parent_of(name, &parent) ? find(session, &parent) : NULL };
+    struct rb_mqtt_sub *subs[] = { find_sub(session, name),
+                                   parent_of(name, &parent) ? find_sub(session, &parent) : NULL };
     const bool had = subs[0] != NULL;
     for (size_t i = 0; i < 2; i++) {
         if (subs[i] != NULL) {
@@ -227,7 +227,7 @@ bool rb_mqtt_sub_restore(struct rb_mqtt_session *session, struct rb_slice sid, u
     }
     if (sid.len > RB_MQTT_SUBJECT_MAX + 256 || !rb_subject_valid(names[0].subject) ||
         rb_slice_starts(sid, RB_S("$MQTT.")) || (group.len > 0 && !rb_subject_valid(group)) ||
-        find(session, &names[0]) != NULL) {
+        find_sub(session, &names[0]) != NULL) {
         return true;
     }
     const size_t count = parent_of(&names[0], &names[1]) ? 2 : 1;
@@ -262,7 +262,7 @@ static uint8_t subscribe_one(struct rb_mqtt_session *session, const struct name 
                              uint8_t options)
 {
     const struct rb_mqtt_job *job = session->job;
-    struct rb_mqtt_sub *sub = find(session, name);
+    struct rb_mqtt_sub *sub = find_sub(session, name);
     const bool is_new = sub == NULL;
     if (is_new && (sub = add(session, name)) == NULL) {
         return RB_MQTT_QUOTA_EXCEEDED;

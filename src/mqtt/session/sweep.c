@@ -11,7 +11,7 @@
 /* Only a stream that ringbus has served listens to it. */
 #define SESSIONS_SUBJECT RB_S("$JS.API.DIRECT.GET.$MQTT_sess")
 
-static void arm(struct rb_mqtt_account *account, uint64_t after_ns)
+static void arm_sweep(struct rb_mqtt_account *account, uint64_t after_ns)
 {
     struct rb_core *core = account->js.core;
     rb_wheel_arm(&core->wheel, &account->timer.timer, core->now_ns + after_ns);
@@ -38,7 +38,7 @@ static void review_record(struct rb_mqtt_account *account, const struct rb_mqtt_
     json_decref(record);
 }
 
-static void found(void *item, uint64_t seq, const struct rb_mqtt_message *message)
+static void on_swept_record(void *item, uint64_t seq, const struct rb_mqtt_message *message)
 {
     struct rb_mqtt_account *account = item;
     account->sweep_seq = seq + 1;
@@ -106,7 +106,7 @@ static void go_on(struct rb_mqtt_timer *timer)
             }
             rb_mqtt_account_free(account);
         } else {
-            arm(account, RETRY_NS);
+            arm_sweep(account, RETRY_NS);
         }
         return;
     }
@@ -117,21 +117,23 @@ static void go_on(struct rb_mqtt_timer *timer)
         choose(account);
     }
     if (account->sweep_seq == 0) {
-        arm(account, RB_MQTT_SWEEP_MS * RB_MQTT_MS_NS / 16);
+        arm_sweep(account, RB_MQTT_SWEEP_MS * RB_MQTT_MS_NS / 16);
         return;
     }
     rb_mqtt_js_get(js, account->swept, RB_S(">"), account->sweep_seq, BATCH_BYTES,
                    &(struct rb_mqtt_call){ .wait = &account->sweeping,
                                            .item = account,
                                            .answered = read_batch,
-                                           .found = found,
+                                           .found = on_swept_record,
                                            .once = true });
 }
 
 static void batch_done(struct rb_mqtt_wait *wait)
 {
     struct rb_mqtt_account *account = RB_CONTAINER(wait, struct rb_mqtt_account, sweeping);
-    arm(account, wait->result == RB_MQTT_DONE ? RB_MQTT_MS_NS : account->full ? RETRY_NS : SOON_NS);
+    arm_sweep(account, wait->result == RB_MQTT_DONE ? RB_MQTT_MS_NS
+                       : account->full              ? RETRY_NS
+                                                    : SOON_NS);
     wait->result = RB_MQTT_DONE;
 }
 
@@ -143,7 +145,7 @@ void rb_mqtt_sweeps_init(struct rb_mqtt_account *account)
 
 void rb_mqtt_sweep_soon(struct rb_mqtt_account *account)
 {
-    arm(account, 0);
+    arm_sweep(account, 0);
 }
 
 /* A server whose clients are all on other servers, or have not come back yet, sees to their sessions, too. */

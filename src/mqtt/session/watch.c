@@ -48,12 +48,13 @@ static bool owner_equal(const void *item, struct rb_slice key)
     return rb_slice_equal(rb_slice_text(((const struct rb_mqtt_owner *)item)->inbox), key);
 }
 
-static struct rb_mqtt_owner *find(const struct rb_mqtt_account *account, struct rb_slice inbox)
+static struct rb_mqtt_owner *find_owner(const struct rb_mqtt_account *account,
+                                        struct rb_slice inbox)
 {
     return rb_map_find(&account->watch.owners, rb_slice_hash(inbox), inbox);
 }
 
-static void arm(struct rb_mqtt_account *account)
+static void arm_watch(struct rb_mqtt_account *account)
 {
     struct rb_core *core = account->js.core;
     account->watch.due_ns = core->now_ns + tick_ns(account);
@@ -64,7 +65,7 @@ static void arm(struct rb_mqtt_account *account)
 static struct rb_mqtt_owner *learn(struct rb_mqtt_account *account, struct rb_slice inbox)
 {
     struct rb_budget *budget = account->js.core->budget;
-    struct rb_mqtt_owner *owner = find(account, inbox);
+    struct rb_mqtt_owner *owner = find_owner(account, inbox);
     if (owner != NULL || rb_mqtt_is_alone(account->mqtt) || inbox.len != RB_MQTT_INBOX_LEN ||
         !rb_slice_starts(inbox, RB_S(RB_MQTT_INBOX)) || !rb_subject_valid_literal(inbox) ||
         memchr(inbox.ptr, 0, inbox.len) != NULL ||
@@ -78,7 +79,7 @@ static struct rb_mqtt_owner *learn(struct rb_mqtt_account *account, struct rb_sl
         return NULL;
     }
     if (!rb_timer_armed(&account->watch.timer.timer)) {
-        arm(account);
+        arm_watch(account);
     }
     return owner;
 }
@@ -94,7 +95,7 @@ void rb_mqtt_watch_note(struct rb_mqtt_account *account, struct rb_slice inbox)
 
 bool rb_mqtt_is_lost(const struct rb_mqtt_account *account, struct rb_slice inbox)
 {
-    const struct rb_mqtt_owner *owner = find(account, inbox);
+    const struct rb_mqtt_owner *owner = find_owner(account, inbox);
     return account->watch.leads && owner != NULL && owner->lost; /* invariant 1 */
 }
 
@@ -215,7 +216,7 @@ static void tick(struct rb_mqtt_timer *timer)
                            .wait = &watch->requests, .item = account, .answered = described });
     }
     if (watch->owners.count > 0) {
-        arm(account);
+        arm_watch(account);
     }
 }
 
@@ -232,7 +233,7 @@ void rb_mqtt_watch_sweep(struct rb_mqtt_account *account, bool ended)
 
 /* Life */
 
-static void requests_done(struct rb_mqtt_wait *wait)
+static void watch_requests_done(struct rb_mqtt_wait *wait)
 {
 }
 
@@ -241,7 +242,7 @@ void rb_mqtt_watch_init(struct rb_mqtt_account *account)
     struct rb_mqtt_watch *watch = &account->watch;
     rb_map_init(&watch->owners, account->js.core->budget, OWNERS_MAX, owner_equal, owner_hash);
     rb_mqtt_timer_init(&watch->timer, tick);
-    watch->requests.done = requests_done;
+    watch->requests.done = watch_requests_done;
 }
 
 void rb_mqtt_watch_begin(struct rb_mqtt_account *account)

@@ -113,7 +113,7 @@ static bool is_denied_by_default(const struct rb_account *account, struct rb_sli
 }
 
 /* True if the user is gone, or has lost the permission. */
-static bool is_withdrawn(const struct rb_mqtt_will *will, struct rb_account *account)
+static bool is_will_withdrawn(const struct rb_mqtt_will *will, struct rb_account *account)
 {
     const struct rb_jwt_account *claims = rb_account_claims(account);
     const struct rb_jwt jwt = { .subject = will->user,
@@ -225,7 +225,7 @@ struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
         return (struct rb_mqtt_fault){ RB_MQTT_QUOTA_EXCEEDED,
                                        "properties of the will exceed 63 KiB" };
     }
-    if (is_allowed(conn, &message) && !is_withdrawn(&will, conn->account)) {
+    if (is_allowed(conn, &message) && !is_will_withdrawn(&will, conn->account)) {
         return (struct rb_mqtt_fault){ 0 };
     }
     if (session->version == RB_MQTT_V5) {
@@ -238,7 +238,7 @@ struct rb_mqtt_fault rb_mqtt_will_check(const struct rb_mqtt_session *session)
     return (struct rb_mqtt_fault){ 0 };
 }
 
-static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
+static void arm_will(struct rb_mqtt_session *session, struct rb_mqtt_message message)
 {
     uint8_t mapped[RB_MAPPED_MAX], flags;
     if (rb_mqtt_admit(session, &message, mapped, &flags) == RB_MQTT_SUCCESS &&
@@ -253,7 +253,7 @@ static void arm(struct rb_mqtt_session *session, struct rb_mqtt_message message)
 void rb_mqtt_will_arm(struct rb_mqtt_session *session)
 {
     if (session->conn_will != NULL && session->accepted) {
-        arm(session, *session->conn_will);
+        arm_will(session, *session->conn_will);
     }
     rb_mqtt_will_cancel(session);
 }
@@ -283,7 +283,7 @@ static uint64_t sender_of(const struct rb_mqtt_session *session, char once[ONCE_
 }
 
 /* A leader that keeps no senders refuses it. */
-static enum rb_mqtt_result ended(void *item, const struct rb_mqtt_answer *answer)
+static enum rb_mqtt_result will_ended(void *item, const struct rb_mqtt_answer *answer)
 {
     if (answer->result == RB_MQTT_RETRY) {
         return RB_MQTT_RETRY;
@@ -293,7 +293,7 @@ static enum rb_mqtt_result ended(void *item, const struct rb_mqtt_answer *answer
 }
 
 /* Invariant 2. */
-static void store(struct rb_mqtt_session *session)
+static void store_will(struct rb_mqtt_session *session)
 {
     struct rb_mqtt_will *will = &session->will;
     struct rb_mqtt_lane *lane = &session->writer.lanes[RB_MQTT_LANE_WILL];
@@ -311,11 +311,11 @@ static void store(struct rb_mqtt_session *session)
     rb_mqtt_wait_release(&session->stores, RB_MQTT_DONE);
 }
 
-static void publish(struct rb_mqtt_session *session)
+static void publish_will(struct rb_mqtt_session *session)
 {
     struct rb_mqtt_message message = *session->will.message;
     message.reply = rb_mqtt_read_facts(rb_mqtt_header(&message)).reply;
-    store(session);
+    store_will(session);
     rb_mqtt_publish_live(session, &message, NULL, 0);
 }
 
@@ -327,9 +327,9 @@ bool rb_mqtt_will_step(struct rb_mqtt_session *session)
         (will->step == RB_MQTT_WILL_WAITS && will->due_ms > rb_mqtt_wall_ms(core))) {
         return false;
     }
-    const bool over =
-        will->step == RB_MQTT_WILL_STORING ||
-        (will->step < RB_MQTT_WILL_STORING && is_withdrawn(will, session->account->js.account));
+    const bool over = will->step == RB_MQTT_WILL_STORING ||
+                      (will->step < RB_MQTT_WILL_STORING &&
+                       is_will_withdrawn(will, session->account->js.account));
     if (over && will->step >= RB_MQTT_WILL_SENT &&
         rb_mqtt_read_facts(rb_mqtt_header(will->message)).qos > 0) {
         will->step = RB_MQTT_WILL_STORED;
@@ -344,20 +344,20 @@ bool rb_mqtt_will_step(struct rb_mqtt_session *session)
         will->marked_ns = core->now_ns;
         rb_mqtt_record_save(session, false);
     } else if (will->step == RB_MQTT_WILL_SENT) {
-        store(session);
+        store_will(session);
     } else if (session->dirty) { /* the record lacks its step */
         rb_mqtt_record_save(session, false);
     } else if (will->step == RB_MQTT_WILL_STORED) {
         char once[ONCE_MAX];
         rb_mqtt_js_end(&session->account->js, &session->writer, sender_of(session, once),
-                       rb_mqtt_call_of(session, session, ended));
+                       rb_mqtt_call_of(session, session, will_ended));
     } else if (will->step == RB_MQTT_WILL_MARKED &&
                core->now_ns > will->marked_ns + RB_MQTT_EVICT_NS / 2) {
         will->step = RB_MQTT_WILL_CHECKED; /* the server may have stood still since that write */
         session->unsure = true;
         rb_mqtt_wake(session);
     } else {
-        publish(session);
+        publish_will(session);
     }
     return true;
 }

@@ -4,8 +4,13 @@
 #include "base/varint.h"
 #include "mqtt/wire/packet.h"
 
-enum { VARINT = 0, FIXED64 = 1, SIZED = 2, FIXED32 = 5 }; /* wire types of protocol buffers */
-#define TIMESTAMP_KEY (1 << 3 | VARINT)
+enum {
+    WIRE_VARINT = 0,
+    WIRE_FIXED64 = 1,
+    WIRE_SIZED = 2,
+    WIRE_FIXED32 = 5
+}; /* wire types of protocol buffers */
+#define TIMESTAMP_KEY (1 << 3 | WIRE_VARINT)
 
 /* The topic is spBv1.0/GROUP/TYPE/NODE[/DEVICE]. */
 enum rb_sparkplug rb_sparkplug_kind(struct rb_slice subject)
@@ -30,12 +35,12 @@ enum rb_sparkplug rb_sparkplug_kind(struct rb_slice subject)
 static uint64_t skip_field(struct rb_reader *reader)
 {
     const uint64_t key = rb_read_varint(reader), type = key & 7;
-    const uint64_t number = type == VARINT || type == SIZED ? rb_read_varint(reader) : 0;
-    (void)rb_read_slice(reader, type == SIZED     ? number
-                                : type == FIXED64 ? 8
-                                : type == FIXED32 ? 4
-                                : type == VARINT  ? 0
-                                                  : SIZE_MAX);
+    const uint64_t number = type == WIRE_VARINT || type == WIRE_SIZED ? rb_read_varint(reader) : 0;
+    (void)rb_read_slice(reader, type == WIRE_SIZED     ? number
+                                : type == WIRE_FIXED64 ? 8
+                                : type == WIRE_FIXED32 ? 4
+                                : type == WIRE_VARINT  ? 0
+                                                       : SIZE_MAX);
     return key;
 }
 

@@ -77,7 +77,7 @@ static void copy_interest(const struct rb_gateways *gateways, const struct rb_ac
     }
 }
 
-static void copy_sub(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
+static void copy_gateway_sub(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
     const struct rb_gateway_collect *collect = ctx;
     struct rb_report *report = collect->report;
@@ -110,8 +110,9 @@ bool rb_shard_report_gateways(void *shard, struct rb_report *report,
     while (!report->incomplete && *steps > 0) {
         uint32_t before = *steps;
         if (collect->in_subs) {
-            collect->in_subs = rb_account_walk_table(core->accounts[collect->account_at - 1],
-                                                     &collect->walk, copy_sub, collect, steps);
+            collect->in_subs =
+                rb_account_walk_table(core->accounts[collect->account_at - 1], &collect->walk,
+                                      copy_gateway_sub, collect, steps);
         } else if (collect->in_accounts && collect->account_at < core->account_cap) {
             copy_interest(gateways, core->accounts[collect->account_at++], collect);
             (*steps)--;

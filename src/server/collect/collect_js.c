@@ -221,7 +221,7 @@ static void copy_stream(struct rb_report *report, struct rb_js_stream *stream,
     }
 }
 
-static void copy_account(struct rb_report *report, struct rb_js_account *account)
+static void copy_js_account(struct rb_report *report, struct rb_js_account *account)
 {
     struct rb_report_js_account *to = rb_report_add_js_account(report);
     if (to == NULL) {
@@ -289,7 +289,7 @@ static void begin_batch(struct rb_report *report, struct rb_js_collect *collect)
 {
     collect->account_at = report->js_account_count;
     collect->stream_cap = 0;
-    copy_account(report, collect->account);
+    copy_js_account(report, collect->account);
 }
 
 /* When a batch is full, this adds another entry for the account; rb_report_finish() merges the entries. NULL: no memory. */

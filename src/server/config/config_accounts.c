@@ -356,6 +356,7 @@ static const struct rb_option account_options[] = {
     { "msg_trace trace_dest", POLICY, CALL(read_account_trace) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_fill_permissions(struct rb_load *load, uint32_t first,
                               const struct rb_permissions *permissions)

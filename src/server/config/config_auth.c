@@ -262,6 +262,7 @@ void rb_load_proxies(struct rb_load *load, const struct rb_conf_entry *entry, vo
 {
     static const struct rb_option options[] = { { "trusted", ELSEWHERE, CALL(read_trusted) },
                                                 { NULL } };
+#undef BLOCK
     if (rb_load_expect(load, entry, RB_CONF_MAP, "expected proxies to be a map/struct, got")) {
         rb_load_options(load, entry->value, options, base);
     }

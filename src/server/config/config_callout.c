@@ -49,6 +49,7 @@ void rb_load_callout(struct rb_load *load, const struct rb_conf_entry *entry, vo
         { "xkey key", ELSEWHERE, CALL_ON(read_xkey, xkey) },
         { NULL },
     };
+#undef BLOCK
     struct rb_callout *callout = rb_load_take(load, sizeof(*callout));
     uint32_t errors = load->errors.count;
     if (callout == NULL ||

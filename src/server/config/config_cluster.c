@@ -16,16 +16,16 @@ struct cluster_block {
     char host[RB_CONFIG_TEXT_MAX];
 };
 
-#define OPTIONS(base) (&((struct cluster_block *)(base))->options)
+#define CLUSTER_OPTIONS(base) (&((struct cluster_block *)(base))->options)
 
 /* ------------------------------------------------------------------ name and address */
 
-static void set_name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    rb_load_cluster_name(load, entry, "cluster", &OPTIONS(base)->name);
+    rb_load_cluster_name(load, entry, "cluster", &CLUSTER_OPTIONS(base)->name);
 }
 
-static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct cluster_block *block = base;
     (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &block->options.port);
@@ -55,7 +55,7 @@ static bool take_subjects(struct rb_load *load, const struct rb_conf_entry *entr
 
 static void set_permissions(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct rb_cluster_options *options = OPTIONS(base);
+    struct rb_cluster_options *options = CLUSTER_OPTIONS(base);
     const struct rb_permissions *all = rb_load_permissions(load, entry);
     struct rb_cluster_subjects import = { 0 }, export = { 0 };
     if (all == NULL) {
@@ -82,9 +82,10 @@ static void set_permissions(struct rb_load *load, const struct rb_conf_entry *en
 
 /* ------------------------------------------------------------------ authorization */
 
-static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
+                                      void *base)
 {
-    struct rb_cluster_options *options = OPTIONS(base);
+    struct rb_cluster_options *options = CLUSTER_OPTIONS(base);
     struct rb_load_login login = { .what = "Cluster" };
     rb_load_server_login(load, entry, &login);
     options->user = login.user;
@@ -107,14 +108,14 @@ static void set_routes(struct rb_load *load, const struct rb_conf_entry *entry, 
         rb_load_error(load, entry, "more than %d routes", RB_PEERS_MAX);
         return;
     }
-    OPTIONS(base)->route_count = 0;
-    rb_load_urls(load, entry, "route", rb_route_read, &OPTIONS(base)->routes,
-                 &OPTIONS(base)->route_count);
+    CLUSTER_OPTIONS(base)->route_count = 0;
+    rb_load_urls(load, entry, "route", rb_route_read, &CLUSTER_OPTIONS(base)->routes,
+                 &CLUSTER_OPTIONS(base)->route_count);
 }
 
 /* ------------------------------------------------------------------ TLS */
 
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     rb_load_mutual_tls(load, entry, &load->lists->cluster_tls);
 }
@@ -132,7 +133,7 @@ static void set_pool_size(struct rb_load *load, const struct rb_conf_entry *entr
                       RB_ROUTE_POOL_MAX);
         return;
     }
-    OPTIONS(base)->pool_size = size < 0 ? -1 : (int32_t)size;
+    CLUSTER_OPTIONS(base)->pool_size = size < 0 ? -1 : (int32_t)size;
 }
 
 static void set_accounts(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -157,18 +158,21 @@ static void set_accounts(struct rb_load *load, const struct rb_conf_entry *entry
                       RB_ROUTE_PINNED_MAX - 1);
         return;
     }
-    (void)rb_load_strings(load, entry, &OPTIONS(base)->accounts, &OPTIONS(base)->account_count);
+    (void)rb_load_strings(load, entry, &CLUSTER_OPTIONS(base)->accounts,
+                          &CLUSTER_OPTIONS(base)->account_count);
 }
 
-static void set_compression(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_compression(struct rb_load *load, const struct rb_conf_entry *entry,
+                                    void *base)
 {
-    rb_load_compression(load, entry, RB_COMPRESSION_FAST, &OPTIONS(base)->compression,
-                        OPTIONS(base)->rtt_thresholds_ns);
+    rb_load_compression(load, entry, RB_COMPRESSION_FAST, &CLUSTER_OPTIONS(base)->compression,
+                        CLUSTER_OPTIONS(base)->rtt_thresholds_ns);
 }
 
 /* ------------------------------------------------------------------ times */
 
-static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_cluster_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry,
+                                      void *base)
 {
     uint64_t ns;
     if (!rb_load_duration(load, entry, 0, &ns)) {
@@ -178,7 +182,7 @@ static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *
         rb_load_warning(load, entry,
                         "Cluster 'ping_interval' will reset to 30s which is the max for routes");
     }
-    OPTIONS(base)->ping_interval_ns = ns;
+    CLUSTER_OPTIONS(base)->ping_interval_ns = ns;
 }
 
 /* ------------------------------------------------------------------ the block */
@@ -219,7 +223,7 @@ static bool same_permissions(const struct rb_diff *diff)
     return same_subjects(&a->import, &b->import) && same_subjects(&a->export, &b->export);
 }
 
-static bool same_tls(const struct rb_diff *diff)
+static bool same_cluster_tls(const struct rb_diff *diff)
 {
     return rb_same_tls(&diff->running->lists->cluster_tls, &diff->wanted->lists->cluster_tls);
 }
@@ -227,14 +231,14 @@ static bool same_tls(const struct rb_diff *diff)
 #define BLOCK struct cluster_block
 
 static const struct rb_option cluster_options[] = {
-    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "listen", ELSEWHERE, CALL(set_cluster_listen) },
     { "host net", RESTART, READ(TEXT, host), OF(options.host) },
     { "port", RESTART, FIELD(PORT, options.port) },
-    { "name", RESTART, CALL(set_name), OF(options.name) },
-    { "authorization", LIVE, CALL(set_authorization), OF(options.user), AND(options.pass),
+    { "name", RESTART, CALL(set_cluster_name), OF(options.name) },
+    { "authorization", LIVE, CALL(set_cluster_authorization), OF(options.user), AND(options.pass),
       AND_ALSO(options.auth_timeout_ns), .unshown = true },
     { "routes", LIVE_AS("Reloaded: cluster routes"), CALL(set_routes), .same = same_routes },
-    { "tls", LIVE, CALL(set_tls), .same = same_tls },
+    { "tls", LIVE, CALL(set_cluster_tls), .same = same_cluster_tls },
     { "cluster_advertise advertise", LIVE, FIELD(STRING, options.advertise) },
     { "no_advertise", LIVE, FIELD(BOOL, options.no_advertise) },
     { "connect_retries", LIVE, FIELD(COUNT, options.connect_retries) },
@@ -242,15 +246,16 @@ static const struct rb_option cluster_options[] = {
     { "permissions", LIVE, CALL(set_permissions), .same = same_permissions },
     { "pool_size", LIVE, CALL(set_pool_size), OF(options.pool_size) },
     { "accounts", LIVE, CALL(set_accounts), OF(options.accounts), AND(options.account_count) },
-    { "compression", LIVE, CALL(set_compression), OF(options.compression),
+    { "compression", LIVE, CALL(set_cluster_compression), OF(options.compression),
       AND(options.rtt_thresholds_ns) },
-    { "ping_interval", LIVE, CALL(set_ping_interval), OF(options.ping_interval_ns) },
+    { "ping_interval", LIVE, CALL(set_cluster_ping_interval), OF(options.ping_interval_ns) },
     { "ping_max", LIVE, FIELD(COUNT, options.ping_max) },
     { "write_deadline", LIVE, FIELD(DURATION, options.write_deadline_ns) },
     { "write_timeout", LIVE,
       CALL_ON(rb_load_set_close_on_timeout, options.close_on_write_timeout) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_cluster(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {

@@ -109,7 +109,7 @@ static bool has_text(const char *text)
 }
 
 /** False: no memory. An empty text counts as none. */
-static bool lay_text(struct rb_config *config, const char *text, const char **field)
+static bool overlay_text(struct rb_config *config, const char *text, const char **field)
 {
     if (has_text(text)) {
         *field = rb_config_keep(config, text);
@@ -139,8 +139,8 @@ static bool has_rules(const struct rb_tls_overlay *overlay)
            has_text(overlay->curves) || has_text(overlay->server_name) || overlay->flags != 0;
 }
 
-static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay *overlay,
-                           struct rb_tls_config *tls, char error[RB_CONFIG_ERROR_MAX])
+static enum rb_err overlay_tls(struct rb_config *config, const struct rb_tls_overlay *overlay,
+                               struct rb_tls_config *tls, char error[RB_CONFIG_ERROR_MAX])
 {
     tls->timeout_ns = overlay->timeout_ns != 0 ? overlay->timeout_ns : tls->timeout_ns;
     const bool has_files =
@@ -159,11 +159,11 @@ static enum rb_err lay_tls(struct rb_config *config, const struct rb_tls_overlay
     if (has_text(overlay->cert_file)) {
         tls->cert_count = 0; /* replaces the block's pairs */
     }
-    if (!lay_text(config, overlay->cert_file, &tls->cert_file) ||
-        !lay_text(config, overlay->key_file, &tls->key_file) ||
-        !lay_text(config, overlay->ca_file, &tls->ca_file) ||
-        !lay_text(config, overlay->min_version, &tls->min_version) ||
-        !lay_text(config, overlay->server_name, &tls->server_name) ||
+    if (!overlay_text(config, overlay->cert_file, &tls->cert_file) ||
+        !overlay_text(config, overlay->key_file, &tls->key_file) ||
+        !overlay_text(config, overlay->ca_file, &tls->ca_file) ||
+        !overlay_text(config, overlay->min_version, &tls->min_version) ||
+        !overlay_text(config, overlay->server_name, &tls->server_name) ||
         !lay_names(config, overlay->ciphers, &tls->ciphers, &tls->cipher_count) ||
         !lay_names(config, overlay->curves, &tls->curves, &tls->curve_count)) {
         return rb_config_no_memory(error);
@@ -202,16 +202,16 @@ enum rb_err rb_config_lay_cluster(struct rb_config *config,
         err = lay_routes(config, options, overlay->routes, error);
     }
     if (err == RB_OK) {
-        err = lay_tls(config, &overlay->tls, &rb_config_own_lists(config)->cluster_tls, error);
+        err = overlay_tls(config, &overlay->tls, &rb_config_own_lists(config)->cluster_tls, error);
     }
     if (err != RB_OK) {
         return err;
     }
-    if (!lay_text(config, overlay->name, &options->name) ||
-        !lay_text(config, overlay->host, &options->host) ||
-        !lay_text(config, overlay->user, &options->user) ||
-        !lay_text(config, overlay->pass, &options->pass) ||
-        !lay_text(config, overlay->advertise, &options->advertise)) {
+    if (!overlay_text(config, overlay->name, &options->name) ||
+        !overlay_text(config, overlay->host, &options->host) ||
+        !overlay_text(config, overlay->user, &options->user) ||
+        !overlay_text(config, overlay->pass, &options->pass) ||
+        !overlay_text(config, overlay->advertise, &options->advertise)) {
         return rb_config_no_memory(error);
     }
     options->port = overlay->port != 0 ? overlay->port : options->port;
@@ -246,7 +246,7 @@ enum rb_err rb_config_load_over(struct rb_config *config, const char *path, cons
     }
     struct rb_tls_config *tls = &rb_config_own_lists(config)->tls;
     lay_verify(clients, tls);
-    err = lay_tls(config, clients, tls, sealing);
+    err = overlay_tls(config, clients, tls, sealing);
     if (err == RB_OK) {
         err = rb_config_lay_cluster(config, overlay, sealing);
     }

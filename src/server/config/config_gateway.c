@@ -16,9 +16,9 @@ struct gateway_block {
     const struct rb_conf_entry *remotes;
 };
 
-#define OPTIONS(base) (&((struct gateway_block *)(base))->gateway.options)
+#define GATEWAY_OPTIONS(base) (&((struct gateway_block *)(base))->gateway.options)
 
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+static void set_gateway_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     rb_load_mutual_tls(load, entry, field);
     rb_load_unused_keys(load, entry, "handshake_first first immediate",
@@ -29,34 +29,35 @@ static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, voi
 /* ------------------------------------------------------------------ other clusters */
 
 /** One of `gateways` while it is read. */
-struct remote_block {
+struct remote_gateway_block {
     struct rb_gateway_remote remote;
     struct rb_tls_config tls;
 };
 
-static void set_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_gateway_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    struct rb_gateway_remote *remote = &((struct remote_block *)base)->remote;
+    struct rb_gateway_remote *remote = &((struct remote_gateway_block *)base)->remote;
     rb_load_urls(load, entry, "gateway", rb_route_read, &remote->urls, &remote->url_count);
 }
 
-static void set_remote_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+static void set_remote_gateway_tls(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *field)
 {
-    set_tls(load, entry, field);
+    set_gateway_tls(load, entry, field);
     rb_load_unused_keys(load, entry, "verify_and_map verify_cert_and_check_known_urls",
                         "the tls block of an entry of gateways accepts no connections");
 }
 
-#define BLOCK struct remote_block
+#define BLOCK struct remote_gateway_block
 
 /** `index` is the entry's place in the list. False after an error. */
-static bool read_remote(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t index,
-                        struct remote_block *block)
+static bool read_gateway(struct rb_load *load, const struct rb_conf_entry *entry, uint32_t index,
+                         struct remote_gateway_block *block)
 {
     static const struct rb_option options[] = {
         { "name", ELSEWHERE, FIELD(STRING, remote.name) },
-        { "url urls", ELSEWHERE, CALL(set_urls) },
-        { "tls", ELSEWHERE, CALL_ON(set_remote_tls, tls) },
+        { "url urls", ELSEWHERE, CALL(set_gateway_urls) },
+        { "tls", ELSEWHERE, CALL_ON(set_remote_gateway_tls, tls) },
         { NULL },
     };
     uint32_t errors = load->errors.count;
@@ -109,8 +110,8 @@ static void read_remotes(struct rb_load *load, const struct rb_conf_entry *entry
     uint32_t index = 0;
     RB_CONF_EACH_ITEM (i, entry->value) {
         struct rb_conf_entry item = rb_load_item(entry, i);
-        struct remote_block block = { 0 };
-        if (!read_remote(load, &item, index++, &block) ||
+        struct remote_gateway_block block = { 0 };
+        if (!read_gateway(load, &item, index++, &block) ||
             strcmp(block.remote.name, options->name) == 0) {
             continue;
         }
@@ -138,20 +139,22 @@ static void read_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 
 /* ------------------------------------------------------------------ the block */
 
-static void set_name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_gateway_name(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
-    rb_load_cluster_name(load, entry, "gateway", &OPTIONS(base)->name);
+    rb_load_cluster_name(load, entry, "gateway", &GATEWAY_OPTIONS(base)->name);
 }
 
-static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_gateway_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct gateway_block *block = base;
-    (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &OPTIONS(base)->port);
+    (void)rb_load_listen(load, entry, block->host, sizeof(block->host),
+                         &GATEWAY_OPTIONS(base)->port);
 }
 
-static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_gateway_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
+                                      void *base)
 {
-    struct rb_gateway_options *options = OPTIONS(base);
+    struct rb_gateway_options *options = GATEWAY_OPTIONS(base);
     struct rb_load_login login = { .what = "Gateway", .pass = "" };
     rb_load_server_login(load, entry, &login);
     options->user = none_if_empty(login.user);
@@ -170,22 +173,23 @@ static void set_authorization(struct rb_load *load, const struct rb_conf_entry *
 static void set_listener_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     uint32_t errors = load->errors.count;
-    set_tls(load, entry, field);
+    set_gateway_tls(load, entry, field);
     if (load->errors.count == errors && !rb_config_tls_has_cert(field)) {
         rb_load_error(load, entry, "missing 'cert_file' in TLS configuration of the gateway");
     }
 }
 
-static void set_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_gateway_ping_interval(struct rb_load *load, const struct rb_conf_entry *entry,
+                                      void *base)
 {
-    uint64_t *ns = &OPTIONS(base)->ping_interval_ns;
+    uint64_t *ns = &GATEWAY_OPTIONS(base)->ping_interval_ns;
     if (rb_load_duration(load, entry, 0, ns) && *ns > PING_MAX_NS) {
         rb_load_warning(load, entry,
                         "Gateway 'ping_interval' will reset to 15s which is the max for gateways");
     }
 }
 
-static void compare_authorization(const struct rb_diff *diff)
+static void compare_gateway_authorization(const struct rb_diff *diff)
 {
     const struct rb_gateway_options *const a = diff->before, *const b = diff->after;
     if (a->auth_timeout_ns != b->auth_timeout_ns) {
@@ -195,7 +199,7 @@ static void compare_authorization(const struct rb_diff *diff)
     }
 }
 
-static bool same_tls(const struct rb_diff *diff)
+static bool same_gateway_tls(const struct rb_diff *diff)
 {
     return rb_same_tls(&diff->running->lists->gateway->tls, &diff->wanted->lists->gateway->tls);
 }
@@ -216,7 +220,7 @@ static bool same_remotes(const struct rb_diff *diff)
 }
 
 /* The list needs the name, the login and the tls block, which may come after it. */
-static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void note_gateways(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     ((struct gateway_block *)base)->remotes = entry;
 }
@@ -226,25 +230,27 @@ static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 
 static const struct rb_option gateway_options[] = {
     { "port", RESTART, FIELD(PORT, gateway.options.port) },
-    { "name", RESTART, CALL(set_name), OF(gateway.options.name) },
-    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "name", RESTART, CALL(set_gateway_name), OF(gateway.options.name) },
+    { "listen", ELSEWHERE, CALL(set_gateway_listen) },
     { "host net", RESTART, READ(TEXT, host), OF(gateway.options.host) },
-    { "authorization", COMPARED(compare_authorization), CALL(set_authorization) },
+    { "authorization", COMPARED(compare_gateway_authorization), CALL(set_gateway_authorization) },
     { "tls", LIVE_AS("Reloaded: gateway TLS"), READ(CALL, gateway.tls), .set = set_listener_tls,
-      .same = same_tls },
+      .same = same_gateway_tls },
     { "advertise", RESTART, CALL_ON(rb_load_set_advertise, gateway.options.advertise) },
     { "connect_retries", RESTART, FIELD(COUNT, gateway.options.connect_retries) },
     { "connect_backoff", RESTART, FIELD(BOOL, gateway.options.connect_backoff) },
-    { "gateways", LIVE_AS("Reloaded: gateways"), CALL(note_remotes), .same = same_remotes },
+    { "gateways", LIVE_AS("Reloaded: gateways"), CALL(note_gateways), .same = same_remotes },
     { "reject_unknown_cluster reject_unknown", RESTART,
       FIELD(BOOL, gateway.options.reject_unknown) },
     { "write_deadline", RESTART, FIELD(DURATION, gateway.options.write_deadline_ns) },
     { "write_timeout", RESTART,
       CALL_ON(rb_load_set_close_on_timeout, gateway.options.close_on_write_timeout) },
-    { "ping_interval", RESTART, CALL(set_ping_interval), OF(gateway.options.ping_interval_ns) },
+    { "ping_interval", RESTART, CALL(set_gateway_ping_interval),
+      OF(gateway.options.ping_interval_ns) },
     { "ping_max", RESTART, FIELD(COUNT, gateway.options.ping_max) },
     { NULL },
 };
+#undef BLOCK
 
 /* Options are compared as given, since a reload may change the defaults that they follow. A block that comes or goes
  * is refused for its port. */

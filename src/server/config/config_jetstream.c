@@ -378,7 +378,7 @@ static void account_cluster_traffic(struct rb_load *load, const struct rb_conf_e
     }
 }
 
-static const struct rb_option account_options[] = {
+static const struct rb_option account_js_options[] = {
     { "max_memory max_mem mem memory", POLICY, CALL_ON(read_count, max_memory) },
     { "max_store max_file max_disk store disk", POLICY, CALL_ON(read_count, max_storage) },
     { "max_streams streams", POLICY, CALL_ON(read_count, max_streams) },
@@ -392,6 +392,7 @@ static const struct rb_option account_options[] = {
     { "cluster_traffic", POLICY, CALL(account_cluster_traffic) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
@@ -403,7 +404,7 @@ void rb_load_account_jetstream(struct rb_load *load, const struct rb_conf_entry 
     *limits = (struct rb_policy_jetstream)RB_POLICY_JETSTREAM_UNLIMITED;
     if (!read_switch(load, entry, &on)) {
         on = true;
-        rb_load_options(load, entry->value, account_options, limits);
+        rb_load_options(load, entry->value, account_js_options, limits);
     }
     load->accounts[load->account].jetstream = on ? limits : NULL;
 }

@@ -15,7 +15,7 @@ struct leaf_block {
     const struct rb_conf_entry *remotes, *tls;
 };
 
-#define OPTIONS(base) (&((struct leaf_block *)(base))->leaf.options)
+#define LEAF_OPTIONS(base) (&((struct leaf_block *)(base))->leaf.options)
 
 /* ------------------------------------------------------------------ authorization */
 
@@ -33,7 +33,7 @@ const char *rb_load_local_account(struct rb_load *load, const struct rb_conf_ent
     return (const char *)name.ptr;
 }
 
-static void set_account(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
+static void set_leaf_account(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
     *(const char **)field = rb_load_local_account(load, entry, "authorization");
 }
@@ -43,12 +43,12 @@ static void set_account(struct rb_load *load, const struct rb_conf_entry *entry,
 static const struct rb_option user_options[] = {
     { "user username", ELSEWHERE, FIELD(STRING, user) },
     { "pass password", ELSEWHERE, FIELD(STRING, pass) },
-    { "account", ELSEWHERE, CALL_ON(set_account, account) },
+    { "account", ELSEWHERE, CALL_ON(set_leaf_account, account) },
     { "proxy_required", ELSEWHERE, FIELD(BOOL, proxy_required) },
     { NULL },
 };
 
-static int compare_users(const void *a, const void *b)
+static int compare_leaf_users(const void *a, const void *b)
 {
     return strcmp(((const struct rb_leaf_user *)a)->user, ((const struct rb_leaf_user *)b)->user);
 }
@@ -79,9 +79,9 @@ static void read_users(struct rb_load *load, const struct rb_conf_entry *entry,
             users[count++].proxy_required |= proxy_required;
         }
     }
-    qsort(users, count, sizeof(*users), compare_users);
+    qsort(users, count, sizeof(*users), compare_leaf_users);
     for (uint32_t i = 1; i < count; i++) {
-        if (compare_users(&users[i - 1], &users[i]) == 0) {
+        if (compare_leaf_users(&users[i - 1], &users[i]) == 0) {
             rb_load_error(load, block, "duplicate user \"%s\" detected in leafnode authorization",
                           users[i].user);
         }
@@ -90,7 +90,7 @@ static void read_users(struct rb_load *load, const struct rb_conf_entry *entry,
     options->user_count = count;
 }
 
-static const char *read_nkey(struct rb_load *load, const struct rb_conf_entry *entry)
+static const char *read_leaf_nkey(struct rb_load *load, const struct rb_conf_entry *entry)
 {
     struct rb_slice key;
     if (!rb_load_slice(load, entry, &key)) {
@@ -137,9 +137,10 @@ static void take_single(struct rb_load *load, const struct rb_conf_entry *entry,
     }
 }
 
-static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_leaf_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *base)
 {
-    struct rb_leaf_options *options = OPTIONS(base);
+    struct rb_leaf_options *options = LEAF_OPTIONS(base);
     struct rb_leaf_user single = { .pass = "", .account = "$G" };
     const struct rb_conf_entry *users = NULL;
     int64_t ns;
@@ -150,7 +151,7 @@ static void set_authorization(struct rb_load *load, const struct rb_conf_entry *
         if (rb_load_is_key(e, "users")) {
             users = e;
         } else if (rb_load_is_key(e, "nkey")) {
-            single.nkey = read_nkey(load, e);
+            single.nkey = read_leaf_nkey(load, e);
         } else if (rb_load_is_key(e, "timeout")) {
             if (rb_load_timeout(load, e, "error parsing leafnode authorization config", true,
                                 &ns)) {
@@ -170,13 +171,13 @@ static void set_authorization(struct rb_load *load, const struct rb_conf_entry *
 
 /* ------------------------------------------------------------------ the listener */
 
-static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_leaf_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct leaf_block *block = base;
-    (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &OPTIONS(base)->port);
+    (void)rb_load_listen(load, entry, block->host, sizeof(block->host), &LEAF_OPTIONS(base)->port);
 }
 
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_leaf_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct leaf_block *block = base;
     uint32_t errors = load->errors.count;
@@ -204,14 +205,15 @@ static void set_min_version(struct rb_load *load, const struct rb_conf_entry *en
     } else if (numbers[0] < 2 || (numbers[0] == 2 && numbers[1] < 8)) {
         rb_load_error(load, entry, "the minimum version should be at least 2.8.0");
     } else {
-        OPTIONS(base)->min_version = (const char *)text.ptr;
+        LEAF_OPTIONS(base)->min_version = (const char *)text.ptr;
     }
 }
 
-static void set_compression(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_leaf_compression(struct rb_load *load, const struct rb_conf_entry *entry,
+                                 void *base)
 {
-    rb_load_compression(load, entry, RB_COMPRESSION_AUTO, &OPTIONS(base)->compression,
-                        OPTIONS(base)->rtt_thresholds_ns);
+    rb_load_compression(load, entry, RB_COMPRESSION_AUTO, &LEAF_OPTIONS(base)->compression,
+                        LEAF_OPTIONS(base)->rtt_thresholds_ns);
 }
 
 /* ------------------------------------------------------------------ the block */
@@ -228,7 +230,7 @@ static bool same_users(const struct rb_leaf_options *a, const struct rb_leaf_opt
     return equal;
 }
 
-static void compare_authorization(const struct rb_diff *diff)
+static void compare_leaf_authorization(const struct rb_diff *diff)
 {
     const struct rb_leaf_options *const a = diff->before, *const b = diff->after;
     if (a->auth_timeout_ns != b->auth_timeout_ns) {
@@ -238,7 +240,7 @@ static void compare_authorization(const struct rb_diff *diff)
     }
 }
 
-static bool same_tls(const struct rb_diff *diff)
+static bool same_leaf_tls(const struct rb_diff *diff)
 {
     return rb_same_tls(&diff->running->lists->leaf->tls, &diff->wanted->lists->leaf->tls);
 }
@@ -253,20 +255,20 @@ static void note_remotes(struct rb_load *load, const struct rb_conf_entry *entry
 #define BLOCK struct leaf_block
 
 static const struct rb_option leaf_options[] = {
-    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "listen", ELSEWHERE, CALL(set_leaf_listen) },
     { "port", RESTART, FIELD(PORT, leaf.options.port) },
     { "host net", RESTART, READ(TEXT, host), OF(leaf.options.host) },
-    { "authorization", COMPARED(compare_authorization), CALL(set_authorization) },
+    { "authorization", COMPARED(compare_leaf_authorization), CALL(set_leaf_authorization) },
     { "remotes", COMPARED(rb_diff_remotes), CALL(note_remotes) },
     { "reconnect reconnect_delay reconnect_interval", RESTART,
       FIELD(DURATION, leaf.options.reconnect_ns) },
     { "dial_timeout", ELSEWHERE, FIELD(DURATION, dial_timeout_ns) },
-    { "tls", LIVE_AS("Reloaded: LeafNode TLS"), CALL(set_tls), .same = same_tls },
+    { "tls", LIVE_AS("Reloaded: LeafNode TLS"), CALL(set_leaf_tls), .same = same_leaf_tls },
     { "advertise leafnode_advertise", RESTART,
       CALL_ON(rb_load_set_advertise, leaf.options.advertise) },
     { "no_advertise", RESTART, FIELD(BOOL, leaf.options.no_advertise) },
     { "min_version minimum_version", RESTART, CALL(set_min_version), OF(leaf.options.min_version) },
-    { "compression", LIVE_AS("Reloaded: LeafNode Compression"), CALL(set_compression),
+    { "compression", LIVE_AS("Reloaded: LeafNode Compression"), CALL(set_leaf_compression),
       OF(leaf.options.compression), AND(leaf.options.rtt_thresholds_ns) },
     { "isolate_leafnode_interest isolate", RESTART, FIELD(BOOL, leaf.options.isolate) },
     { "write_deadline", RESTART, FIELD(DURATION, leaf.options.write_deadline_ns) },
@@ -276,6 +278,7 @@ static const struct rb_option leaf_options[] = {
     { "ping_max", RESTART, FIELD(COUNT, leaf.options.ping_max) },
     { NULL },
 };
+#undef BLOCK
 
 /* Options are compared as given, since a reload may change the defaults that they follow. A block with only remotes
  * may come and go. */

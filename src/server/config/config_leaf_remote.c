@@ -28,7 +28,7 @@ struct remote_block {
 #define BLOCK struct remote_block
 #define REMOTE(base) (&((struct remote_block *)(base))->remote)
 
-static void set_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_remote_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     if (entry->value->kind == RB_CONF_ARRAY ||
         rb_load_expect(load, entry, RB_CONF_TEXT,
@@ -38,7 +38,7 @@ static void set_urls(struct rb_load *load, const struct rb_conf_entry *entry, vo
     }
 }
 
-static void set_account(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_remote_account(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     REMOTE(base)->account = rb_load_local_account(load, entry, "remote");
 }
@@ -113,7 +113,7 @@ static void set_seed(struct rb_load *load, const struct rb_conf_entry *entry, vo
     rb_nkey_wipe(&nkey);
 }
 
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_remote_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     rb_load_tls(load, entry, &((struct remote_block *)base)->rest.tls);
     rb_load_unused_keys(load, entry, "verify verify_and_map connection_rate_limit",
@@ -271,7 +271,8 @@ static void set_migrate(struct rb_load *load, const struct rb_conf_entry *entry,
     }
 }
 
-static void set_compression(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_remote_compression(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *base)
 {
     rb_load_compression(load, entry, RB_COMPRESSION_AUTO, &REMOTE(base)->compression,
                         REMOTE(base)->rtt_thresholds_ns);
@@ -283,7 +284,7 @@ static bool same_urls(const struct rb_diff *diff)
     return rb_same_urls(a->urls, a->url_count, b->urls, b->url_count);
 }
 
-static bool same_tls(const struct rb_diff *diff)
+static bool same_remote_tls(const struct rb_diff *diff)
 {
     const struct remote_block *const a = diff->before, *const b = diff->after;
     return rb_same_tls(&a->rest.tls, &b->rest.tls);
@@ -316,12 +317,12 @@ static void compare_proxy(const struct rb_diff *diff)
 
 /* With other URLs, account or credentials it is another remote (key_of). */
 static const struct rb_option remote_options[] = {
-    { "url urls", LIVE, CALL(set_urls), .same = same_urls },
+    { "url urls", LIVE, CALL(set_remote_urls), .same = same_urls },
     { "no_randomize dont_randomize", RESTART, FIELD(BOOL, remote.no_randomize) },
-    { "account local", ELSEWHERE, CALL(set_account) },
+    { "account local", ELSEWHERE, CALL(set_remote_account) },
     { "creds credentials", ELSEWHERE, CALL(set_credentials) },
     { "nkey seed", ELSEWHERE, CALL(set_seed) },
-    { "tls", LIVE, CALL(set_tls), .same = same_tls },
+    { "tls", LIVE, CALL(set_remote_tls), .same = same_remote_tls },
     { "hub", RESTART, FIELD(BOOL, remote.hub) },
     { "deny_imports deny_import", RESTART, CALL(set_deny), OF(remote.deny_imports),
       AND(remote.deny_import_count) },
@@ -334,7 +335,7 @@ static const struct rb_option remote_options[] = {
       OF(remote.jetstream_migrate), AND(remote.migrate_delay_ns) },
     { "isolate_leafnode_interest isolate", RESTART, FIELD(BOOL, remote.isolate) },
     { "request_isolation", RESTART, FIELD(BOOL, remote.request_isolation) },
-    { "compression", LIVE, CALL(set_compression), OF(remote.compression),
+    { "compression", LIVE, CALL(set_remote_compression), OF(remote.compression),
       AND(remote.rtt_thresholds_ns) },
     { "first_info_timeout", RESTART, FIELD(DURATION, remote.first_info_timeout_ns) },
     { "dial_timeout", RESTART, FIELD(DURATION, remote.dial_timeout_ns) },
@@ -343,6 +344,7 @@ static const struct rb_option remote_options[] = {
     { "ignore_discovered_servers", RESTART, FIELD(BOOL, remote.ignore_discovered_servers) },
     { NULL },
 };
+#undef BLOCK
 
 /** Formats the remote as nats-server's messages have it. */
 static const char *name_of(struct rb_load *load, const struct rb_leaf_remote *remote)
@@ -362,7 +364,7 @@ static const char *name_of(struct rb_load *load, const struct rb_leaf_remote *re
     return (const char *)name.ptr;
 }
 
-static uint64_t mix(uint64_t key, const char *text)
+static uint64_t mix_into_key(uint64_t key, const char *text)
 {
     const uint64_t pair[] = { key, text == NULL ? 0 : rb_slice_hash(rb_slice_text(text)) };
     return rb_slice_hash(rb_slice_of(pair, sizeof(pair)));
@@ -371,9 +373,10 @@ static uint64_t mix(uint64_t key, const char *text)
 /** Passwords are no part of the key: a remote keeps its connection when a reload changes them. */
 static uint64_t key_of(const struct rb_leaf_remote *remote)
 {
-    uint64_t key = mix(mix(mix(0, remote->account), remote->credentials), remote->nkey_seed);
+    uint64_t key = mix_into_key(mix_into_key(mix_into_key(0, remote->account), remote->credentials),
+                                remote->nkey_seed);
     for (uint32_t i = 0; i < remote->url_count; i++) {
-        key = mix(mix(key, remote->urls[i].shown), remote->urls[i].user);
+        key = mix_into_key(mix_into_key(key, remote->urls[i].shown), remote->urls[i].user);
     }
     return key;
 }

@@ -337,6 +337,7 @@ void rb_load_compression(struct rb_load *load, const struct rb_conf_entry *entry
         { "rtt_thresholds thresholds rtts rtt", ELSEWHERE, CALL(set_thresholds) },
         { NULL },
     };
+#undef BLOCK
     struct compression block = { .mode = *mode, .on = on };
     const struct rb_conf_value *value = entry->value;
     block.ret_thresholds_ns = thresholds_ns;

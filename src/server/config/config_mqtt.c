@@ -5,13 +5,13 @@
 
 #define REPLICAS_MAX 5
 
-static void set_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_mqtt_listen(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_mqtt *mqtt = base;
     (void)rb_load_listen(load, entry, mqtt->host, sizeof(mqtt->host), &mqtt->port);
 }
 
-static void set_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_mqtt_tls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     const uint32_t errors = load->errors.count;
     rb_load_tls(load, entry, base);
@@ -27,7 +27,8 @@ static void set_auth_timeout(struct rb_load *load, const struct rb_conf_entry *e
                           &login->timeout_ns);
 }
 
-static void set_authorization(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_mqtt_authorization(struct rb_load *load, const struct rb_conf_entry *entry,
+                                   void *base)
 {
     rb_load_listener_login(load, entry, set_auth_timeout, &load->policy->mqtt_login);
 }
@@ -70,29 +71,30 @@ static void set_consumer_replicas(struct rb_load *load, const struct rb_conf_ent
 
 #define BLOCK struct rb_config_mqtt
 
-static void compare_tls(const struct rb_diff *diff)
+static void compare_mqtt_tls(const struct rb_diff *diff)
 {
     rb_diff_listener_tls(diff, &diff->running->lists->mqtt.tls, &diff->wanted->lists->mqtt.tls);
 }
 
-static bool same_login(const struct rb_diff *diff)
+static bool same_mqtt_login(const struct rb_diff *diff)
 {
     return rb_same_login(&diff->running->policy->mqtt_login, &diff->wanted->policy->mqtt_login);
 }
 
-static bool same_no_auth_user(const struct rb_diff *diff)
+static bool same_mqtt_no_auth_user(const struct rb_diff *diff)
 {
     return rb_same_no_auth_user(diff, &diff->running->policy->mqtt_login,
                                 &diff->wanted->policy->mqtt_login);
 }
 
 static const struct rb_option mqtt_options[] = {
-    { "listen", ELSEWHERE, CALL(set_listen) },
+    { "listen", ELSEWHERE, CALL(set_mqtt_listen) },
     { "port", RESTART, FIELD(PORT, port) },
     { "host net", RESTART, FIELD(TEXT, host), .preset_text = "0.0.0.0" },
-    { "tls", COMPARED(compare_tls), READ(CALL, tls), .set = set_tls },
-    { "authorization authentication", RESTART, CALL(set_authorization), .same = same_login },
-    { "no_auth_user", RESTART, CALL(set_no_auth_user), .same = same_no_auth_user },
+    { "tls", COMPARED(compare_mqtt_tls), READ(CALL, tls), .set = set_mqtt_tls },
+    { "authorization authentication", RESTART, CALL(set_mqtt_authorization),
+      .same = same_mqtt_login },
+    { "no_auth_user", RESTART, CALL(set_no_auth_user), .same = same_mqtt_no_auth_user },
     { "ack_wait ackwait", LIVE_AS("Reloaded: MQTT ack_wait ="),
       FIELD(DURATION, options.ack_wait_ns) },
     { "js_api_timeout api_timeout", LIVE_AS("Reloaded: MQTT js_api_timeout ="),
@@ -114,6 +116,7 @@ static const struct rb_option mqtt_options[] = {
       FIELD(BOOL, options.downgrade_qos2) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_mqtt(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {

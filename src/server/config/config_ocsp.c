@@ -5,8 +5,8 @@
 #define CACHE_WORDS "error parsing OCSP peer cache config"
 
 /* Returns true for a block, after reading it by the table. `words` begin the errors. */
-static bool read_block(struct rb_load *load, const struct rb_conf_entry *entry, const char *words,
-                       const struct rb_option *options, void *base)
+static bool read_ocsp_block(struct rb_load *load, const struct rb_conf_entry *entry,
+                            const char *words, const struct rb_option *options, void *base)
 {
     if (entry->value->kind != RB_CONF_MAP) {
         return entry->value->kind != RB_CONF_BOOL &&
@@ -63,7 +63,7 @@ void rb_load_ocsp_peer(struct rb_load *load, const struct rb_conf_entry *entry, 
     struct rb_config_ocsp_peer *peer = base;
     *peer =
         (struct rb_config_ocsp_peer){ .verify = is_true(entry), .times = RB_OCSP_TIMES_DEFAULT };
-    (void)read_block(load, entry, PEER_WORDS, peer_options, peer);
+    (void)read_ocsp_block(load, entry, PEER_WORDS, peer_options, peer);
     if (peer->times.timeout_ns == 0) {
         peer->times.timeout_ns = RB_OCSP_TIMES_DEFAULT.timeout_ns;
     }
@@ -79,7 +79,7 @@ bool rb_same_ocsp_peer(const struct rb_config_ocsp_peer *a, const struct rb_conf
 #undef BLOCK
 #define BLOCK struct rb_config_ocsp
 
-static void set_mode(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_ocsp_mode(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     static const char *const names[] = { [RB_OCSP_AUTO] = "auto",
                                          [RB_OCSP_ALWAYS] = "always",
@@ -99,7 +99,7 @@ static void set_mode(struct rb_load *load, const struct rb_conf_entry *entry, vo
                   RB_S_ARG(name));
 }
 
-static void set_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
+static void set_ocsp_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_ocsp *ocsp = base;
     (void)rb_load_strings(load, entry, &ocsp->urls, &ocsp->url_count);
@@ -113,8 +113,8 @@ static void set_skew(struct rb_load *load, const struct rb_conf_entry *entry, vo
 }
 
 static const struct rb_option staple_options[] = {
-    { "mode", LIVE, CALL(set_mode), OF(mode) },
-    { "url urls", LIVE, CALL(set_urls), OF(urls), AND(url_count) },
+    { "mode", LIVE, CALL(set_ocsp_mode), OF(mode) },
+    { "url urls", LIVE, CALL(set_ocsp_urls), OF(urls), AND(url_count) },
     { "allowed_clockskew", LIVE, CALL(set_skew), OF(skew_ns), AND(has_skew) },
     { NULL },
 };
@@ -122,7 +122,7 @@ static const struct rb_option staple_options[] = {
 void rb_load_ocsp(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_ocsp *ocsp = &load->lists->ocsp;
-    if (!read_block(load, entry, "error parsing ocsp config", staple_options, ocsp)) {
+    if (!read_ocsp_block(load, entry, "error parsing ocsp config", staple_options, ocsp)) {
         ocsp->mode = is_true(entry) ? RB_OCSP_AUTO : RB_OCSP_NEVER;
     }
 }
@@ -158,11 +158,12 @@ static const struct rb_option cache_options[] = {
     { "save_interval", LIVE, CALL(set_save_interval), OF(save_interval_ns) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_ocsp_cache(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct rb_config_ocsp *ocsp = &load->lists->ocsp;
-    if (!read_block(load, entry, CACHE_WORDS, cache_options, ocsp)) {
+    if (!read_ocsp_block(load, entry, CACHE_WORDS, cache_options, ocsp)) {
         ocsp->no_cache = !is_true(entry);
     }
 }

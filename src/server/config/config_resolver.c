@@ -117,6 +117,7 @@ static const struct rb_option resolver_options[] = {
     { "hard_delete", LIVE, FIELD(BOOL, resolver.hard_delete) },
     { NULL },
 };
+#undef BLOCK
 
 /* Both configurations have the same operators, so both have a resolver or neither has. */
 void rb_diff_resolver(const struct rb_diff *diff)
@@ -133,8 +134,8 @@ void rb_diff_resolver(const struct rb_diff *diff)
     }
 }
 
-static void read_block(struct rb_load *load, const struct rb_conf_entry *entry,
-                       struct rb_config_resolver *resolver)
+static void read_resolver_block(struct rb_load *load, const struct rb_conf_entry *entry,
+                                struct rb_config_resolver *resolver)
 {
     struct resolver_block block = { .resolver = *resolver, .type = "" };
     RB_CONF_EACH (e, entry->value) {
@@ -295,7 +296,8 @@ void rb_load_resolver(struct rb_load *load, struct rb_slice url)
     load->lists->resolver = resolver;
     resolver->timeout_ns = TIMEOUT_NS;
     if (entry != NULL) {
-        (entry->value->kind == RB_CONF_MAP ? read_block : read_word)(load, entry, resolver);
+        (entry->value->kind == RB_CONF_MAP ? read_resolver_block : read_word)(load, entry,
+                                                                              resolver);
     } else if (url.len > 0) {
         set_url(load, blocks->operators, url, "/accounts", resolver);
     } else if (load->policy->trust->operator_count > 0) {

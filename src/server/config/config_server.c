@@ -393,6 +393,7 @@ const struct rb_option rb_top_options[] = {
     { "prof_port", NO_EFFECT, CALL(set_prof_port) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_config_defaults(struct rb_config *config)
 {

@@ -25,9 +25,9 @@ struct tls_block {
 /* ------------------------------------------------------------------ names */
 
 /** Reads an array of known names that is not empty. */
-static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
-                       bool (*known)(const char *name), const char *what, const char ***ret_names,
-                       uint32_t *ret_count)
+static bool read_known_names(struct rb_load *load, const struct rb_conf_entry *entry,
+                             bool (*known)(const char *name), const char *what,
+                             const char ***ret_names, uint32_t *ret_count)
 {
     const char **names;
     uint32_t count, at = 0;
@@ -56,8 +56,8 @@ static bool read_names(struct rb_load *load, const struct rb_conf_entry *entry,
 static void read_ciphers(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    if (!read_names(load, entry, rb_tls_suite_known, "cipher", &block->tls.ciphers,
-                    &block->tls.cipher_count)) {
+    if (!read_known_names(load, entry, rb_tls_suite_known, "cipher", &block->tls.ciphers,
+                          &block->tls.cipher_count)) {
         return;
     }
     for (uint32_t i = 0; i < block->tls.cipher_count; i++) {
@@ -69,13 +69,14 @@ static void read_ciphers(struct rb_load *load, const struct rb_conf_entry *entry
 static void read_curves(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    (void)read_names(load, entry, rb_tls_curve_known, "curve preference", &block->tls.curves,
-                     &block->tls.curve_count);
+    (void)read_known_names(load, entry, rb_tls_curve_known, "curve preference", &block->tls.curves,
+                           &block->tls.curve_count);
 }
 
 /* ------------------------------------------------------------------ single keys */
 
-static bool read_switch(struct rb_load *load, const struct rb_conf_entry *entry, bool *ret_value)
+static bool read_tls_switch(struct rb_load *load, const struct rb_conf_entry *entry,
+                            bool *ret_value)
 {
     if (entry->value->kind != RB_CONF_BOOL) {
         return rb_load_error(load, entry,
@@ -104,7 +105,7 @@ static void read_verify(struct rb_load *load, const struct rb_conf_entry *entry,
 static void read_verify_and_map(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    if (read_switch(load, entry, &block->tls.map)) {
+    if (read_tls_switch(load, entry, &block->tls.map)) {
         block->tls.verify |= block->tls.map;
     }
 }
@@ -112,7 +113,7 @@ static void read_verify_and_map(struct rb_load *load, const struct rb_conf_entry
 static void read_known_urls(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {
     struct tls_block *block = base;
-    if (!read_switch(load, entry, &block->tls.known_urls) || !block->tls.known_urls) {
+    if (!read_tls_switch(load, entry, &block->tls.known_urls) || !block->tls.known_urls) {
         return;
     }
     block->tls.verify = true;
@@ -124,7 +125,7 @@ static void read_known_urls(struct rb_load *load, const struct rb_conf_entry *en
 
 static void set_switch(struct rb_load *load, const struct rb_conf_entry *entry, void *field)
 {
-    (void)read_switch(load, entry, field);
+    (void)read_tls_switch(load, entry, field);
 }
 
 static void read_tls_timeout(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
@@ -292,7 +293,7 @@ static void read_certs(struct rb_load *load, const struct rb_conf_entry *entry, 
 
 #define BLOCK struct tls_block
 
-static void note_timeout(const struct rb_diff *diff)
+static void note_tls_timeout(const struct rb_diff *diff)
 {
     const struct rb_tls_config *const a = diff->before, *const b = diff->after;
     if (a->set && b->set) {
@@ -335,7 +336,7 @@ static const struct rb_option tls_options[] = {
     { "verify_and_map", RESTART_AS("TLSMap"), CALL(read_verify_and_map), OF(tls.map) },
     { "verify_cert_and_check_known_urls", LIVE, CALL(read_known_urls), OF(tls.known_urls) },
     { "insecure", LIVE, CALL_ON(set_switch, tls.insecure) }, /* no effect on a listener */
-    { "timeout", COMPARED(note_timeout), CALL(read_tls_timeout), OF(tls.timeout_ns) },
+    { "timeout", COMPARED(note_tls_timeout), CALL(read_tls_timeout), OF(tls.timeout_ns) },
     { "cipher_suites", LIVE, CALL(read_ciphers), OF(tls.ciphers), AND(tls.cipher_count) },
     { "curve_preferences", LIVE, CALL(read_curves), OF(tls.curves), AND(tls.curve_count) },
     { "allow_insecure_cipher_suites", ELSEWHERE, CALL_ON(set_switch, allow_insecure) },
@@ -351,6 +352,7 @@ static const struct rb_option tls_options[] = {
       RB_OPTION_REFUSED },
     { NULL },
 };
+#undef BLOCK
 
 bool rb_same_tls(const struct rb_tls_config *a, const struct rb_tls_config *b)
 {

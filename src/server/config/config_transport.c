@@ -363,6 +363,7 @@ static void set_dpdk(struct rb_load *load, const struct rb_conf_entry *entry, vo
 }
 
 static const struct rb_option block_options[] = { { "dpdk", ELSEWHERE, CALL(set_dpdk) }, { NULL } };
+#undef BLOCK
 
 void rb_load_transport(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {

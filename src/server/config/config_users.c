@@ -288,6 +288,7 @@ static void read_user(struct rb_load *load, const struct rb_conf_entry *told_at,
         { "proxy_required", POLICY, FIELD(BOOL, proxy_required) },
         { NULL },
     };
+#undef BLOCK
     struct rb_policy_user user = { .account = load->account, .types = RB_TYPE_ALL };
     if (!rb_load_expect_shown(load, entry, RB_CONF_MAP,
                               "Expected user entry to be a map/struct, got")) {

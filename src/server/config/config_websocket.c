@@ -194,6 +194,7 @@ const struct rb_option rb_websocket_options[] = {
     { "ping_interval", RESTART, FIELD(DURATION, ws_ping_interval_ns) },
     { NULL },
 };
+#undef BLOCK
 
 void rb_load_websocket(struct rb_load *load, const struct rb_conf_entry *entry, void *base)
 {

@@ -113,8 +113,8 @@ static const char *read_address(struct rb_arena *arena, const char *address, int
     return NULL;
 }
 
-static const char *read_url(struct rb_arena *arena, struct rb_slice text, int64_t default_port,
-                            struct rb_route_url *ret_url)
+static const char *parse_route_url(struct rb_arena *arena, struct rb_slice text,
+                                   int64_t default_port, struct rb_route_url *ret_url)
 {
     struct rb_route_url url = { 0 };
     char *all = copy_trimmed(arena, text);
@@ -154,14 +154,14 @@ static const char *read_url(struct rb_arena *arena, struct rb_slice text, int64_
 const char *rb_route_url_read(struct rb_arena *arena, struct rb_slice text,
                               struct rb_route_url *ret_url)
 {
-    return read_url(arena, text, 0, ret_url);
+    return parse_route_url(arena, text, 0, ret_url);
 }
 
 const char *rb_proxy_url_read(struct rb_arena *arena, struct rb_slice text,
                               struct rb_route_url *ret_url)
 {
     bool https = text.len > 5 && rb_slice_equal_fold(rb_slice_of(text.ptr, 6), RB_S("https:"));
-    const char *problem = read_url(arena, text, https ? 443 : 80, ret_url);
+    const char *problem = parse_route_url(arena, text, https ? 443 : 80, ret_url);
     return problem == NULL && ret_url->port <= 0 ? BAD_PORT : problem;
 }
 
@@ -190,7 +190,7 @@ const char *rb_route_read(struct rb_arena *arena, struct rb_slice text,
                           struct rb_cluster_route *ret_route)
 {
     struct rb_route_url url;
-    const char *problem = read_url(arena, text, 0, &url);
+    const char *problem = parse_route_url(arena, text, 0, &url);
     return problem != NULL ? problem : make_route(arena, text, &url, ret_route);
 }
 
@@ -198,7 +198,7 @@ const char *rb_leaf_url_read(struct rb_arena *arena, struct rb_slice text,
                              struct rb_cluster_route *ret_route)
 {
     struct rb_route_url url;
-    const char *problem = read_url(arena, text, LEAF_PORT_DEFAULT, &url);
+    const char *problem = parse_route_url(arena, text, LEAF_PORT_DEFAULT, &url);
     if (problem != NULL) {
         return problem;
     }

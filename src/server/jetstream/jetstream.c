@@ -40,7 +40,7 @@
 #define SIMULATED_BATCH_BYTES (64u * 1024)
 #define PROGRESS_FIRST_NS UINT64_C(1000000000)
 #define PROGRESS_NS UINT64_C(5000000000)
-#define PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
+#define STORE_PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
 
 enum phase { CONVERTS, OPENED, RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
 
@@ -267,7 +267,7 @@ static enum rb_err open_home(struct home *home, rb_jetstream_open_disk open, voi
                              char why[128])
 {
     struct rb_jetstream *jetstream = home->part->jetstream;
-    char path[PATH_BYTES], refused[128] = "";
+    char path[STORE_PATH_BYTES], refused[128] = "";
     (void)snprintf(path, sizeof(path), "%s/%u", jetstream->homes_directory, home->number);
     enum rb_err err = open(open_ctx, path, &home->disk, refused);
     if (err != RB_OK) {

@@ -31,9 +31,9 @@
 #define CACHE_BYTES (8u << 20)
 #define INDEX_BYTES (32u << 20)
 #define LOG_FILE_BYTES (4u << 20) /* the smallest that a server makes */
-#define PROGRESS_NS UINT64_C(1000000000)
+#define INSPECT_PROGRESS_NS UINT64_C(1000000000)
 
-#define PATH_BYTES (PATH_MAX + 48)
+#define INSPECT_PATH_BYTES (PATH_MAX + 48)
 
 struct rb_inspection {
     const struct rb_inspection_options *options;
@@ -56,8 +56,8 @@ struct rb_inspection {
     struct rb_js *js;
 };
 
-__attribute__((format(printf, 2, 3))) static bool fail(struct rb_inspection *in, const char *format,
-                                                       ...)
+__attribute__((format(printf, 2, 3))) static bool fail_inspection(struct rb_inspection *in,
+                                                                  const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -70,7 +70,7 @@ __attribute__((format(printf, 2, 3))) static bool fail(struct rb_inspection *in,
 
 static bool exists(const char *directory, const char *name)
 {
-    char path[PATH_BYTES + NAME_MAX];
+    char path[INSPECT_PATH_BYTES + NAME_MAX];
     (void)snprintf(path, sizeof(path), "%s/%s", directory, name);
     return access(path, F_OK) == 0;
 }
@@ -167,7 +167,7 @@ static bool init_core(struct rb_inspection *in)
     return (core->settings != NULL &&
             rb_account_table_add_all(&in->accounts, core->settings->policy) == RB_OK &&
             rb_core_init(core) == RB_OK) ||
-           fail(in, "%s", rb_err_text(RB_ERR_MEMORY));
+           fail_inspection(in, "%s", rb_err_text(RB_ERR_MEMORY));
 }
 
 /* ---- the turn ---- */
@@ -180,7 +180,7 @@ static struct rb_disk *disk_of(const struct rb_inspection *in)
 static bool disk_works(struct rb_inspection *in)
 {
     const char *const failure = rb_shadow_disk_failure(in->shadow);
-    return failure[0] == '\0' || fail(in, "home %u: %s", in->home, failure);
+    return failure[0] == '\0' || fail_inspection(in, "home %u: %s", in->home, failure);
 }
 
 static void turn(struct rb_inspection *in)
@@ -197,7 +197,7 @@ static void turn(struct rb_inspection *in)
 static bool progress_is_due(struct rb_inspection *in)
 {
     const bool due = in->core.now_ns >= in->progress_ns;
-    in->progress_ns = due ? in->core.now_ns + PROGRESS_NS : in->progress_ns;
+    in->progress_ns = due ? in->core.now_ns + INSPECT_PROGRESS_NS : in->progress_ns;
     return due;
 }
 
@@ -225,7 +225,7 @@ static bool finish_conversion(struct rb_inspection *in)
     };
     struct rb_convert *convert;
     if (rb_convert_create(&options, &convert) != RB_OK) {
-        return fail(in, "%s", rb_err_text(RB_ERR_MEMORY));
+        return fail_inspection(in, "%s", rb_err_text(RB_ERR_MEMORY));
     }
     rb_log_inf(in->options->progress,
                "home %u: its encryption was being changed: that ends in the temporary file",
@@ -238,28 +238,29 @@ static bool finish_conversion(struct rb_inspection *in)
         }
     }
     const bool done = disk_works(in) && (status->state == RB_CONVERT_DONE ||
-                                         fail(in, "home %u: %s", in->home, status->why));
+                                         fail_inspection(in, "home %u: %s", in->home, status->why));
     rb_convert_destroy(convert);
     return done;
 }
 
 static bool open_disk(struct rb_inspection *in)
 {
-    char path[PATH_BYTES], why[128], label[24];
+    char path[INSPECT_PATH_BYTES], why[128], label[24];
     _Alignas(RB_DISK_ALIGN) uint8_t mark[RB_DISK_ALIGN];
     uint64_t mark_bytes = 0;
     struct rb_seal_header header;
     (void)snprintf(path, sizeof(path), "%s/%u", in->homes_directory, in->home);
     (void)snprintf(label, sizeof(label), "home %u", in->home);
     if (rb_shadow_disk_create(path, in->options->scratch, &in->shadow, why) != RB_OK) {
-        return fail(in, "%s: %s", label, why);
+        return fail_inspection(in, "%s: %s", label, why);
     }
     if (rb_disk_read_now(in->shadow, RB_CONVERT_MARK, 0, mark, sizeof(mark), &mark_bytes) ==
         RB_ERR_MISSING) {
         return true;
     }
     if (!in->keys.given[RB_SEAL_KEY]) {
-        return fail(in, "the store is encrypted: give the server's configuration with -c");
+        return fail_inspection(in,
+                               "the store is encrypted: give the server's configuration with -c");
     }
     const enum rb_seal_found found =
         rb_seal_header_find(&in->keys, rb_slice_of(mark, (size_t)mark_bytes), &header);
@@ -270,12 +271,12 @@ static bool open_disk(struct rb_inspection *in)
                                                  .log = in->options->report,
                                                  .label = label };
     if (refusal != NULL || rb_crypt_disk_create(&crypt, &in->crypt) != RB_OK) {
-        return fail(in, "%s", refusal != NULL ? refusal : rb_err_text(RB_ERR_MEMORY));
+        return fail_inspection(in, "%s", refusal != NULL ? refusal : rb_err_text(RB_ERR_MEMORY));
     }
     return disk_works(in) && (found == RB_SEAL_HEADER || finish_conversion(in));
 }
 
-static bool open_js(struct rb_inspection *in)
+static bool open_inspected(struct rb_inspection *in)
 {
     const struct rb_js_homes_options homes = { .shard_count = 1,
                                                .home_count = 1,
@@ -295,7 +296,7 @@ static bool open_js(struct rb_inspection *in)
     options.homes = in->homes;
     err = err == RB_OK ? rb_wal_create(&log, &options.log) : err;
     err = err == RB_OK ? rb_js_create(&options, &in->js) : err;
-    return err == RB_OK || fail(in, "home %u: %s", in->home, rb_err_text(err));
+    return err == RB_OK || fail_inspection(in, "home %u: %s", in->home, rb_err_text(err));
 }
 
 /* A home whose log cannot be opened is a finding: the others are still read. */
@@ -364,8 +365,9 @@ static bool inspect_homes(struct rb_inspection *in, int lock_fd)
         }
         if (is_home(in->homes_directory, in->home)) {
             rb_log_inf(in->options->progress, "home %u: reading the log", in->home);
-            in->progress_ns = rb_env_now(&in->env) + PROGRESS_NS;
-            good = open_disk(in) && open_js(in) && recover(in) && (in->js->failed || visit_all(in));
+            in->progress_ns = rb_env_now(&in->env) + INSPECT_PROGRESS_NS;
+            good = open_disk(in) && open_inspected(in) && recover(in) &&
+                   (in->js->failed || visit_all(in));
             close_home(in);
         }
     }
@@ -382,22 +384,23 @@ static bool take_keys(struct rb_inspection *in)
     return key[0] == '\0' ||
            rb_seal_keys_init(&in->keys, rb_slice_text(key), rb_slice_text(config->prev_key),
                              rb_seal_faster_cipher()) == RB_OK ||
-           fail(in, "OpenSSL does not offer the cipher");
+           fail_inspection(in, "OpenSSL does not offer the cipher");
 }
 
 /* Invariant 3. *ret_fd stays -1 in a copy that has no lock file. */
-static bool take_lock(struct rb_inspection *in, int *ret_fd)
+static bool lock_inspected(struct rb_inspection *in, int *ret_fd)
 {
-    char path[PATH_BYTES];
+    char path[INSPECT_PATH_BYTES];
     (void)snprintf(path, sizeof(path), "%s/lock", in->options->directory);
     *ret_fd = rb_shadow_open(AT_FDCWD, path, 0);
     if (*ret_fd < 0 ? errno == ENOENT : flock(*ret_fd, LOCK_SH | LOCK_NB) == 0) {
         return true;
     }
     return errno == EWOULDBLOCK
-               ? fail(in, "storage directory \"%s\" is in use by a server: stop it first",
-                      in->options->directory)
-               : fail(in, "%s: %s", path, strerror(errno));
+               ? fail_inspection(in,
+                                 "storage directory \"%s\" is in use by a server: stop it first",
+                                 in->options->directory)
+               : fail_inspection(in, "%s: %s", path, strerror(errno));
 }
 
 bool rb_inspection_run(const struct rb_inspection_options *options,
@@ -421,7 +424,7 @@ bool rb_inspection_run(const struct rb_inspection_options *options,
                    exists(options->directory, ".homes") ? "/.homes" : "");
     rb_env_init_system(&in->env);
     rb_account_table_init(&in->accounts);
-    bool good = take_lock(in, &lock_fd) && take_keys(in) && init_core(in);
+    bool good = lock_inspected(in, &lock_fd) && take_keys(in) && init_core(in);
     if (good) {
         good = inspect_homes(in, lock_fd);
         rb_core_deinit(&in->core);

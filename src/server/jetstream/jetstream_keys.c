@@ -1,7 +1,7 @@
 /* jetstream_keys.c - the keys of a node, and the conversion of its homes (jetstream_keys.h).
  *
- *   SURVEYS --own homes--> SURVEYED --all shards have, and there is room--> CONVERTS
- *   --own homes--> CONVERTED        from each of them: ENDED by a failure or a stop
+ *   KEYING_SURVEYS --own homes--> KEYING_SURVEYED --all shards have, and there is room--> KEYING_CONVERTS
+ *   --own homes--> KEYING_CONVERTED        from each of them: KEYING_ENDED by a failure or a stop
  *
  * 1. No home is written before the keys are known to fit all of them.
  * 2. No home is opened before all are converted, so streams move only between homes of one form.
@@ -25,7 +25,13 @@
 #define SIMULATED_PIECE_PAGES 64u
 #define PATH_BYTES (DIRECTORY_BYTES + 48)
 
-enum phase { SURVEYS, SURVEYED, CONVERTS, CONVERTED, ENDED };
+enum keying_phase {
+    KEYING_SURVEYS,
+    KEYING_SURVEYED,
+    KEYING_CONVERTS,
+    KEYING_CONVERTED,
+    KEYING_ENDED
+};
 
 struct keyed_home {
     uint32_t number;
@@ -36,7 +42,7 @@ struct keyed_home {
 struct rb_keying {
     struct rb_jetstream *jetstream;
     struct rb_core *core;
-    enum phase phase;
+    enum keying_phase phase;
     uint64_t progress_ns; /* time of the next line about it */
     uint32_t count;
     struct keyed_home homes[];
@@ -139,7 +145,7 @@ enum rb_err rb_jetstream_take_keys(struct rb_jetstream *jetstream,
 
 /* Conversion */
 
-static void fail(struct rb_keying *keying, const struct keyed_home *home, const char *why)
+static void fail_keying(struct rb_keying *keying, const struct keyed_home *home, const char *why)
 {
     char text[RB_CONVERT_WHY_MAX + 32];
     (void)snprintf(text, sizeof(text), "home %u: %s", home->number, why);
@@ -155,14 +161,14 @@ static bool have_reached(struct rb_keying *keying, enum rb_convert_state state)
     for (uint32_t i = 0; i < keying->count; i++) {
         const struct rb_convert_status *status = rb_convert_status(keying->homes[i].convert);
         if (status->state == RB_CONVERT_FAILED) {
-            fail(keying, &keying->homes[i], status->why);
+            fail_keying(keying, &keying->homes[i], status->why);
         }
         all &= status->state == state;
     }
     return all;
 }
 
-static void log_progress(struct rb_keying *keying)
+static void log_conversion(struct rb_keying *keying)
 {
     char done[RB_BYTES_TEXT_MAX], all[RB_BYTES_TEXT_MAX], text[RB_JETSTREAM_PROGRESS_MAX];
     keying->progress_ns = keying->core->now_ns + PROGRESS_NS;
@@ -194,7 +200,7 @@ static bool has_room(struct rb_keying *keying)
                            encrypts(keying->jetstream) ? "encrypt" : "decrypt",
                            rb_text_bytes((int64_t)needed_bytes, needed),
                            rb_text_bytes((int64_t)status->free_bytes, found));
-            fail(keying, &keying->homes[i], why);
+            fail_keying(keying, &keying->homes[i], why);
             return false;
         }
     }
@@ -208,14 +214,14 @@ static void end_survey(struct rb_keying *keying)
         atomic_fetch_add(&jetstream->needed_bytes,
                          rb_convert_status(keying->homes[i].convert)->needed_bytes);
     }
-    keying->phase = SURVEYED;
+    keying->phase = KEYING_SURVEYED;
     rb_jetstream_arrive(jetstream, &jetstream->surveyed_count);
 }
 
 static void begin_conversion(struct rb_keying *keying)
 {
-    keying->phase = CONVERTS;
-    log_progress(keying);
+    keying->phase = KEYING_CONVERTS;
+    log_conversion(keying);
     for (uint32_t i = 0; i < keying->count; i++) {
         rb_convert_begin(keying->homes[i].convert);
     }
@@ -223,7 +229,7 @@ static void begin_conversion(struct rb_keying *keying)
 
 static void end_conversion(struct rb_keying *keying)
 {
-    log_progress(keying);
+    log_conversion(keying);
     for (struct keyed_home *home = keying->homes; home < keying->homes + keying->count; home++) {
         rb_convert_destroy(home->convert);
         home->convert = NULL;
@@ -232,7 +238,7 @@ static void end_conversion(struct rb_keying *keying)
             home->crypt = NULL;
         }
     }
-    keying->phase = CONVERTED;
+    keying->phase = KEYING_CONVERTED;
     rb_jetstream_arrive(keying->jetstream, &keying->jetstream->converted_count);
 }
 
@@ -243,19 +249,19 @@ bool rb_keying_turn(struct rb_keying *keying)
     for (uint32_t i = 0; i < keying->count; i++) {
         worked |= keying->homes[i].convert != NULL && rb_convert_turn(keying->homes[i].convert);
     }
-    if (keying->phase == SURVEYS && have_reached(keying, RB_CONVERT_SURVEYED)) {
+    if (keying->phase == KEYING_SURVEYS && have_reached(keying, RB_CONVERT_SURVEYED)) {
         end_survey(keying);
     }
-    if (keying->phase == SURVEYED &&
+    if (keying->phase == KEYING_SURVEYED &&
         atomic_load(&jetstream->surveyed_count) == jetstream->options.shard_count &&
         has_room(keying)) {
         begin_conversion(keying);
     }
-    if (keying->phase == CONVERTS && have_reached(keying, RB_CONVERT_DONE)) {
+    if (keying->phase == KEYING_CONVERTS && have_reached(keying, RB_CONVERT_DONE)) {
         end_conversion(keying);
     }
-    if (keying->phase == CONVERTS && keying->core->now_ns >= keying->progress_ns) {
-        log_progress(keying);
+    if (keying->phase == KEYING_CONVERTS && keying->core->now_ns >= keying->progress_ns) {
+        log_conversion(keying);
     }
     return worked;
 }
@@ -310,7 +316,7 @@ enum rb_err rb_keying_add(struct rb_keying *keying, uint32_t number, struct rb_d
 void rb_keying_stop(struct rb_keying *keying)
 {
     for (uint32_t i = 0; keying != NULL && i < keying->count; i++) {
-        keying->phase = ENDED;
+        keying->phase = KEYING_ENDED;
         if (keying->homes[i].convert != NULL) {
             rb_convert_stop(keying->homes[i].convert);
         }

@@ -16,7 +16,7 @@ struct table {
     uint32_t count;
 };
 
-struct glance {
+struct js_glance {
     const struct rb_monitor_view *view;
     struct table streams, consumers;
     /* Sums over what this server leads, also over what no table shows. */
@@ -64,7 +64,7 @@ static bool has_offline_replica(const struct rb_report_stream *stream)
 
 static void look_at(void *ctx, const struct rb_js_place *place)
 {
-    struct glance *glance = ctx;
+    struct js_glance *glance = ctx;
     const struct rb_report_stream *stream = place->stream;
     struct rb_fault fault;
     offer(&glance->streams,
@@ -134,8 +134,8 @@ static void add_row(const struct rb_monitor_view *view, const struct rb_js_place
     rb_json_object_end(json);
 }
 
-static void add_table(const struct rb_monitor_view *view, const struct table *table,
-                      const char *key, struct rb_out *json)
+static void add_table_rows(const struct rb_monitor_view *view, const struct table *table,
+                           const char *key, struct rb_out *json)
 {
     rb_json_set_array(json, key);
     for (uint32_t i = 0; i < table->count; i++) {
@@ -145,7 +145,7 @@ static void add_table(const struct rb_monitor_view *view, const struct table *ta
 }
 
 /* Every server lists the other members here; in nats-server's documents only the leader does. */
-static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *json)
+static void add_meta_view(const struct rb_jetstream_meta *meta, struct rb_out *json)
 {
     if (meta->cluster == NULL) {
         return;
@@ -161,7 +161,7 @@ static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *json)
 void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct rb_out *json)
 {
     const struct rb_jetstream_totals *js = &view->jetstream;
-    struct glance glance = { .view = view };
+    struct js_glance glance = { .view = view };
     if (!js->enabled || view->report == NULL) {
         return;
     }
@@ -180,10 +180,10 @@ void rb_dashboard_glance(const struct rb_monitor_view *view, bool tables, struct
     rb_json_set_uint(json, "led_consumers", glance.led_consumers);
     rb_json_set_uint(json, "led_messages", glance.led_messages);
     rb_json_opt_string(json, "failure", view->report->js_failure);
-    add_meta(&js->meta, json);
+    add_meta_view(&js->meta, json);
     if (tables) {
-        add_table(view, &glance.streams, "largest", json);
-        add_table(view, &glance.consumers, "waiting", json);
+        add_table_rows(view, &glance.streams, "largest", json);
+        add_table_rows(view, &glance.consumers, "waiting", json);
     }
     rb_json_object_end(json);
 }

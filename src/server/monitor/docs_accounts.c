@@ -357,7 +357,7 @@ bool rb_doc_accountz(const struct rb_monitor_view *view, const struct rb_doc_opt
 
 /* /accstatz */
 
-static bool is_asked(const struct rb_doc_options *options, struct rb_slice name)
+static bool is_account_asked(const struct rb_doc_options *options, struct rb_slice name)
 {
     if (!options->accounts_given) {
         return true;
@@ -384,7 +384,7 @@ bool rb_doc_accstatz(const struct rb_monitor_view *view, const struct rb_doc_opt
     for (uint32_t i = 0; i < policy->account_count && !json->failed; i++) {
         const struct rb_policy_account *account = &policy->accounts[i];
         const struct rb_report_account sum = sums[i];
-        if (!is_asked(options, account->name) ||
+        if (!is_account_asked(options, account->name) ||
             (!options->unused && sum.conns == 0 && sum.leafnodes == 0)) {
             continue;
         }

@@ -54,7 +54,7 @@ static uint64_t weight_of(const struct rb_report_conn *conn, const struct order 
     }
 }
 
-static int compare(const void *left, const void *right, void *ctx)
+static int compare_conns(const void *left, const void *right, void *ctx)
 {
     const struct rb_report_conn *a = *(const struct rb_report_conn *const *)left;
     const struct rb_report_conn *b = *(const struct rb_report_conn *const *)right;
@@ -97,7 +97,7 @@ static const char *subject_filter(const struct rb_doc_options *options)
     return strcmp(options->filter_subject, ">") == 0 ? "" : options->filter_subject;
 }
 
-static bool wanted(const struct rb_report_conn *conn, const struct rb_doc_options *options)
+static bool is_conn_wanted(const struct rb_report_conn *conn, const struct rb_doc_options *options)
 {
     if (options->cid != 0 && conn->cid != options->cid) {
         return false;
@@ -232,7 +232,7 @@ static bool check_options(const struct rb_doc_options *options, struct rb_doc_er
 /* A connection that ends while its shard collects is in the report as open and as closed. Returns the new count. */
 static uint32_t drop_duplicates(const struct rb_report_conn **list, uint32_t count)
 {
-    qsort_r(list, count, sizeof(*list), compare, &(struct order){ .sort = RB_SORT_CID });
+    qsort_r(list, count, sizeof(*list), compare_conns, &(struct order){ .sort = RB_SORT_CID });
     uint32_t kept = 0;
     for (uint32_t i = 0; i < count; i++) {
         if (kept == 0 || list[kept - 1]->cid != list[i]->cid) {
@@ -255,13 +255,13 @@ static bool select_conns(const struct rb_monitor_view *view, const struct rb_doc
     uint32_t count = 0;
     for (uint32_t i = 0; i < total; i++) {
         list[count] = rb_report_conn_at(report, i);
-        count += wanted(list[count], options);
+        count += is_conn_wanted(list[count], options);
     }
     if (options->state == 2) {
         count = drop_duplicates(list, count);
     }
     struct order order = { .sort = options->sort, .now_ns = view->now_wall_ns };
-    qsort_r(list, count, sizeof(*list), compare, &order);
+    qsort_r(list, count, sizeof(*list), compare_conns, &order);
     *ret_list = list;
     *ret_count = count;
     return true;

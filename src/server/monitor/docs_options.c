@@ -14,12 +14,12 @@
 #include "server/monitor/docs.h"
 #include "json/syntax.h"
 
-enum kind { BOOL, INT, UINT, TEXT, SORT, STATE, SUBS };
+enum option_kind { BOOL, INT, UINT, TEXT, SORT, STATE, SUBS };
 
 /* `query`, `json`: names; NULL: not known to that front end. */
 struct option {
     const char *query, *json;
-    enum kind kind;
+    enum option_kind kind;
     size_t offset;
 };
 
@@ -232,8 +232,8 @@ static const char *quote(struct quoted *out, const char *text)
     return out->text;
 }
 
-static bool refuse(struct rb_doc_error *error, const char *type, const char *call, const char *name,
-                   const char *text, const char *why)
+static bool refuse_option(struct rb_doc_error *error, const char *type, const char *call,
+                          const char *name, const char *text, const char *why)
 {
     struct quoted quoted;
     return rb_doc_fail(error, 400, "Error decoding %s for '%s': strconv.%s: parsing \"%s\": %s",
@@ -254,22 +254,22 @@ static bool take_query(const struct option *option, const char *text,
             return true;
         }
         return rb_go_bool(text, &options->subs) ||
-               refuse(error, "boolean", "ParseBool", option->query, text, "invalid syntax");
+               refuse_option(error, "boolean", "ParseBool", option->query, text, "invalid syntax");
     case BOOL:
         return rb_go_bool(text, (bool *)field) ||
-               refuse(error, "boolean", "ParseBool", option->query, text, "invalid syntax");
+               refuse_option(error, "boolean", "ParseBool", option->query, text, "invalid syntax");
     case INT:
         why = parse_int(text, field);
-        return why == NULL || refuse(error, "int", "Atoi", option->query, text, why);
+        return why == NULL || refuse_option(error, "int", "Atoi", option->query, text, why);
     case UINT:
         why = parse_uint(text, field);
-        return why == NULL || refuse(error, "uint64", "ParseUint", option->query, text, why);
+        return why == NULL || refuse_option(error, "uint64", "ParseUint", option->query, text, why);
     case SORT:
         return parse_sort(text, field, error, 400);
     case STATE:
         return parse_state(text, field, error);
     case TEXT:
-        (void)snprintf(field, RB_DOC_TEXT_MAX, "%s", text);
+        (void)snprintf(field, RB_DOC_TEXT_MAX, "%.*s", RB_DOC_TEXT_MAX - 1, text);
         return true;
     }
     return true;

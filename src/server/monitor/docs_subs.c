@@ -4,13 +4,13 @@
 #include "proto/subject.h"
 #include "server/monitor/docs.h"
 
-static bool wanted(const struct rb_report_sub *sub, const struct rb_doc_options *options)
+static bool is_sub_wanted(const struct rb_report_sub *sub, const struct rb_doc_options *options)
 {
     return options->test[0] == '\0' || rb_subject_match(sub->subject, rb_slice_text(options->test));
 }
 
 /* The same order for every page of a list. */
-static int compare(const void *left, const void *right)
+static int compare_subs(const void *left, const void *right)
 {
     const struct rb_report_sub *a = *(const struct rb_report_sub *const *)left;
     const struct rb_report_sub *b = *(const struct rb_report_sub *const *)right;
@@ -31,12 +31,12 @@ static const struct rb_report_sub **select_subs(const struct rb_monitor_view *vi
     const struct rb_report_sub **list = malloc(((size_t)report->sub_count + 1) * sizeof(*list));
     uint64_t count = 0;
     for (uint32_t i = 0; list != NULL && i < report->sub_count; i++) {
-        if (wanted(&report->subs[i], options)) {
+        if (is_sub_wanted(&report->subs[i], options)) {
             list[count++] = &report->subs[i];
         }
     }
     if (list != NULL) {
-        qsort(list, count, sizeof(*list), compare);
+        qsort(list, count, sizeof(*list), compare_subs);
     }
     *ret_count = count;
     return list;

@@ -16,6 +16,7 @@ static const struct {
     { "js_published", OF(js_published) }, { "js_delivered", OF(js_delivered) },
     { "connections", OF(conns) },
 };
+#undef OF
 
 void rb_history_add(struct rb_history *history, const struct rb_history_sample *sample)
 {

@@ -35,7 +35,7 @@
 #define DECRYPT_BYTES 4096
 #define LINGER_NS UINT64_C(1000000000)
 /* A client that took nothing of its answer for this long may be closed to make room. */
-#define STUCK_NS UINT64_C(1000000000)
+#define CONN_STUCK_NS UINT64_C(1000000000)
 #define TICK_NS INT64_C(250000000) /* interval at which deadlines are checked */
 
 enum state { READING, ASKED, SENDING, LINGERING, CLOSING };
@@ -267,7 +267,8 @@ static void answer(struct rb_http_server *server, struct conn *conn,
     send_piece(server, conn);
 }
 
-static void refuse(struct rb_http_server *server, struct conn *conn, int status, const char *allow)
+static void refuse_request(struct rb_http_server *server, struct conn *conn, int status,
+                           const char *allow)
 {
     struct rb_http_response response = { .status = status,
                                          .content_type = "text/plain; charset=utf-8",
@@ -292,11 +293,11 @@ static void respond(struct rb_http_server *server, struct conn *conn,
     conn->no_body = false;
     conn->last = !request->keep_alive || conn->ended;
     if (!is_served(request)) {
-        refuse(server, conn, 405, "GET, HEAD");
+        refuse_request(server, conn, 405, "GET, HEAD");
         return;
     }
     if (!request->http_1_0 && rb_http_find(request, "Host").ptr == NULL) {
-        refuse(server, conn, 400, NULL);
+        refuse_request(server, conn, 400, NULL);
         return;
     }
     struct rb_http_response response = { .status = 200,
@@ -333,11 +334,11 @@ static void refuse_bad(struct rb_http_server *server, struct conn *conn,
                        const struct rb_http_request *request)
 {
     if (request->content_length == 0 && !request->chunked) {
-        refuse(server, conn, 400, NULL);
+        refuse_request(server, conn, 400, NULL);
     } else if (is_served(request)) {
-        refuse(server, conn, 413, NULL);
+        refuse_request(server, conn, 413, NULL);
     } else {
-        refuse(server, conn, 405, "GET, HEAD");
+        refuse_request(server, conn, 405, "GET, HEAD");
     }
 }
 
@@ -361,14 +362,14 @@ static void serve(struct rb_http_server *server, struct conn *conn)
         if (conn->ended) {
             end(server, conn);
         } else if (conn->in_len > RB_HTTP_HEAD_MAX) {
-            refuse(server, conn, 431, NULL);
+            refuse_request(server, conn, 431, NULL);
         }
         break;
     case RB_HTTP_BAD:
         refuse_bad(server, conn, &request);
         break;
     case RB_HTTP_TOO_LONG:
-        refuse(server, conn, 431, NULL);
+        refuse_request(server, conn, 431, NULL);
         break;
     }
 }
@@ -502,7 +503,7 @@ static int readiness(const struct rb_http_server *server, const struct conn *con
     case LINGERING:
         return 2; /* the client has its whole answer */
     case SENDING:
-        return server->now_ns >= conn->since_ns + STUCK_NS ? 1 : 0;
+        return server->now_ns >= conn->since_ns + CONN_STUCK_NS ? 1 : 0;
     case ASKED:
     case CLOSING:
         break;
@@ -581,7 +582,7 @@ static void accept_conn(struct rb_http_server *server, const struct rb_event *ev
     if (!make_secure(server, conn) || (!room && conn->tls != NULL)) {
         end(server, conn); /* no answer is possible before a handshake */
     } else if (!room) {
-        refuse(server, conn, 503, NULL);
+        refuse_request(server, conn, 503, NULL);
     }
 }
 
@@ -650,7 +651,7 @@ static void expire(struct rb_http_server *server)
             continue;
         }
         if (conn->state == READING && conn->in_len > 0) { /* the handshake is done */
-            refuse(server, conn, 408, NULL);
+            refuse_request(server, conn, 408, NULL);
         } else {
             end(server, conn);
         }

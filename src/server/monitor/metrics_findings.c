@@ -7,17 +7,17 @@ struct writing {
     uint64_t counts[RB_FINDING_KINDS];
 };
 
-static void begin_sample(struct rb_out *out, const char *family, enum rb_finding_kind kind)
+static void begin_finding_sample(struct rb_out *out, const char *family, enum rb_finding_kind kind)
 {
     rb_out_printf(out, "%s{kind=\"%s\",severity=\"%s\"", family, rb_finding_name(kind),
                   rb_finding_severity(kind));
 }
 
-static void add_finding(void *ctx, const struct rb_finding *finding)
+static void count_finding(void *ctx, const struct rb_finding *finding)
 {
     struct writing *writing = ctx;
     writing->counts[finding->kind]++;
-    begin_sample(writing->out, "ringbus_finding", finding->kind);
+    begin_finding_sample(writing->out, "ringbus_finding", finding->kind);
     rb_metric_label(writing->out, "account", finding->account, false);
     rb_metric_label(writing->out, "stream_name", finding->stream, false);
     rb_metric_label(writing->out, "consumer_name", finding->consumer, false);
@@ -30,11 +30,11 @@ void rb_metrics_findings(const struct rb_monitor_view *view, struct rb_out *out)
     struct writing writing = { .out = out };
     rb_metric_family(out, "ringbus_finding", "gauge", NULL,
                      "1 for each fault that the dashboard shows of this server.");
-    rb_findings(view, &(struct rb_finding_sink){ add_finding, &writing });
+    rb_findings(view, &(struct rb_finding_sink){ count_finding, &writing });
     rb_metric_family(out, "ringbus_findings", "gauge", NULL,
                      "The number of those faults, by kind.");
     for (enum rb_finding_kind kind = 0; kind < RB_FINDING_KINDS; kind++) {
-        begin_sample(out, "ringbus_findings", kind);
+        begin_finding_sample(out, "ringbus_findings", kind);
         rb_out_printf(out, "} %llu\n", (unsigned long long)writing.counts[kind]);
     }
 }

@@ -11,8 +11,8 @@ static void add_label(struct rb_out *out, const char *name, const char *value)
 }
 
 /* Begins a sample up to its first label; with `first` its family, too. */
-static void begin_sample(const struct rb_monitor_view *view, struct rb_out *out, const char *prefix,
-                         const char *name, bool first)
+static void begin_link_sample(const struct rb_monitor_view *view, struct rb_out *out,
+                              const char *prefix, const char *name, bool first)
 {
     char whole[128];
     (void)snprintf(whole, sizeof(whole), "%s_%s", prefix, name);
@@ -50,7 +50,7 @@ static void add_leafs(const struct rb_monitor_view *view, struct rb_out *out)
                                       (double)conn->in_bytes,
                                       (double)conn->out_bytes,
                                       conn->sub_count };
-            begin_sample(view, out, "gnatsd_leafz", names[n], i == 0);
+            begin_link_sample(view, out, "gnatsd_leafz", names[n], i == 0);
             rb_metric_label(out, "account", conn->account_name, false);
             rb_metric_label(out, "account_id", conn->account_name, false);
             add_label(out, "ip", rb_addr_format_ip(&conn->peer, ip));
@@ -103,7 +103,7 @@ static void add_gateways(const struct rb_monitor_view *view, struct rb_out *out,
                                       (double)conn->in_bytes,
                                       (double)conn->out_bytes,
                                       conn->sub_count };
-            begin_sample(view, out, prefix, names[n], first);
+            begin_link_sample(view, out, prefix, names[n], first);
             add_label(out, "gateway_name", view->config->lists->gateway->options.name);
             rb_out_printf(out, ",cid=\"%llu\"", (unsigned long long)conn->cid);
             rb_metric_label(out, "remote_gateway_name", gateway->name, false);

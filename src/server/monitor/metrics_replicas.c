@@ -17,8 +17,8 @@ struct place {
 };
 
 /* `label` NULL: the sample is about the stream itself. */
-static void add_sample(const struct place *at, const char *label, struct rb_slice name,
-                       uint64_t value)
+static void add_replica_sample(const struct place *at, const char *label, struct rb_slice name,
+                               uint64_t value)
 {
     rb_out_printf(at->out, "%s{", at->family);
     rb_metric_label(at->out, "account", at->account, true);
@@ -33,8 +33,8 @@ static void add_healthy(const struct place *at)
 {
     struct rb_fault fault;
     rb_fault_of(at->view, &(struct rb_js_place){ .stream = at->stream }, &fault);
-    add_sample(at, NULL, RB_S(""),
-               fault.kind >= RB_FINDING_FIRST_WARNING && at->stream->behind.len == 0);
+    add_replica_sample(at, NULL, RB_S(""),
+                       fault.kind >= RB_FINDING_FIRST_WARNING && at->stream->behind.len == 0);
 }
 
 static void add_stalled(const struct place *at)
@@ -42,7 +42,7 @@ static void add_stalled(const struct place *at)
     for (uint32_t i = 0; at->stream->leads && i < at->stream->listed_count; i++) {
         const struct rb_report_consumer *consumer = &at->stream->consumers[i];
         if (!consumer->direct) {
-            add_sample(at, "consumer_name", consumer->name, consumer->why.len > 0);
+            add_replica_sample(at, "consumer_name", consumer->name, consumer->why.len > 0);
         }
     }
 }
@@ -50,21 +50,22 @@ static void add_stalled(const struct place *at)
 static void add_online(const struct place *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
-        add_sample(at, "peer", at->stream->replicas[i].server, !at->stream->replicas[i].offline);
+        add_replica_sample(at, "peer", at->stream->replicas[i].server,
+                           !at->stream->replicas[i].offline);
     }
 }
 
 static void add_lag(const struct place *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
-        add_sample(at, "peer", at->stream->replicas[i].server, at->stream->replicas[i].lag);
+        add_replica_sample(at, "peer", at->stream->replicas[i].server, at->stream->replicas[i].lag);
     }
 }
 
-static const struct family {
+static const struct replica_family {
     const char *name, *help;
     void (*add)(const struct place *at);
-} families[] = {
+} replica_families[] = {
     { "ringbus_stream_healthy",
       "0: the stream is offline, damaged or full, has no leader, has lost an origin, or catches up "
       "here.",
@@ -76,25 +77,25 @@ static const struct family {
     { "ringbus_stream_replica_lag_entries", "Committed entries that the replica lacks.", add_lag },
 };
 
-struct walk {
-    const struct family *family;
+struct replica_walk {
+    const struct replica_family *family;
     struct place place;
 };
 
 static void visit(void *ctx, const struct rb_js_place *of)
 {
-    struct walk *walk = ctx;
+    struct replica_walk *walk = ctx;
     walk->place.account = of->account;
     walk->place.stream = of->stream;
     walk->family->add(&walk->place);
 }
 
-static void add_family(const struct rb_monitor_view *view, const struct family *family,
+static void add_family(const struct rb_monitor_view *view, const struct replica_family *family,
                        struct rb_out *out)
 {
     rb_metric_family(out, family->name, "gauge", NULL, family->help);
     rb_report_each_stream(view->report, visit,
-                          &(struct walk){ family, { view, out, family->name } });
+                          &(struct replica_walk){ family, { view, out, family->name } });
 }
 
 static void add_gauge(struct rb_out *out, const char *name, const char *help, uint64_t value)
@@ -103,7 +104,7 @@ static void add_gauge(struct rb_out *out, const char *name, const char *help, ui
     rb_out_printf(out, "%s %llu\n", name, (unsigned long long)value);
 }
 
-static void add_meta(const struct rb_jetstream_meta *meta, struct rb_out *out)
+static void add_meta_metrics(const struct rb_jetstream_meta *meta, struct rb_out *out)
 {
     add_gauge(out, "ringbus_meta_is_leader", "1: this server leads the meta group.", meta->leads);
     add_gauge(out, "ringbus_meta_has_leader", "1: this server knows a leader of the meta group.",
@@ -127,10 +128,10 @@ void rb_metrics_replicas(const struct rb_monitor_view *view, struct rb_out *out)
     add_gauge(out, "ringbus_jetstream_storage_failed",
               "1: a write of a log has failed, or the disk is full.",
               view->report->js_failure.len > 0);
-    for (size_t i = 0; i < COUNT(families); i++) {
-        add_family(view, &families[i], out);
+    for (size_t i = 0; i < COUNT(replica_families); i++) {
+        add_family(view, &replica_families[i], out);
     }
     if (view->jetstream.meta.cluster != NULL) {
-        add_meta(&view->jetstream.meta, out);
+        add_meta_metrics(&view->jetstream.meta, out);
     }
 }

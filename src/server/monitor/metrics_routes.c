@@ -10,7 +10,7 @@
 
 #define OF(field) offsetof(struct rb_report_conn, field)
 
-static const struct rb_metric_field families[] = {
+static const struct rb_metric_field route_families[] = {
     { "ringbus_route_pending_bytes", "gauge", "bytes", "Bytes that wait for the other server.",
       OF(pending_bytes) },
     { "ringbus_route_received_messages_total", "counter", NULL, "Messages received by a route.",
@@ -22,8 +22,10 @@ static const struct rb_metric_field families[] = {
     { "ringbus_route_sent_bytes_total", "counter", "bytes",
       "Bytes of headers and payload sent by a route.", OF(out_bytes) },
 };
+#undef OF
 
-static void begin_sample(struct rb_out *out, const char *name, const struct rb_report_route *route)
+static void begin_route_sample(struct rb_out *out, const char *name,
+                               const struct rb_report_route *route)
 {
     rb_out_printf(out, "%s{", name);
     rb_metric_label(out, "peer", route->peer_name, true);
@@ -45,7 +47,7 @@ static const struct rb_metric_field lane_families[] = {
       "Frames not sent because too much waited already.", OF_LANE(refused) },
 };
 
-static void add_lanes(const struct rb_report *report, struct rb_out *out)
+static void add_lane_metrics(const struct rb_report *report, struct rb_out *out)
 {
     uint32_t count = report == NULL ? 0 : report->lane_count;
     for (size_t f = 0; count > 0 && f < COUNT(lane_families); f++) {
@@ -66,12 +68,12 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out)
     const struct rb_report *report = view->report;
     uint32_t count = report == NULL ? 0 : report->route_count;
     char text[40];
-    add_lanes(report, out);
-    for (size_t f = 0; count > 0 && f < COUNT(families); f++) {
-        const struct rb_metric_field *family = &families[f];
+    add_lane_metrics(report, out);
+    for (size_t f = 0; count > 0 && f < COUNT(route_families); f++) {
+        const struct rb_metric_field *family = &route_families[f];
         rb_metric_family(out, family->name, family->type, family->unit, family->help);
         for (uint32_t i = 0; i < count; i++) {
-            begin_sample(out, family->name, &report->routes[i]);
+            begin_route_sample(out, family->name, &report->routes[i]);
             rb_out_printf(out, "%llu\n", rb_metric_value(family, &report->routes[i].conn));
         }
     }
@@ -81,13 +83,13 @@ void rb_metrics_routes(const struct rb_monitor_view *view, struct rb_out *out)
     rb_metric_family(out, "ringbus_route_subscriptions", "gauge", NULL,
                      "What the other server wants of the accounts that use a route.");
     for (uint32_t i = 0; i < count; i++) {
-        begin_sample(out, "ringbus_route_subscriptions", &report->routes[i]);
+        begin_route_sample(out, "ringbus_route_subscriptions", &report->routes[i]);
         rb_out_printf(out, "%u\n", report->routes[i].conn.sub_count);
     }
     rb_metric_family(out, "ringbus_route_rtt_seconds", "gauge", "seconds",
                      "Round trip time of the last PING.");
     for (uint32_t i = 0; i < count; i++) {
-        begin_sample(out, "ringbus_route_rtt_seconds", &report->routes[i]);
+        begin_route_sample(out, "ringbus_route_rtt_seconds", &report->routes[i]);
         rb_out_printf(out, "%s\n",
                       rb_float_text((double)report->routes[i].conn.rtt_ns / 1e9, text));
     }

@@ -487,6 +487,7 @@ static const struct histogram_family histogram_families[] = {
       "From the turn that took a command of a stream until it was durable.", 1e-9, 12, 35,
       OF(js_commit_ns) },
 };
+#undef OF
 
 /* Buckets only grow while they are read, so each total holds the sums before it. */
 static void add_histogram(struct rb_out *out, const struct histogram_family *family, uint32_t shard,

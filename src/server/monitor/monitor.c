@@ -86,7 +86,7 @@ struct page {
     uint32_t indent;
 };
 
-static const struct page pages[] = {
+static const struct page page_table[] = {
     { RB_PAGE_ROOT, -1, 0 },
     { RB_PAGE_VARZ, RB_DOC_VARZ, 2 },
     { RB_PAGE_CONNZ, RB_DOC_CONNZ, 2 },
@@ -116,14 +116,14 @@ static const struct page *find_page(const struct rb_monitor *monitor, const char
     }
     const char *rest = path + base_len;
     if (strcmp(rest, base_len == 0 ? "/" : "") == 0) {
-        return &pages[0];
+        return &page_table[0];
     }
     if (strcmp(rest, "/subscriptionsz") == 0) {
         rest = rb_page_path(RB_PAGE_SUBSZ);
     }
-    for (size_t i = 1; i < sizeof(pages) / sizeof(pages[0]); i++) {
-        if (strcmp(rest, rb_page_path(pages[i].page)) == 0) {
-            return &pages[i];
+    for (size_t i = 1; i < sizeof(page_table) / sizeof(page_table[0]); i++) {
+        if (strcmp(rest, rb_page_path(page_table[i].page)) == 0) {
+            return &page_table[i];
         }
     }
     return NULL;

@@ -79,8 +79,8 @@ static void say(struct rb_http_response *response, int status, const char *word)
     rb_out_puts(&response->body, word);
 }
 
-static void handle(void *ctx, const struct rb_http_request *request,
-                   struct rb_http_response *response)
+static void handle_probe(void *ctx, const struct rb_http_request *request,
+                         struct rb_http_response *response)
 {
     size_t query = 0;
     while (query < QUERIES && !rb_slice_equal(request->query, rb_slice_text(queries[query]))) {
@@ -112,7 +112,7 @@ static enum rb_err open_listener(struct rb_probe *probe)
     return rb_http_server_listen(probe->server, &probe->addr, &probe->addr);
 }
 
-static enum rb_err start_up(struct rb_probe *probe)
+static enum rb_err start_probe(struct rb_probe *probe)
 {
     const struct rb_transport_factory *factory = &probe->options.factory;
     enum rb_err err = factory->create(factory->ctx, &probe->budget, &probe->transport);
@@ -122,7 +122,7 @@ static enum rb_err start_up(struct rb_probe *probe)
     struct rb_http_options options = { .transport = probe->transport,
                                        .env = &probe->env,
                                        .budget = &probe->budget,
-                                       .handler = handle,
+                                       .handler = handle_probe,
                                        .ctx = probe };
     err = rb_http_server_create(&options, &probe->server);
     return err == RB_OK ? open_listener(probe) : err;
@@ -132,7 +132,7 @@ static void *probe_main(void *arg)
 {
     struct rb_probe *probe = arg;
     (void)pthread_setname_np(pthread_self(), "probe");
-    enum rb_err err = start_up(probe);
+    enum rb_err err = start_probe(probe);
     pthread_mutex_lock(&probe->lock);
     probe->err = err;
     probe->ready = true;

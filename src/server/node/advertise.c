@@ -12,7 +12,7 @@
 
 #define HOSTS_MAX 32
 
-static struct rb_slice keep_text(struct rb_arena *arena, const char *text)
+static struct rb_slice copy_text(struct rb_arena *arena, const char *text)
 {
     size_t len = strlen(text);
     char *copy = rb_arena_take(arena, len + 1);
@@ -38,7 +38,7 @@ struct rb_slice rb_advertise_split(struct rb_arena *arena, const char *text, uin
         memmove(host, host + 1, strlen(host));
         host[strcspn(host, "]")] = '\0';
     }
-    return keep_text(arena, host);
+    return copy_text(arena, host);
 }
 
 /* False: other machines cannot use the address. */
@@ -73,7 +73,7 @@ static uint32_t list_machine(struct rb_arena *arena, struct rb_log *log, struct 
     for (const struct ifaddrs *at = all; at != NULL && count < HOSTS_MAX; at = at->ifa_next) {
         char text[INET6_ADDRSTRLEN];
         if (format_global(at->ifa_addr, text)) {
-            hosts[count++] = keep_text(arena, text);
+            hosts[count++] = copy_text(arena, text);
         }
     }
     freeifaddrs(all);
@@ -88,7 +88,7 @@ static uint32_t list_networks(struct rb_arena *arena, const struct rb_networks *
     for (uint32_t i = 0; i < 2; i++) {
         char text[RB_ADDR_TEXT_MAX];
         if (addresses[i]->family != 0) {
-            hosts[count++] = keep_text(arena, rb_addr_format_ip(addresses[i], text));
+            hosts[count++] = copy_text(arena, rb_addr_format_ip(addresses[i], text));
         }
     }
     return count;
@@ -112,7 +112,7 @@ void rb_advertise_hosts(struct rb_arena *arena, struct rb_log *log, const char *
     } else if (any) {
         count = list_machine(arena, log, hosts);
     } else {
-        hosts[0] = keep_text(arena, host);
+        hosts[0] = copy_text(arena, host);
     }
     *ret_advertised =
         (struct rb_advertised){ .hosts = hosts, .host_count = count, .port = (uint16_t)port };

@@ -20,7 +20,7 @@
 #define ASK_NS (10 * RB_SECOND_NS)
 #define PACE_MIN_NS 100000           /* below it, several clients at a time */
 #define ANSWER_NS (RB_SECOND_NS / 2) /* for requests that clients of this server are answering */
-#define STOP_POLL_NS 1000000
+#define DUCK_POLL_NS 1000000
 
 static void unlisten(void *shard, void *arg)
 {
@@ -42,7 +42,7 @@ static void end_one(void *shard, void *arg)
     (void)rb_order_end_one(rb_shard_core(shard));
 }
 
-static void ask(struct rb_node *node, uint32_t shard, rb_ask question)
+static void ask_shard(struct rb_node *node, uint32_t shard, rb_ask question)
 {
     enum rb_err err = rb_node_ask(node, shard, question, NULL, NULL, ASK_NS);
     /* Canceled: the node stops, which is the aim. */
@@ -94,7 +94,7 @@ static void end_any(struct rb_node *node, struct rb_env *env)
         number -= conns_of(node, shard);
         shard++;
     }
-    ask(node, shard, end_one);
+    ask_shard(node, shard, end_one);
 }
 
 /* Ends all clients over the time that the grace period leaves; false: hurried. */
@@ -125,10 +125,10 @@ static bool send_clients_away(struct rb_node *node)
     int64_t rest_ns = (int64_t)config->lame_duck_duration_ns - grace_ns;
     rb_node_config_release(config);
     rb_log_inf(node->log, "Entering lame duck mode, stop accepting new clients");
-    ask(node, 0, unlisten);
+    ask_shard(node, 0, unlisten);
     rb_node_announce(node, RB_NODE_LAME_DUCK);
     for (uint32_t i = 0; i < node->shared.shard_count; i++) {
-        ask(node, i, tell);
+        ask_shard(node, i, tell);
     }
     if (count_conns(node) == 0) {
         return true;
@@ -139,7 +139,7 @@ static bool send_clients_away(struct rb_node *node)
     rb_log_inf(node->log, "Closing existing clients");
     if (node->shared.members != NULL) {
         for (uint32_t i = 0; i < node->shared.shard_count; i++) {
-            ask(node, i, relieve);
+            ask_shard(node, i, relieve);
         }
         if (!pause_for(node, ANSWER_NS)) {
             return false;
@@ -163,7 +163,7 @@ static void *duck_main(void *arg)
     rb_node_end(node);
     pthread_mutex_unlock(&node->lock);
     while (atomic_load(&node->stopped_count) < node->shared.shard_count) {
-        const struct timespec pause = { .tv_nsec = STOP_POLL_NS };
+        const struct timespec pause = { .tv_nsec = DUCK_POLL_NS };
         (void)nanosleep(&pause, NULL);
     }
     pthread_mutex_lock(&node->lock);

@@ -17,12 +17,12 @@
 #define SAVE_INTERVAL_NS (300 * RB_SECOND_NS)
 #define DIRECTORY "_rc_"
 
-static bool has_key(const void *item, struct rb_slice key)
+static bool entry_equal(const void *item, struct rb_slice key)
 {
     return memcmp(((const struct rb_ocsp_entry *)item)->fingerprint, key.ptr, key.len) == 0;
 }
 
-static uint64_t hash_of(const void *item)
+static uint64_t entry_hash(const void *item)
 {
     const struct rb_ocsp_entry *entry = item;
     return rb_slice_hash(rb_slice_of(entry->fingerprint, SHA256_DIGEST_LENGTH));
@@ -31,7 +31,7 @@ static uint64_t hash_of(const void *item)
 void rb_ocsp_cache_init(struct rb_ocsp_cache *cache)
 {
     (void)pthread_mutex_init(&cache->file_lock, NULL);
-    rb_map_init(&cache->entries, NULL, 0, has_key, hash_of);
+    rb_map_init(&cache->entries, NULL, 0, entry_equal, entry_hash);
     rb_list_init(&cache->revoked);
     rb_list_init(&cache->others);
 }
@@ -45,7 +45,8 @@ static void release(struct rb_ocsp_entry *entry)
 
 /* Under the lock */
 
-static struct rb_ocsp_entry *find(const struct rb_ocsp_cache *cache, const uint8_t *fingerprint)
+static struct rb_ocsp_entry *find_entry(const struct rb_ocsp_cache *cache,
+                                        const uint8_t *fingerprint)
 {
     struct rb_slice key = rb_slice_of(fingerprint, SHA256_DIGEST_LENGTH);
     return rb_map_find(&cache->entries, rb_slice_hash(key), key);
@@ -71,7 +72,7 @@ static void append(struct rb_ocsp_cache *cache, struct rb_ocsp_entry *entry)
 
 static void drop(struct rb_ocsp_cache *cache, struct rb_ocsp_entry *entry)
 {
-    (void)rb_map_remove(&cache->entries, hash_of(entry), entry);
+    (void)rb_map_remove(&cache->entries, entry_hash(entry), entry);
     rb_list_remove(&entry->link);
     cache->bytes -= bytes_of(entry);
     (*count_of(cache, entry))--;
@@ -95,12 +96,12 @@ static void insert(struct rb_ocsp *ocsp, struct rb_ocsp_entry *entry)
 {
     struct rb_ocsp_cache *cache = &ocsp->cache;
     pthread_mutex_lock(&ocsp->lock);
-    struct rb_ocsp_entry *old = find(cache, entry->fingerprint);
+    struct rb_ocsp_entry *old = find_entry(cache, entry->fingerprint);
     if (old != NULL) {
         drop(cache, old);
     }
     evict_beyond(cache, CACHE_BYTES_MAX - bytes_of(entry));
-    if (cache->stats.online && rb_map_insert(&cache->entries, hash_of(entry), entry) == RB_OK) {
+    if (cache->stats.online && rb_map_insert(&cache->entries, entry_hash(entry), entry) == RB_OK) {
         append(cache, entry);
         cache->bytes += bytes_of(entry);
         (*count_of(cache, entry))++;
@@ -136,7 +137,7 @@ bool rb_ocsp_cache_get(struct rb_ocsp *ocsp, const struct rb_ocsp_question *ques
 {
     struct rb_ocsp_cache *cache = &ocsp->cache;
     pthread_mutex_lock(&ocsp->lock);
-    struct rb_ocsp_entry *entry = find(cache, question->fingerprint);
+    struct rb_ocsp_entry *entry = find_entry(cache, question->fingerprint);
     if (entry != NULL) {
         atomic_fetch_add(&entry->hold_count, 1);
         rb_list_remove(&entry->link);
@@ -152,7 +153,7 @@ bool rb_ocsp_cache_get(struct rb_ocsp *ocsp, const struct rb_ocsp_question *ques
     cache->stats.hits += fault == RB_OCSP_FINE;
     cache->stats.misses += fault != RB_OCSP_FINE && cache->stats.online;
     if (entry != NULL && fault != RB_OCSP_FINE && !(*ret_was_revoked && cache->preserve_revoked) &&
-        find(cache, question->fingerprint) == entry) {
+        find_entry(cache, question->fingerprint) == entry) {
         atomic_fetch_sub(&entry->hold_count,
                          1); /* the cache's own count is the last, or a saver's */
         drop(cache, entry);

@@ -213,7 +213,7 @@ static bool must_staple(const X509 *cert)
     return found;
 }
 
-static struct rb_ocsp_staple *find(const struct rb_list *staples, const X509 *cert)
+static struct rb_ocsp_staple *find_staple(const struct rb_list *staples, const X509 *cert)
 {
     RB_LIST_EACH (struct rb_ocsp_staple, staple, staples, link) {
         if (X509_cmp(staple->query.question.cert, cert) == 0) {
@@ -282,7 +282,7 @@ static enum rb_err fetch_first(struct rb_ocsp_staple *staple, char *error)
         (void)pthread_cond_timedwait(&ocsp->changed, &ocsp->lock, &until);
         err = ocsp->cancel != NULL && atomic_load(ocsp->cancel) ? RB_ERR_CANCELED : RB_OK;
     }
-    const struct rb_ocsp_staple *old = find(&ocsp->staples, staple->query.question.cert);
+    const struct rb_ocsp_staple *old = find_staple(&ocsp->staples, staple->query.question.cert);
     if (staple->der == NULL && old != NULL && is_current(old)) {
         keep(staple, rb_slice_of(old->der, old->der_len), &old->answer);
     }
@@ -352,7 +352,7 @@ static enum rb_err add_if_wanted(const struct rb_ocsp_binding *binding,
                    cert_file);
     }
     if (mode == RB_OCSP_NEVER || (mode != RB_OCSP_ALWAYS && !must_staple(cert)) ||
-        find(&ocsp->next_staples, cert) != NULL) {
+        find_staple(&ocsp->next_staples, cert) != NULL) {
         return RB_OK;
     }
     X509 *issuer = rb_tls_context_issuer(context, index);
@@ -374,8 +374,9 @@ enum rb_err rb_ocsp_staple_attach(struct rb_ocsp_binding *binding,
     struct rb_ocsp *ocsp = binding->ocsp;
     bool own = binding->kind != RB_OCSP_MONITOR;
     enum rb_err err = own ? add_if_wanted(binding, context, index, cert_file, error) : RB_OK;
-    struct rb_ocsp_staple *staple = find(ocsp->next != NULL ? &ocsp->next_staples : &ocsp->staples,
-                                         rb_tls_context_cert(context, index));
+    struct rb_ocsp_staple *staple =
+        find_staple(ocsp->next != NULL ? &ocsp->next_staples : &ocsp->staples,
+                    rb_tls_context_cert(context, index));
     if (err != RB_OK || staple == NULL) {
         return err;
     }

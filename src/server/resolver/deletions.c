@@ -18,11 +18,6 @@
 
 #define ARENA_BYTES 4096
 
-static const struct rb_config_resolver *options_of(const struct rb_resolver *resolver)
-{
-    return resolver->writing.config->lists->resolver;
-}
-
 /* Returns the arena of the result, in every case. *ret_valid false: `why` has the reason. */
 static struct rb_arena *read_request(const struct rb_resolver *resolver, struct rb_slice token,
                                      struct rb_jwt_deletion *ret_request, bool *ret_valid,
@@ -31,15 +26,16 @@ static struct rb_arena *read_request(const struct rb_resolver *resolver, struct 
     const struct rb_policy *policy = resolver->writing.config->policy;
     struct rb_arena *arena = NULL;
     (void)!rb_arena_create(ARENA_BYTES, &arena); /* the request is refused without one */
-    *ret_valid = rb_jwt_deletion_read(arena, token, policy->trust, ret_request, why) &&
-                 (!rb_trust_has_expired(policy->trust, ret_request->jwt.issuer,
-                                        rb_resolver_now_s(resolver)) ||
-                  rb_jwt_refuse(why, RB_TRUST_EXPIRED)) &&
-                 (options_of(resolver)->allow_delete || resolver->type == RB_RESOLVER_CACHE ||
-                  rb_jwt_refuse(why, "delete must be enabled in server config")) &&
-                 (!rb_jwt_texts_have(&ret_request->accounts,
-                                     policy->accounts[policy->system_account].name) ||
-                  rb_jwt_refuse(why, "not allowed to delete system account"));
+    *ret_valid =
+        rb_jwt_deletion_read(arena, token, policy->trust, ret_request, why) &&
+        (!rb_trust_has_expired(policy->trust, ret_request->jwt.issuer,
+                               rb_resolver_now_s(resolver)) ||
+         rb_jwt_refuse(why, RB_TRUST_EXPIRED)) &&
+        (rb_jwt_writer_options(resolver)->allow_delete || resolver->type == RB_RESOLVER_CACHE ||
+         rb_jwt_refuse(why, "delete must be enabled in server config")) &&
+        (!rb_jwt_texts_have(&ret_request->accounts,
+                            policy->accounts[policy->system_account].name) ||
+         rb_jwt_refuse(why, "not allowed to delete system account"));
     return arena;
 }
 
@@ -58,7 +54,7 @@ static bool delete_account(struct rb_resolver *resolver, const char *account,
             account, strerror(errno));
     }
     bool removed = rb_jwt_file_remove(directory, RB_SHELF_ACCOUNTS, account,
-                                      full && !options_of(resolver)->hard_delete);
+                                      full && !rb_jwt_writer_options(resolver)->hard_delete);
     int error = errno;
     if (removed && had) {
         rb_jwt_tally_count(&resolver->writer.tally, old.token, -1);
@@ -146,7 +142,7 @@ static void tell_one(void *ctx, const char *account)
 
 void rb_jwt_writer_tell_deletions(struct rb_resolver *resolver)
 {
-    if (options_of(resolver)->allow_delete) {
+    if (rb_jwt_writer_options(resolver)->allow_delete) {
         (void)rb_jwt_directory_walk(&resolver->directory, RB_SHELF_DELETIONS, tell_one,
                                     &(struct telling){ .resolver = resolver });
     }

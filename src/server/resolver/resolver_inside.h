@@ -224,6 +224,12 @@ void rb_jwt_writer_tell_deletions(struct rb_resolver *resolver);
 /** Call after each message of a long series, so that shard 0 keeps up. */
 void rb_jwt_writer_pace(struct rb_resolver *resolver, uint32_t *count);
 
+static inline const struct rb_config_resolver *
+rb_jwt_writer_options(const struct rb_resolver *resolver)
+{
+    return resolver->writing.config->lists->resolver;
+}
+
 /* fetch.c */
 
 /**

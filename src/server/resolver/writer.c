@@ -22,17 +22,12 @@
 #define EVICTED_PART 16 /* of a large cache goes at once, since finding the oldest reads it all */
 #define LIST_BYTES_MAX (64u << 20)
 
-static const struct rb_config_resolver *options_of(const struct rb_resolver *resolver)
-{
-    return resolver->writing.config->lists->resolver;
-}
-
 static void walk(struct rb_resolver *resolver, void (*visit)(void *ctx, const char *account),
                  void *ctx)
 {
     if (!rb_jwt_directory_walk(&resolver->directory, RB_SHELF_ACCOUNTS, visit, ctx)) {
-        rb_log_err(resolver->log, "resolver: cannot list %s: %s", options_of(resolver)->dir,
-                   strerror(errno));
+        rb_log_err(resolver->log, "resolver: cannot list %s: %s",
+                   rb_jwt_writer_options(resolver)->dir, strerror(errno));
     }
 }
 
@@ -50,7 +45,7 @@ static bool is_needed(const struct rb_resolver *resolver, const char *account)
 {
     return rb_resolver_is_system(resolver->writing.config, account) ||
            (resolver->type == RB_RESOLVER_CACHE &&
-            rb_config_preload(options_of(resolver), rb_slice_text(account)).len > 0);
+            rb_config_preload(rb_jwt_writer_options(resolver), rb_slice_text(account)).len > 0);
 }
 
 static void count_or_remove(void *ctx, const char *account)
@@ -143,7 +138,7 @@ static bool store(struct rb_resolver *resolver, const char *account, struct rb_s
                   const struct rb_jwt_file *old, char why[RB_JWT_WHY_MAX])
 {
     struct rb_jwt_tally *tally = &resolver->writer.tally;
-    int64_t limit = options_of(resolver)->limit;
+    int64_t limit = rb_jwt_writer_options(resolver)->limit;
     if (old->bytes == NULL && limit > 0 && need_tally(resolver)->count >= limit) {
         if (resolver->type == RB_RESOLVER_FULL) {
             return rb_jwt_refuse(why, "jwt store is full");
@@ -152,8 +147,8 @@ static bool store(struct rb_resolver *resolver, const char *account, struct rb_s
     }
     if (!rb_jwt_file_write(&resolver->directory, RB_SHELF_ACCOUNTS, account, token)) {
         tally->known = false;
-        return rb_jwt_refuse(why, "cannot write %s/%s.jwt: %s", options_of(resolver)->dir, account,
-                             strerror(errno));
+        return rb_jwt_refuse(why, "cannot write %s/%s.jwt: %s",
+                             rb_jwt_writer_options(resolver)->dir, account, strerror(errno));
     }
     if (old->bytes != NULL) {
         rb_jwt_tally_count(tally, old->token, -1);
@@ -308,7 +303,7 @@ void rb_jwt_writer_merge(struct rb_resolver *resolver, struct rb_resolver_job *j
 
 void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_job *job)
 {
-    const struct rb_config_resolver *options = options_of(resolver);
+    const struct rb_config_resolver *options = rb_jwt_writer_options(resolver);
     struct rb_jwt_writer *writer = &resolver->writer;
     uint64_t now_ns = rb_env_now(&resolver->env);
     char why[RB_JWT_WHY_MAX];
@@ -437,7 +432,7 @@ void rb_jwt_writer_greet(struct rb_resolver *resolver, struct rb_resolver_job *j
 
 uint64_t rb_jwt_writer_turn(struct rb_resolver *resolver, uint64_t now_ns)
 {
-    const struct rb_config_resolver *options = options_of(resolver);
+    const struct rb_config_resolver *options = rb_jwt_writer_options(resolver);
     struct rb_jwt_writer *writer = &resolver->writer;
     if (now_ns >= writer->sweep_ns) {
         int64_t expires_s = writer->tally.expires_s;

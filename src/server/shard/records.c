@@ -586,7 +586,7 @@ void rb_shard_publish_mail(struct rb_shard *shard)
     shard->noticed = 0;
 }
 
-static bool has_room(struct rb_shard *shard, uint32_t blocks)
+static bool fits_all_mailboxes(struct rb_shard *shard, uint32_t blocks)
 {
     for (uint32_t to = 0; to < shard->count; to++) {
         if (to != shard->index &&
@@ -599,12 +599,12 @@ static bool has_room(struct rb_shard *shard, uint32_t blocks)
 
 void rb_shard_look_for_room(struct rb_shard *shard)
 {
-    if (shard->core.mail_tight && has_room(shard, TIGHT_BLOCKS)) {
+    if (shard->core.mail_tight && fits_all_mailboxes(shard, TIGHT_BLOCKS)) {
         shard->core.mail_tight = false;
     }
     shard->core.changes = 0;
     if (shard->core.interest_behind != 0 &&
-        has_room(shard, interest_room(shard) + INTEREST_BLOCKS / 2)) {
+        fits_all_mailboxes(shard, interest_room(shard) + INTEREST_BLOCKS / 2)) {
         shard->core.interest_behind = 0;
         rb_conn_interest_taken(&shard->core);
     }
@@ -617,7 +617,7 @@ void rb_shard_look_for_room(struct rb_shard *shard)
 bool rb_shard_has_mail_room(struct rb_shard *shard)
 {
     const struct rb_core *core = &shard->core;
-    return (core->mail_tight && has_room(shard, TIGHT_BLOCKS)) ||
+    return (core->mail_tight && fits_all_mailboxes(shard, TIGHT_BLOCKS)) ||
            (core->interest_behind != 0 &&
-            has_room(shard, interest_room(shard) + INTEREST_BLOCKS / 2));
+            fits_all_mailboxes(shard, interest_room(shard) + INTEREST_BLOCKS / 2));
 }

@@ -37,7 +37,7 @@ void rb_peer_rounds_forget(struct rb_events *events, bool all)
 }
 
 /* The tag is "<round>-<page>". */
-static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *answer)
+static bool on_page_answer(void *ctx, struct rb_slice tag, const struct rb_msg *answer)
 {
     struct rb_events *events = ctx;
     struct rb_slice first;
@@ -56,13 +56,14 @@ static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *ans
 }
 
 /* Returns the state of the page afterwards. */
-static enum rb_peer_state ask(struct rb_events *events, const struct round *round, uint32_t index)
+static enum rb_peer_state ask_for_page(struct rb_events *events, const struct round *round,
+                                       uint32_t index)
 {
     char subject[RB_MEMBER_TEXT_MAX + 32], tag[48];
     if (events->system == NULL) {
         return RB_PEER_NO_ACCOUNT;
     }
-    if (!rb_inbox_open(&events->rounds_inbox, events->system, take_answer, events,
+    if (!rb_inbox_open(&events->rounds_inbox, events->system, on_page_answer, events,
                        "$SYS._INBOX.%s.DASHBOARDZ.*", events->shared->server_id)) {
         return RB_PEER_NO_MEMORY;
     }
@@ -83,7 +84,7 @@ static void begin_round(struct rb_shard *shard, struct rb_task *task)
     struct rb_events *events = rb_shard_events(shard);
     round->id = ++events->round_id;
     for (uint32_t i = 0; i < round->pages->count; i++) {
-        const enum rb_peer_state state = ask(events, round, i);
+        const enum rb_peer_state state = ask_for_page(events, round, i);
         if (state != RB_PEER_ASKED) {
             rb_peer_page_set(&round->pages->pages[i], state, RB_S(""));
         }

@@ -15,13 +15,13 @@
 #include "server/system/events_docs.h"
 #include "server/system/services.h"
 
-#define SUBJECT_MAX 256
+#define CLAIMS_SUBJECT_MAX 256
 #define FULL (1u << RB_RESOLVER_FULL)
 #define FILES (FULL | 1u << RB_RESOLVER_CACHE)
 #define ALL UINT32_MAX
 
 /* The first of a kind is the one that this server sends. */
-static const struct definition {
+static const struct claims_definition {
     enum rb_claims_kind kind;
     uint32_t types;              /* bits of the resolvers that take it */
     const char *before, *behind; /* the account's token; `behind` NULL: the subject has none */
@@ -41,7 +41,7 @@ static const struct definition {
 #define DEFINITIONS (sizeof(definitions) / sizeof(definitions[0]))
 
 /* Of the kinds of requests that have answers. */
-static const struct answer {
+static const struct claims_answer {
     enum rb_claims_kind request, kind;
     const char *word;
 } answers[] = {
@@ -55,7 +55,7 @@ static const struct answer {
 
 struct listener {
     struct rb_internal_sub internal; /* listens if it has `take` */
-    const struct definition *definition;
+    const struct claims_definition *definition;
     struct rb_resolver *resolver;
 };
 
@@ -66,10 +66,10 @@ struct rb_claims {
     struct rb_inbox inbox;
 };
 
-static struct rb_slice subject_of(const struct definition *definition, struct rb_slice account,
-                                  char text[SUBJECT_MAX])
+static struct rb_slice subject_of(const struct claims_definition *definition,
+                                  struct rb_slice account, char text[CLAIMS_SUBJECT_MAX])
 {
-    (void)snprintf(text, SUBJECT_MAX, "%s%.*s%s", definition->before,
+    (void)snprintf(text, CLAIMS_SUBJECT_MAX, "%s%.*s%s", definition->before,
                    definition->behind == NULL ? 0 : RB_S_ARG(account),
                    definition->behind == NULL ? "" : definition->behind);
     return rb_slice_text(text);
@@ -77,10 +77,10 @@ static struct rb_slice subject_of(const struct definition *definition, struct rb
 
 /* To the resolver */
 
-static bool take_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool on_claims_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     const struct listener *listener = ctx;
-    const struct definition *definition = listener->definition;
+    const struct claims_definition *definition = listener->definition;
     struct rb_claims_msg request = { .kind = definition->kind,
                                      .reply = msg->reply,
                                      .body = rb_msg_body(msg) };
@@ -93,7 +93,7 @@ static bool take_request(struct rb_account *account, void *ctx, const struct rb_
     return true;
 }
 
-static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
+static bool on_claims_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     const struct rb_claims *claims = ctx;
     struct rb_slice word, expected_count;
@@ -114,20 +114,20 @@ static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg
     return true;
 }
 
-static enum rb_err listen_at(struct rb_events *events, struct listener *listener)
+static enum rb_err listen_for_claims(struct rb_events *events, struct listener *listener)
 {
-    char subject[SUBJECT_MAX];
+    char subject[CLAIMS_SUBJECT_MAX];
     const struct rb_slice token = listener->definition->kind == RB_CLAIMS_PULL
                                       ? rb_slice_text(events->shared->server_id)
                                       : RB_S("*");
     listener->internal = (struct rb_internal_sub){
-        .take = take_request,
+        .take = on_claims_request,
         .ctx = listener,
         .queue = listener->definition->kind == RB_CLAIMS_PACK ? RB_S("responder") : RB_S(""),
     };
     enum rb_err err = rb_account_listen(
         events->system, subject_of(listener->definition, token, subject), &listener->internal);
-    listener->internal.take = err == RB_OK ? take_request : NULL;
+    listener->internal.take = err == RB_OK ? on_claims_request : NULL;
     return err;
 }
 
@@ -145,7 +145,7 @@ enum rb_err rb_claims_listen(struct rb_events *events)
     }
     claims->resolver = resolver;
     claims->type = events->core->settings->lists->resolver->type;
-    enum rb_err err = rb_inbox_open(&claims->inbox, events->system, take_answer, claims,
+    enum rb_err err = rb_inbox_open(&claims->inbox, events->system, on_claims_answer, claims,
                                     "$SYS._INBOX.%s.*.*.*", events->shared->server_id)
                           ? RB_OK
                           : RB_ERR_MEMORY;
@@ -154,7 +154,7 @@ enum rb_err rb_claims_listen(struct rb_events *events)
             (struct listener){ .definition = &definitions[i], .resolver = resolver };
         if ((definitions[i].types & 1u << claims->type) != 0 &&
             (definitions[i].kind != RB_CLAIMS_LOAD || shares_jetstream)) {
-            err = listen_at(events, &claims->listeners[i]);
+            err = listen_for_claims(events, &claims->listeners[i]);
         }
     }
     return err;
@@ -170,7 +170,7 @@ void rb_claims_greet(const struct rb_events *events)
 /* From the resolver */
 
 /* A full resolver answers its own LOOKUP, too. So may a client of this server. */
-static uint32_t answer_count(const struct rb_events *events, struct rb_slice subject)
+static uint32_t own_answer_count(const struct rb_events *events, struct rb_slice subject)
 {
     const bool own = events->claims->type == RB_RESOLVER_FULL;
     const struct rb_match *match = rb_account_match(events->system, subject, NULL);
@@ -198,13 +198,13 @@ static void ask_beyond(struct rb_events *events, const char *subject, struct rb_
     }
 }
 
-static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
+static void ask_resolvers(struct rb_shard *shard, const struct rb_claims_msg *msg)
 {
     struct rb_events *events = rb_shard_events(shard);
-    char subject[SUBJECT_MAX], tag[RB_INBOX_TAG_MAX];
+    char subject[CLAIMS_SUBJECT_MAX], tag[RB_INBOX_TAG_MAX];
     uint8_t bytes[RB_INBOX_REPLY_MAX];
     struct rb_slice reply = RB_S("");
-    const struct answer *answer = NULL;
+    const struct claims_answer *answer = NULL;
     if (msg->kind == RB_CLAIMS_COMPARE && !rb_events_reach_beyond(events)) {
         return;
     }
@@ -217,7 +217,7 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
     }
     if (own != NULL && answer != NULL) {
         (void)snprintf(tag, sizeof(tag), "%s.%u.%.*s", answer->word,
-                       answer_count(events, subject_of(own->definition, msg->account, subject)),
+                       own_answer_count(events, subject_of(own->definition, msg->account, subject)),
                        RB_S_ARG(msg->account.len > 0 ? msg->account : RB_S("_")));
         reply = rb_inbox_reply(&events->claims->inbox, rb_slice_text(tag), bytes);
     }
@@ -233,7 +233,7 @@ static void ask(struct rb_shard *shard, const struct rb_claims_msg *msg)
     if (leaves && heard) {
         ask_beyond(events, subject, reply, msg->body);
     }
-    if (leaves && listen_at(events, own) != RB_OK) {
+    if (leaves && listen_for_claims(events, own) != RB_OK) {
         rb_log_err(events->core->log,
                    "memory budget spent: the resolver answers no PACK until its next interval");
     }
@@ -252,4 +252,4 @@ static void write_server(struct rb_node *node, struct rb_out *json)
     rb_core_settings_release(origin.settings);
 }
 
-const struct rb_resolver_host rb_claims_host = { write_server, ask };
+const struct rb_resolver_host rb_claims_host = { write_server, ask_resolvers };

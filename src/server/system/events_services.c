@@ -23,7 +23,7 @@
 #include "ringbus/check.h"
 #include "server/system/filter.h"
 
-#define SUBJECT_MAX 512
+#define SERVICE_SUBJECT_MAX 512
 #define ANSWERS_NS (10 * INT64_C(1000000000)) /* time for answers to an account's request */
 
 enum where { SERVER, ACCOUNT, FIXED, OWN_ID };
@@ -201,7 +201,7 @@ static bool ask_all(struct rb_service *service, struct rb_account *account,
     static const struct rb_service_import as = { .policy = &import, .exported = &exported };
     struct rb_events *events = service->events;
     struct rb_account *system = rb_account_system(events->core);
-    char subject[SUBJECT_MAX];
+    char subject[SERVICE_SUBJECT_MAX];
     if (!service->own || service->kind == RB_REQUEST_USER || events->core->cluster.live == 0 ||
         rb_slice_equal(account->name, RB_S("PING"))) { /* that token means all accounts */
         return false;
@@ -211,12 +211,12 @@ static bool ask_all(struct rb_service *service, struct rb_account *account,
                  service->kind == RB_REQUEST_STATZ ? "STATZ" : "CONNZ");
     struct rb_msg request = *msg;
     request.subject = rb_slice_of(subject, len < 0 ? 0 : (size_t)len);
-    return len > 0 && len < SUBJECT_MAX && rb_subject_valid(request.subject) &&
+    return len > 0 && len < SERVICE_SUBJECT_MAX && rb_subject_valid(request.subject) &&
            !rb_subject_has_wildcard(request.subject) &&
            rb_service_request_untraced(account, &as, system, request);
 }
 
-static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg)
+static bool on_service_request(struct rb_account *account, void *ctx, const struct rb_msg *msg)
 {
     struct rb_service *service = ctx;
     struct rb_events *events = service->events;
@@ -266,7 +266,7 @@ static enum rb_err listen_at(struct rb_events *events, struct rb_service *servic
                              const char *subject, bool local, bool own)
 {
     *service = (struct rb_service){
-        .internal = { .take = take, .ctx = service, .local = local },
+        .internal = { .take = on_service_request, .ctx = service, .local = local },
         .events = events,
         .kind = (uint8_t)definition->kind,
         .doc = (uint8_t)definition->doc,
@@ -285,7 +285,7 @@ static enum rb_err listen_system(struct rb_events *events, const struct definiti
 
 static enum rb_err listen_defined(struct rb_events *events, const struct definition *definition)
 {
-    char subject[SUBJECT_MAX];
+    char subject[SERVICE_SUBJECT_MAX];
     enum rb_err err;
     switch (definition->where) {
     case FIXED:
@@ -311,7 +311,7 @@ static enum rb_err listen_defined(struct rb_events *events, const struct definit
 /* Subscribes to answers of other servers; on every shard, since each awaits its own. */
 static enum rb_err listen_for_answers(struct rb_events *events)
 {
-    char subject[SUBJECT_MAX], hash[RB_NODE_HASH_LEN + 1];
+    char subject[SERVICE_SUBJECT_MAX], hash[RB_NODE_HASH_LEN + 1];
     if (!rb_events_reach_others(events)) {
         return RB_OK;
     }
@@ -343,8 +343,8 @@ static enum rb_err serve_system(struct rb_events *events, struct rb_account *acc
     return err == RB_OK ? rb_far_conns_begin(events) : err;
 }
 
-static enum rb_err serve_account(struct rb_events *events, struct rb_account *account,
-                                 bool is_system)
+static enum rb_err add_account_services(struct rb_events *events, struct rb_account *account,
+                                        bool is_system)
 {
     struct rb_service *services =
         rb_alloc(events->core->budget, RB_IMPORTED_SERVICES * sizeof(*services));
@@ -371,7 +371,7 @@ enum rb_err rb_events_serve(struct rb_events *events, struct rb_account *account
     if (account == system && events->system != system) {
         err = serve_system(events, account);
     }
-    return err == RB_OK ? serve_account(events, account, account == system) : err;
+    return err == RB_OK ? add_account_services(events, account, account == system) : err;
 }
 
 void rb_events_stop_serving(struct rb_account *account)

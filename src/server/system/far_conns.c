@@ -378,7 +378,7 @@ static enum rb_err listen_to(struct rb_events *events, struct rb_internal_sub *i
     return rb_account_listen(events->system, rb_slice_text(subject), internal);
 }
 
-static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
+static bool on_conns_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     return take_report(NULL, ctx, msg);
 }
@@ -394,7 +394,7 @@ enum rb_err rb_far_conns_begin(struct rb_events *events)
     }
 
     enum rb_err err = listen_to(events, &far->conns, take_report, "$SYS.SERVER.ACCOUNT.*.CONNS");
-    if (err == RB_OK && !rb_inbox_open(&far->inbox, events->system, take_answer, events,
+    if (err == RB_OK && !rb_inbox_open(&far->inbox, events->system, on_conns_answer, events,
                                        "$SYS._INBOX_.%s", events->shared->server_id)) {
         err = RB_ERR_MEMORY;
     }

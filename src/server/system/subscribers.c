@@ -28,7 +28,7 @@ struct rb_tally {
     uint8_t reply[];
 };
 
-static void finish(struct rb_events *events, struct rb_tally *tally)
+static void finish_tally(struct rb_events *events, struct rb_tally *tally)
 {
     struct rb_account *account = rb_account_get(events->core, tally->account);
     char text[24];
@@ -45,7 +45,7 @@ static void finish(struct rb_events *events, struct rb_tally *tally)
 
 void rb_tally_timer(struct rb_events *events, struct rb_timer *timer)
 {
-    finish(events, RB_CONTAINER(timer, struct rb_tally, timer));
+    finish_tally(events, RB_CONTAINER(timer, struct rb_tally, timer));
 }
 
 void rb_tallies_free(struct rb_events *events)
@@ -56,7 +56,7 @@ void rb_tallies_free(struct rb_events *events)
 }
 
 /* The tag is "<shard>-<id>". */
-static bool take_count(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
+static bool on_subscriber_count(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
 {
     struct rb_events *const events = ctx;
     struct rb_slice first;
@@ -70,7 +70,7 @@ static bool take_count(void *ctx, struct rb_slice tag, const struct rb_msg *msg)
             (void)rb_slice_decimal(rb_msg_body(msg), 18, &count);
             tally->sum += count;
             if (--tally->awaited <= 0) {
-                finish(events, tally);
+                finish_tally(events, tally);
             }
             return true;
         }
@@ -132,7 +132,7 @@ enum rb_err rb_tallies_listen(struct rb_events *events)
 {
     char hash[RB_NODE_HASH_LEN + 1];
     rb_node_hash(rb_slice_text(events->shared->server_name), hash);
-    return rb_inbox_open(&events->tally_inbox, events->system, take_count, events,
+    return rb_inbox_open(&events->tally_inbox, events->system, on_subscriber_count, events,
                          "$SYS._INBOX.%s.*", hash)
                ? RB_OK
                : RB_ERR_MEMORY;
