@@ -1,7 +1,9 @@
 /* number.h - small functions of numbers. */
 #pragma once
 
+#include <endian.h>
 #include <stdint.h>
+#include <string.h>
 
 static inline uint64_t rb_min(uint64_t a, uint64_t b)
 {
@@ -17,4 +19,18 @@ static inline uint64_t rb_max(uint64_t a, uint64_t b)
 static inline uint64_t rb_or_default(uint64_t value, uint64_t fallback)
 {
     return value != 0 ? value : fallback;
+}
+
+/** Reads eight little-endian bytes at any alignment. */
+static inline uint64_t rb_get_le64(const uint8_t *bytes)
+{
+    uint64_t little;
+    memcpy(&little, bytes, sizeof(little));
+    return le64toh(little);
+}
+
+static inline void rb_put_le64(uint8_t *out, uint64_t value)
+{
+    const uint64_t little = htole64(value);
+    memcpy(out, &little, sizeof(little));
 }

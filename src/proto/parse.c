@@ -517,8 +517,9 @@ static enum step step_state(struct rb_parser *parser, struct cursor *cursor, str
  * "subject [reply] [header] total CRLF payload CRLF" with single spaces and nothing odd, all of it
  * in [at, end). False, with nothing changed, for whatever else: the state machine decides.
  */
-static inline bool take_whole_pub(struct rb_parser *parser, const uint8_t *at, const uint8_t *end,
-                                  struct rb_op *op, bool with_header, const uint8_t **ret_at)
+static inline __attribute__((always_inline)) bool
+take_whole_pub(struct rb_parser *parser, const uint8_t *at, const uint8_t *end, struct rb_op *op,
+               bool with_header, const uint8_t **ret_at)
 {
     const uint8_t *line = at;
     uint32_t header = 0;

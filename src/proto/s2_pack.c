@@ -21,6 +21,7 @@
 #include "ringbus/check.h"
 
 #include "proto/line.h"
+#include "base/number.h"
 
 #define SHORT_BITS 14
 #define LONG_BITS 15
@@ -71,13 +72,6 @@ static inline uint32_t load32(const uint8_t *at)
     uint32_t value;
     memcpy(&value, at, 4);
     return le32toh(value);
-}
-
-static inline uint64_t load64(const uint8_t *at)
-{
-    uint64_t value;
-    memcpy(&value, at, 8);
-    return le64toh(value);
 }
 
 /* Of the first `bytes` of a word. */
@@ -187,7 +181,7 @@ static inline size_t match_len(const struct pack *pack, size_t at, size_t from)
     const uint8_t *src = pack->src;
     size_t len = 0;
     while (at + len + 8 <= pack->len) {
-        uint64_t differ = load64(src + at + len) ^ load64(src + from + len);
+        uint64_t differ = rb_get_le64(src + at + len) ^ rb_get_le64(src + from + len);
         if (differ != 0) {
             return len + (size_t)(__builtin_ctzll(differ) >> 3);
         }
@@ -259,7 +253,7 @@ static inline struct match find_match(struct rb_s2_packer *packer, struct pack *
         walk_chain(packer, pack, at, &best);
         return best;
     }
-    uint64_t word = load64(pack->src + at);
+    uint64_t word = rb_get_le64(pack->src + at);
     uint32_t from = swap_place(packer, packer->longs, hash(word, 8, LONG_BITS), at);
     if (from != UINT32_MAX) {
         try_match(pack, at, from, &best);
@@ -276,11 +270,11 @@ static inline void index_match(struct rb_s2_packer *packer, const struct pack *p
                                size_t end, enum rb_s2_level level)
 {
     if (level == RB_S2_FAST) {
-        uint64_t word = load64(pack->src + end - 2);
+        uint64_t word = rb_get_le64(pack->src + end - 2);
         (void)swap_place(packer, packer->shorts, hash(word, FAST_BYTES, SHORT_BITS), end - 2);
     }
     for (size_t i = at + 2; level == RB_S2_BETTER && i + 1 < end; i += 9) {
-        uint64_t word = load64(pack->src + i);
+        uint64_t word = rb_get_le64(pack->src + i);
         (void)swap_place(packer, packer->longs, hash(word, 8, LONG_BITS), i);
         (void)swap_place(packer, packer->shorts, hash(word >> 8, SHORT_BYTES, SHORT_BITS), i + 1);
     }
@@ -296,7 +290,7 @@ static inline bool next_fast(struct rb_s2_packer *packer, const struct pack *pac
     const uint32_t base = packer->base;
     size_t i = *at;
     while (i < limit) {
-        uint64_t word = load64(src + i);
+        uint64_t word = rb_get_le64(src + i);
         uint32_t *place = &packer->shorts[hash(word, FAST_BYTES, SHORT_BITS)];
         uint32_t from = *place;
         *place = base + (uint32_t)i;

@@ -8,6 +8,7 @@
 #include <xxhash.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 #define HEADER_SEED UINT64_C(0x52696E674275734C)
 #define CHECKSUM_AT (WAL_HEADER_BYTES - 8)
@@ -98,13 +99,6 @@ static uint64_t seed_at(uint64_t log_seed, uint64_t serial, uint64_t offset)
     return log_seed + serial * UINT64_C(0x9E3779B97F4A7C15) + offset * UINT64_C(0xC2B2AE3D27D4EB4F);
 }
 
-static inline void store_u64(uint8_t *out, uint64_t value)
-{
-    for (int i = 0; i < 8; i++) {
-        out[i] = (uint8_t)(value >> (8 * i));
-    }
-}
-
 void rb_wal_encode_record(uint8_t *out, uint64_t log_seed, uint64_t serial, uint64_t offset,
                           const struct wal_record *record)
 {
@@ -113,15 +107,15 @@ void rb_wal_encode_record(uint8_t *out, uint64_t log_seed, uint64_t serial, uint
     size_t used = WAL_RECORD_BYTES + r->body.len;
     uint64_t kind_type_chain =
         (uint64_t)r->kind | (uint64_t)r->type << 8 | (uint64_t)record->chain << 16;
-    store_u64(out + 8, (uint64_t)r->body.len | kind_type_chain << 32);
-    store_u64(out + 16, r->group);
-    store_u64(out + 24, r->term);
-    store_u64(out + 32, r->index);
+    rb_put_le64(out + 8, (uint64_t)r->body.len | kind_type_chain << 32);
+    rb_put_le64(out + 16, r->group);
+    rb_put_le64(out + 24, r->term);
+    rb_put_le64(out + 32, r->index);
     if (r->body.len > 0) {
         memcpy(out + WAL_RECORD_BYTES, r->body.ptr, r->body.len);
     }
     memset(out + used, 0, whole - used);
-    store_u64(out, XXH3_64bits_withSeed(out + 8, used - 8, seed_at(log_seed, serial, offset)));
+    rb_put_le64(out, XXH3_64bits_withSeed(out + 8, used - 8, seed_at(log_seed, serial, offset)));
 }
 
 static bool record_sound(const struct rb_wal_record *r)
@@ -143,25 +137,16 @@ static bool record_sound(const struct rb_wal_record *r)
     return false;
 }
 
-static inline uint64_t load_u64(const uint8_t *from)
-{
-    uint64_t value = 0;
-    for (int i = 0; i < 8; i++) {
-        value |= (uint64_t)from[i] << (8 * i);
-    }
-    return value;
-}
-
 void rb_wal_decode_checked(const uint8_t *bytes, struct wal_record *ret_record)
 {
-    uint64_t kinds = load_u64(bytes + 8);
+    uint64_t kinds = rb_get_le64(bytes + 8);
     ret_record->chain = (uint16_t)(kinds >> 48);
     ret_record->record =
         (struct rb_wal_record){ .kind = (enum rb_wal_record_kind)(kinds >> 32 & 255),
                                 .type = (uint8_t)(kinds >> 40),
-                                .group = load_u64(bytes + 16),
-                                .term = load_u64(bytes + 24),
-                                .index = load_u64(bytes + 32),
+                                .group = rb_get_le64(bytes + 16),
+                                .term = rb_get_le64(bytes + 24),
+                                .index = rb_get_le64(bytes + 32),
                                 .body = rb_slice_of(bytes + WAL_RECORD_BYTES, (uint32_t)kinds) };
 }
 
@@ -171,14 +156,14 @@ enum rb_err rb_wal_decode_record(struct rb_slice bytes, uint64_t log_seed, uint6
     if (bytes.len < WAL_RECORD_BYTES) {
         return RB_ERR_CORRUPT;
     }
-    uint64_t kinds = load_u64(bytes.ptr + 8);
+    uint64_t kinds = rb_get_le64(bytes.ptr + 8);
     uint32_t body_bytes = (uint32_t)kinds;
     uint8_t kind = (uint8_t)(kinds >> 32);
     if (body_bytes > RB_WAL_BODY_MAX || wal_record_bytes(body_bytes) > bytes.len ||
         kind < RB_WAL_ENTRY || kind > RB_WAL_GROUP_DROP ||
-        load_u64(bytes.ptr) != XXH3_64bits_withSeed(bytes.ptr + 8,
-                                                    WAL_RECORD_BYTES - 8 + body_bytes,
-                                                    seed_at(log_seed, serial, offset))) {
+        rb_get_le64(bytes.ptr) != XXH3_64bits_withSeed(bytes.ptr + 8,
+                                                       WAL_RECORD_BYTES - 8 + body_bytes,
+                                                       seed_at(log_seed, serial, offset))) {
         return RB_ERR_CORRUPT;
     }
     struct wal_record found;

@@ -8,25 +8,10 @@
 #include <xxhash.h>
 
 #include "ringbus/check.h"
+#include "base/number.h"
 
 #define HEADER_KEY UINT64_C(0x52425347736D6831)
 #define CHECKSUM_AT (STORE_SEGMENT_HEADER_BYTES - 8)
-
-static inline void put_u64(uint8_t *out, uint64_t value)
-{
-    for (int i = 0; i < 8; i++) {
-        out[i] = (uint8_t)(value >> (8 * i));
-    }
-}
-
-static inline uint64_t get_u64(const uint8_t *bytes)
-{
-    uint64_t value = 0;
-    for (int i = 0; i < 8; i++) {
-        value |= (uint64_t)bytes[i] << (8 * i);
-    }
-    return value;
-}
 
 void rb_store_encode_segment(uint8_t *out, const struct store_segment_header *header)
 {
@@ -38,7 +23,7 @@ void rb_store_encode_segment(uint8_t *out, const struct store_segment_header *he
     rb_write_u64(&writer, header->seed);
     rb_write_u64(&writer, header->serial);
     rb_write_u64(&writer, header->first_seq);
-    put_u64(out + CHECKSUM_AT, XXH3_64bits(out, CHECKSUM_AT) ^ HEADER_KEY);
+    rb_put_le64(out + CHECKSUM_AT, XXH3_64bits(out, CHECKSUM_AT) ^ HEADER_KEY);
 }
 
 enum rb_err rb_store_decode_segment(struct rb_slice bytes, struct store_segment_header *ret_header)
@@ -50,7 +35,8 @@ enum rb_err rb_store_decode_segment(struct rb_slice bytes, struct store_segment_
     }
     uint16_t version = rb_read_u16(&reader);
     uint16_t header_bytes = rb_read_u16(&reader);
-    if (get_u64(bytes.ptr + CHECKSUM_AT) != (XXH3_64bits(bytes.ptr, CHECKSUM_AT) ^ HEADER_KEY)) {
+    if (rb_get_le64(bytes.ptr + CHECKSUM_AT) !=
+        (XXH3_64bits(bytes.ptr, CHECKSUM_AT) ^ HEADER_KEY)) {
         return RB_ERR_CORRUPT;
     }
     if (version < STORE_SEGMENT_VERSION || version > STORE_SEGMENT_VERSION_PACKS ||
@@ -78,10 +64,10 @@ void rb_store_encode_record(uint8_t *out, const struct rb_message *message, uint
     size_t subject_len = message->subject.len;
     size_t payload_len = message->payload.len;
     uint32_t used = (uint32_t)(STORE_RECORD_BYTES + subject_len + payload_len);
-    put_u64(out + 8, message->seq);
-    put_u64(out + 16, message->time_ns);
-    put_u64(out + 24, (uint64_t)payload_len | (uint64_t)message->header_len << 32);
-    put_u64(out + 32, (uint64_t)subject_len | (uint64_t)flags << 16);
+    rb_put_le64(out + 8, message->seq);
+    rb_put_le64(out + 16, message->time_ns);
+    rb_put_le64(out + 24, (uint64_t)payload_len | (uint64_t)message->header_len << 32);
+    rb_put_le64(out + 32, (uint64_t)subject_len | (uint64_t)flags << 16);
     if (subject_len > 0) {
         memcpy(out + STORE_RECORD_BYTES, message->subject.ptr, subject_len);
     }
@@ -89,17 +75,18 @@ void rb_store_encode_record(uint8_t *out, const struct rb_message *message, uint
         memcpy(out + STORE_RECORD_BYTES + subject_len, message->payload.ptr, payload_len);
     }
     memset(out + used, 0, (8 - used % 8) % 8);
-    put_u64(out, check ? checksum_of(out, used, key) : 0);
+    rb_put_le64(out, check ? checksum_of(out, used, key) : 0);
 }
 
 void rb_store_blank_record(uint8_t *record, enum store_record_flags flag, bool check, uint64_t key)
 {
     uint32_t subject_len = record[32] | (uint32_t)record[33] << 8;
-    uint32_t payload_len = (uint32_t)get_u64(record + 24);
+    uint32_t payload_len = (uint32_t)rb_get_le64(record + 24);
     record[34] |= (uint8_t)flag;
     memset(record + STORE_RECORD_BYTES, 0, (size_t)subject_len + payload_len);
-    put_u64(record,
-            check ? checksum_of(record, STORE_RECORD_BYTES + subject_len + payload_len, key) : 0);
+    rb_put_le64(record,
+                check ? checksum_of(record, STORE_RECORD_BYTES + subject_len + payload_len, key)
+                      : 0);
 }
 
 /* `whole`: the body is in `bytes`, too. */
@@ -108,8 +95,8 @@ static inline bool decode(struct rb_slice bytes, bool whole, struct store_record
     if (bytes.len < STORE_RECORD_BYTES) {
         return false;
     }
-    uint64_t lens = get_u64(bytes.ptr + 24);
-    uint64_t rest = get_u64(bytes.ptr + 32);
+    uint64_t lens = rb_get_le64(bytes.ptr + 24);
+    uint64_t rest = rb_get_le64(bytes.ptr + 32);
     uint32_t payload_len = (uint32_t)lens;
     uint32_t header_len = (uint32_t)(lens >> 32);
     uint32_t subject_len = (uint16_t)rest;
@@ -119,8 +106,8 @@ static inline bool decode(struct rb_slice bytes, bool whole, struct store_record
         return false;
     }
     *ret_record = (struct store_record){
-        .seq = get_u64(bytes.ptr + 8),
-        .time_ns = get_u64(bytes.ptr + 16),
+        .seq = rb_get_le64(bytes.ptr + 8),
+        .time_ns = rb_get_le64(bytes.ptr + 16),
         .header_len = header_len,
         .flags = (uint16_t)(rest >> 16),
         .bytes = rb_store_record_bytes(subject_len, payload_len),
@@ -149,24 +136,24 @@ bool rb_store_decode_head(struct rb_slice bytes, struct store_record *ret_record
 uint64_t rb_store_head_checksum(const struct rb_message *message, uint32_t body_len)
 {
     uint8_t numbers[40];
-    put_u64(numbers, message->seq);
-    put_u64(numbers + 8, message->time_ns);
-    put_u64(numbers + 16, body_len);
-    put_u64(numbers + 24, XXH3_64bits(message->subject.ptr, message->subject.len));
-    put_u64(numbers + 32, XXH3_64bits(message->payload.ptr, message->header_len));
+    rb_put_le64(numbers, message->seq);
+    rb_put_le64(numbers + 8, message->time_ns);
+    rb_put_le64(numbers + 16, body_len);
+    rb_put_le64(numbers + 24, XXH3_64bits(message->subject.ptr, message->subject.len));
+    rb_put_le64(numbers + 32, XXH3_64bits(message->payload.ptr, message->header_len));
     return XXH3_64bits(numbers, sizeof(numbers));
 }
 
 uint64_t rb_store_record_checksum(const uint8_t *record)
 {
-    return get_u64(record);
+    return rb_get_le64(record);
 }
 
 bool rb_store_record_holds(const uint8_t *record, uint64_t key)
 {
-    uint32_t payload_len = (uint32_t)get_u64(record + 24);
+    uint32_t payload_len = (uint32_t)rb_get_le64(record + 24);
     uint32_t subject_len = record[32] | (uint32_t)record[33] << 8;
-    return get_u64(record) ==
+    return rb_get_le64(record) ==
            checksum_of(record, STORE_RECORD_BYTES + subject_len + payload_len, key);
 }
 

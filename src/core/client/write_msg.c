@@ -73,8 +73,8 @@ __attribute__((noinline)) static bool make_lines(struct rb_delivery *d)
     return true;
 }
 
-static uint8_t *put_message(uint8_t *at, struct rb_slice head, struct rb_slice tail,
-                            const struct rb_sub *sub, struct rb_slice payload)
+static inline uint8_t *put_message(uint8_t *at, struct rb_slice head, struct rb_slice tail,
+                                   const struct rb_sub *sub, struct rb_slice payload)
 {
     at = rb_line_put(at, head);
     at = rb_line_put(at, rb_slice_of(sub->sid, sub->sid_len));

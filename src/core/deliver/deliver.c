@@ -31,7 +31,7 @@
 
 /* Ends the delivery: removes subscriptions that reached their maximum, and runs the server's own
  * functions. */
-static bool end_delivery(struct rb_delivery *d)
+static inline bool end_delivery(struct rb_delivery *d)
 {
     struct rb_core *core = d->core;
     rb_delivery_end_message(d);
