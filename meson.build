@@ -2,7 +2,7 @@ project('ringbus', 'c',
   version: '0.5.0',
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
-  default_options: ['c_std=gnu17', 'warning_level=2', 'b_pie=true', 'buildtype=release', 'b_ndebug=false',
+  default_options: ['c_std=gnu17', 'warning_level=2', 'b_pie=true', 'optimization=2', 'debug=false', 'b_ndebug=false',
                     'default_library=static', 'b_staticpic=true'])
 
 cc = meson.get_compiler('c')
@@ -46,6 +46,12 @@ endif
 if get_option('fuzz')
   args += ['-fsanitize=fuzzer-no-link']
 endif
+# What messages need of -O3: GCC follows `inline`, and vectorizes loops such as WebSocket's mask.
+hot_args = []
+if cc.get_id() == 'gcc' and get_option('optimization') == '2'
+  hot_args = ['--param=max-inline-insns-single=200', '-ftree-vectorize', '-fvect-cost-model=dynamic']
+  hot_args += ['-fno-gcse', '-fno-schedule-insns2'] # a tenth of the compiler's time; servers' processors reorder instructions themselves
+endif
 add_project_arguments(args, language: 'c')
 add_project_link_arguments(link_args, language: 'c')
 
@@ -62,46 +68,18 @@ dep_threads = dependency('threads')
 dep_m = cc.find_library('m', required: false)
 
 # An include path per folder: build/inc/<folder>/<folder> is a link to the folder, so that "<folder>/x.h"
-# is found only by the libraries that name inc_<folder>. A wrong dependency does not compile.
-foreach folder : ['base', 'json', 'proto', 'raft', 'auth', 'jwt', 'tls', 'core', 'cluster', 'js', 'mqtt', 'server']
-  run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3/src/$2" "$1/inc/$2/$2"', 'sh',
-    meson.current_build_dir(), folder, meson.current_source_dir(), check: true)
-endforeach
-foreach folder : ['transport', 'storage']
-  run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3/$2" "$1/inc/$2/$2"', 'sh',
-    meson.current_build_dir(), folder, meson.current_source_dir(), check: true)
-endforeach
-
+# is found only by the libraries that use that one. A wrong dependency does not compile.
 inc_public = include_directories('include')
-inc_base = include_directories('inc/base')
-inc_json = include_directories('inc/json')
-inc_proto = include_directories('inc/proto')
-inc_raft = include_directories('inc/raft')
-inc_auth = include_directories('inc/auth')
-inc_jwt = include_directories('inc/jwt')
-inc_tls = include_directories('inc/tls')
-inc_core = include_directories('inc/core')
-inc_cluster = include_directories('inc/cluster')
-inc_js = include_directories('inc/js')
-inc_mqtt = include_directories('inc/mqtt')
-inc_server = include_directories('inc/server')
-inc_transport = include_directories('inc/transport')
-inc_storage = include_directories('inc/storage')
-
-subdir('src/base')
-subdir('src/json')
-subdir('src/proto')
-subdir('src/raft')
-subdir('src/auth')
-subdir('src/jwt')
-subdir('src/tls')
-subdir('src/core')
-subdir('transport')
-subdir('storage')
-subdir('src/cluster')
-subdir('src/js')
-subdir('src/mqtt')
-subdir('src/server')
+libraries = {}
+foreach folder : ['src/base', 'src/json', 'src/proto', 'src/raft', 'src/auth', 'src/jwt', 'src/tls', 'src/core', 'transport', 'storage',
+                  'src/cluster', 'src/js', 'src/mqtt', 'src/server'] # from the bottom up
+  name = folder.split('/')[-1]
+  run_command('sh', '-c', 'mkdir -p "$1/inc/$2" && ln -sfn "$3" "$1/inc/$2/$2"', 'sh',
+    meson.current_build_dir(), name, meson.current_source_dir() / folder, check: true)
+  set_variable('inc_' + name, include_directories('inc' / name))
+  subdir(folder)
+endforeach
+subdir('src')
 if not meson.is_subproject() and dependency('cmocka', required: false).found()
   subdir('tests')
   if get_option('sanitizers') == 'none'
@@ -110,22 +88,6 @@ if not meson.is_subproject() and dependency('cmocka', required: false).found()
 endif
 
 # The binary and the libraries are made of the same objects.
-all_objects = [
-  lib_base_static,
-  lib_json_static,
-  lib_proto_static,
-  lib_raft_static,
-  lib_auth_static,
-  lib_jwt_static,
-  lib_tls_static,
-  lib_core_static,
-  lib_transport_static,
-  lib_storage_static,
-  lib_cluster_static,
-  lib_js_static,
-  lib_mqtt_static,
-  lib_server_static,
-] + dpdk_objects
 all_deps = [
   dep_uring,
   dep_ssl,
@@ -148,7 +110,7 @@ if get_option('static_program')
   # From objects, since a library of this project would bring its shared dependencies along.
   static_objects = [exe_ringbus.extract_all_objects(recursive: false)]
   foreach library : all_objects
-    static_objects += library.extract_all_objects(recursive: false)
+    static_objects += library.extract_all_objects(recursive: true)
   endforeach
   static_deps = [dep_threads, dep_m]
   foreach name : library_names

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
-LIBRARY = re.compile(r"^subdir\('(src/\w+|storage|transport)'\)", re.MULTILINE)
+LIBRARY = re.compile(r"'(src/\w+|storage|transport)'")
 ADVICE = 'Move the function to a room that both may use, or let the upper room do the calling.'
 
 
@@ -61,40 +61,30 @@ def check_includes(folder: Path) -> list[str]:
                      for room, allowed in rooms.items() for other in allowed if (room, other) not in used]
 
 
-def read_symbols(root: Path, build: Path) -> list[tuple[Path, str, str]]:
-    """(source, symbol, its type as nm prints it) for the objects of all static libraries."""
-    commands = json.loads((build / 'compile_commands.json').read_text())
-    sources = {command['output']: (build / command['file']).resolve() for command in commands
-               if re.match(r'(src/\w+|storage|transport)/librb\w+\.a\.p/', command['output'])}
-    listing = subprocess.run(['nm', '-AgP', *sources], cwd=build, capture_output=True, text=True, check=False)
-    if listing.returncode != 0 or not sources:
-        sys.exit(f'build {build} first: {listing.stderr[:500]}')
-    lines = (line.split() for line in listing.stdout.splitlines())
-    return [(sources[name[:-1]], symbol, kind) for name, symbol, kind, *_ in lines if sources[name[:-1]].is_relative_to(root)]
+def read_symbols(libraries: list[Path], build: Path) -> list[tuple[Path, str, str]]:
+    """(room's folder, symbol, its type as nm prints it) for all rooms from the bottom up. Each room is one object (src/meson.build)."""
+    objects = {Path(command['file']).stem: command['output'] for command in json.loads((build / 'compile_commands.json').read_text())}
+    titles = {f'room-{library.name}-{room}'.removesuffix('-.'): library / room for library in libraries for room in read_rooms(library) or ['.']}
+    folders = {objects[title]: folder for title, folder in titles.items() if title in objects}
+    listing = subprocess.run(['nm', '-AgP', *folders], cwd=build, capture_output=True, text=True, check=False)
+    if listing.returncode != 0 or not folders:
+        sys.exit(f'build {build} first, without by_file: {listing.stderr[:500]}')
+    return [(folders[name[:-1]], symbol, kind) for name, symbol, kind, *_ in map(str.split, listing.stdout.splitlines())]
 
 
-def check_calls(libraries: list[Path], symbols: list[tuple[Path, str, str]]) -> list[str]:
+def check_calls(symbols: list[tuple[Path, str, str]]) -> list[str]:
     """Calls that go up, to a later library or a later room. Without them no circle of calls crosses a room."""
-    orders = {library: list(read_rooms(library)) for library in libraries}
-
-    def height(source: Path) -> tuple[int, int]:
-        for at, library in enumerate(libraries):
-            if source.is_relative_to(library):
-                room = room_of(str(source.relative_to(library)))
-                return at, orders[library].index(room) if room in orders[library] else 0
-        return 0, 0  # generated data
-
-    heights = {source: height(source) for source in {source for source, _, _ in symbols}}
-    owners = {symbol: source for source, symbol, kind in symbols if kind not in 'Uw'}
-    return [f'{source} uses {symbol} of {owners[symbol]}, in a room above it. {ADVICE}' for source, symbol, kind in symbols
-            if kind == 'U' and symbol in owners and heights[owners[symbol]] > heights[source]]
+    heights = {room: at for at, (room, _, _) in enumerate(symbols)}
+    owners = {symbol: room for room, symbol, kind in symbols if kind not in 'Uw'}
+    return [f'{room} uses {symbol} of {owners[symbol]}, a room above it. {ADVICE}' for room, symbol, kind in symbols
+            if kind == 'U' and symbol in owners and heights[owners[symbol]] > heights[room]]
 
 
-def check_js_accounts(js: Path, symbols: list[tuple[Path, str, str]]) -> list[str]:
+def check_js_accounts(js: Path) -> list[str]:
     """Subscriptions of JetStream that would stay behind when an edge binds their account anew."""
     instead = {'rb_account_listen': 'rb_js_listen', 'rb_inbox_open': 'rb_js_inbox_open'}
-    return [f'{source} uses {symbol}: call {instead[symbol]} (js/js.h)' for source, symbol, _ in symbols
-            if symbol in instead and source.is_relative_to(js) and source != js / 'accounts.c']
+    return [f'{source} uses {symbol}: call {instead[symbol]} (js/js.h)' for source in js.rglob('*.[ch]') for symbol in instead
+            if source != js / 'accounts.c' and symbol + '(' in source.read_text()]
 
 
 def main() -> None:
@@ -104,8 +94,7 @@ def main() -> None:
     if not libraries:
         sys.exit(f'{root}/meson.build lists no library')
     faults = [fault for library in libraries for fault in check_includes(library)]
-    symbols = read_symbols(root, build)
-    faults += check_calls(libraries, symbols) + check_js_accounts(root / 'src/js', symbols)
+    faults += check_calls(read_symbols(libraries, build)) + check_js_accounts(root / 'src/js')
     print('\n'.join(faults) or f'{len(libraries)} libraries include and call only downwards')
     sys.exit(1 if faults else 0)
 

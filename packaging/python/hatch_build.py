@@ -12,7 +12,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface  # type
 
 def compile_library(source: pathlib.Path, folder: str, version: str) -> str:
     name = f"libringbus.so.{version}"
-    if subprocess.run(["meson", "setup", folder, source, "--buildtype=release"], check=False).returncode != 0:
+    if subprocess.run(["meson", "setup", folder, source], check=False).returncode != 0:
         raise RuntimeError("meson cannot configure libringbus: install the compiler and libraries of docs/platforms.md, as ./dev build does")
     subprocess.run(["ninja", "-C", folder, name], check=True)
     return os.path.join(folder, name)

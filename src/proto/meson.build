@@ -1,30 +1,9 @@
-lib_proto_static = static_library('rbproto',
-  'connect.c',
-  'encode.c',
-  'header.c',
-  'http.c',
-  'info.c',
-  'node_hash.c',
-  'parse.c',
-  'proxy.c',
-  'redact.c',
-  'route_encode.c',
-  'route_parse.c',
-  's2.c',
-  's2_pack.c',
-  'reserved.c',
-  'subject.c',
-  'ws.c',
-  'ws_deflate.c',
-  'ws_upgrade.c',
-  'trace_header.c',
-  'transform.c',
-  'transform_apply.c',
-  'transform_reverse.c',
-  include_directories: [inc_public, inc_base, inc_proto],
-  dependencies: [lib_json, dep_crypto, dep_zlib])
-
-lib_proto = declare_dependency(
-  link_with: lib_proto_static,
-  include_directories: [inc_public, inc_proto],
-  dependencies: lib_json)
+libraries += {'src/proto': {
+  'uses': ['json'],
+  'dependencies': [dep_crypto, dep_zlib],
+  'rooms': {
+    '.': ['connect.c', 'encode.c', 'header.c', 'http.c', 'info.c', 'node_hash.c', 'parse.c', 'proxy.c', 'redact.c', 'reserved.c',
+      'route_encode.c', 'route_parse.c', 's2.c', 's2_pack.c', 'subject.c', 'trace_header.c', 'transform.c', 'transform_apply.c',
+      'transform_reverse.c', 'ws.c', 'ws_deflate.c', 'ws_upgrade.c'],
+  },
+}}

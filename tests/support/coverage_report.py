@@ -20,7 +20,7 @@ def summarize(build: Path) -> list[dict]:
     subprocess.run([sys.executable, "-m", "gcovr", "-j", str(len(os.sched_getaffinity(0))), "--root", ".",
                     *(f"--filter={name}/" for name in LIBRARIES), "--gcov-ignore-parse-errors=all", "--merge-mode-functions=merge-use-line-min",
                     "--exclude-branches-by-pattern", r"\s*rb_assert", "--exclude-lines-by-pattern", r"\s*rb_unreachable",
-                    "--txt", build / "missing.txt", "--json-summary", build / "summary.json", *(build / name for name in LIBRARIES)], check=True)
+                    "--txt", build / "missing.txt", "--json-summary", build / "summary.json", build / "src"], check=True)
     return json.loads((build / "summary.json").read_text(encoding="utf-8"))["files"]
 
 

@@ -21,7 +21,7 @@ foreach name : ['core/def', 'core/inet_chksum', 'core/ip', 'core/mem', 'core/net
   lwip_sources += files(lwip_copy / name + '.c')
 endforeach
 # With TLS descriptors (gnu2), the compiler need not save registers to reach a thread-local variable.
-lwip_args = ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir()] + cc.get_supported_arguments('-mtls-dialect=gnu2')
+lwip_args = hot_args + ['-isystem' + lwip_copy / 'include', '-I' + meson.current_source_dir()] + cc.get_supported_arguments('-mtls-dialect=gnu2')
 # lwIP shifts bytes into the sign of an int when it reads timestamps.
 lib_lwip_static = static_library('rblwip', lwip_sources, c_args: lwip_args + ['-w', '-fwrapv'], include_directories: inc_public)
 dep_dpdk = declare_dependency(dependencies: [dep_dpdk, cc.find_library('rte_net_bond')])
@@ -29,7 +29,7 @@ lib_dpdk_static = static_library('rbdpdk', 'transport.c', 'listen.c', 'conn.c', 
   'cookie.c', 'memory.c', 'packet.c', dpdk_sender_sources, 'port/capture.c', 'port/cards.c', 'port/eal.c', 'port/fit.c', 'port/frame.c', 'port/open.c',
   'port/pci.c', 'port/receive.c', 'port/rss.c', 'port/start.c', 'port/transmit.c', 'port/watch.c',
   c_args: lwip_args, include_directories: [inc_public, inc_base, inc_transport],
-  dependencies: [lib_base, dep_dpdk, dep_threads], link_with: lib_lwip_static)
+  dependencies: [dep_dpdk, dep_xxhash, dep_threads], link_with: lib_lwip_static)
 dpdk_objects = [lib_dpdk_static, lib_lwip_static]
 dep_dpdk_whole = dep_dpdk
 dep_dpdk = dep_dpdk.partial_dependency(link_args: true, links: true) # its compiler options are for us alone

@@ -241,7 +241,7 @@ bool rb_js_relay_pass_on(struct rb_js_peers *p, struct rb_home_id from, uint64_t
                          struct rb_js_frame frame)
 {
     struct rb_js_relay *relay = p->options.relay;
-    uint8_t head[RB_JS_FRAME_HEAD_BYTES];
+    uint8_t head[RB_JS_FRAME_HEAD_BYTES] = { 0 };
     struct rb_js_parcel parcel = { .from = (uint8_t)from.home,
                                    .channel = RB_CHANNEL_VOTES,
                                    .haste = p->received_haste,
