@@ -77,6 +77,40 @@ static void end_life(struct rig *rig)
     rig->command_count = rig->committed;
 }
 
+static void take_store_event(struct store_rig *stores, const struct rb_msgstore_event *event)
+{
+    if (event->kind == RB_MSGSTORE_LOADED) {
+        rb_js_consumer_ready(event->wait->owner);
+    }
+}
+
+static void open_store(struct rig *rig)
+{
+    rig->stores.on_event = take_store_event;
+    assert_int_equal(store_rig_open(&rig->stores, rig->on_disk ? "S" : NULL, &rig->stream.store),
+                     RB_OK);
+}
+
+void rig_use_disk(struct rig *rig)
+{
+    store_rig_close(&rig->stores, rig->stream.store);
+    store_rig_deinit(&rig->stores);
+    store_rig_init(&rig->stores, 7);
+    rb_msgstore_home_destroy(rig->stores.home);
+    rig->stores.options.cache_bytes = 1;
+    store_rig_home(&rig->stores);
+    rig->on_disk = true;
+    open_store(rig);
+}
+
+void rig_reopen_store(struct rig *rig)
+{
+    const uint64_t index = rig->stores.checkpoint_index + 1;
+    assert_int_equal(store_rig_checkpoint(&rig->stores, rig->stream.store, index, RB_S("")), RB_OK);
+    store_rig_close(&rig->stores, rig->stream.store);
+    open_store(rig);
+}
+
 struct rig *rig_create(void)
 {
     struct rig *rig = calloc(1, sizeof(*rig));
@@ -105,10 +139,8 @@ struct rig *rig_create(void)
     rig->stream.name = RB_S("S");
     rig->stream.config = rig->stream.next_config = &rig->config;
     rig->stream.phase = RB_JS_STREAM_SERVING;
-    struct rb_msgstore_home_options home = { .env = &rig->env, .budget = &rig->budget };
-    assert_int_equal(rb_msgstore_home_create(&home, &rig->home), RB_OK);
-    struct rb_msgstore_options store = { .owner = rig };
-    assert_int_equal(rb_msgstore_open(rig->home, &store, &rig->stream.store), RB_OK);
+    store_rig_init_memory(&rig->stores);
+    open_store(rig);
     begin_life(rig);
     rig_turn(rig);
     return rig;
@@ -127,12 +159,9 @@ void rig_forget(struct rig *rig)
 
 void rig_destroy(struct rig *rig)
 {
-    struct rb_msgstore_event *events;
     end_life(rig);
-    rb_msgstore_close(rig->stream.store);
-    while (rb_msgstore_home_poll(rig->home, &events) > 0) {
-    }
-    rb_msgstore_home_destroy(rig->home);
+    store_rig_close(&rig->stores, rig->stream.store);
+    store_rig_deinit(&rig->stores);
     rb_sublist_destroy(rig->core_account.sublist);
     assert_int_equal(rig->account.watches.count, 0);
     assert_false(rig->core_account.watch_count > 0);
@@ -342,19 +371,15 @@ void rig_commit(struct rig *rig)
 static bool one_turn(struct rig *rig)
 {
     struct rb_js *js = &rig->js;
-    struct rb_msgstore_event *events;
     struct rb_list run;
     bool worked = false;
     if (!rig->hold) {
         worked = rig->committed < rig->command_count;
         rig_commit(rig);
     }
-    uint32_t count = rb_msgstore_home_poll(rig->home, &events);
-    for (uint32_t i = 0; i < count; i++) {
-        worked = true;
-        if (events[i].kind == RB_MSGSTORE_LOADED) {
-            rb_js_consumer_ready(events[i].wait->owner);
-        }
+    if (!rig->hold_disk) {
+        worked |= store_rig_turn(&rig->stores);
+        worked |= rig->on_disk && rb_sim_disk_in_flight(rig->stores.disk) > 0;
     }
     for (struct rb_timer *timer; (timer = rb_wheel_expire(&js->wheel, js->now_ns)) != NULL;) {
         worked = true;
@@ -506,6 +531,9 @@ void rig_restart(struct rig *rig, const struct rb_out *checkpoint, uint32_t comm
 {
     end_life(rig);
     rig_forget(rig);
+    if (rig->on_disk) {
+        rig_reopen_store(rig);
+    }
     begin_life(rig);
     rig->stream.role = RB_JS_RECOVERING;
     if (checkpoint != NULL) {

@@ -1,4 +1,4 @@
-/* consumer_rig.h - consumers without a real stream: the store is the model, the group a list of
+/* consumer_rig.h - consumers without a real stream: a store of its own, the group a list of
  * commands that the test commits, the clients a list of sent messages.
  *
  * The functions of stream.h, js.h and account.h that consumers call are defined in consumer_rig.c,
@@ -8,7 +8,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/consumer/consumer_inside.h"
-#include "msgstore_model.h"
+#include "store_rig.h"
 
 #define RIG_MS UINT64_C(1000000)
 #define RIG_SECOND UINT64_C(1000000000)
@@ -40,7 +40,8 @@ struct rig {
     struct rb_js_stream stream;
     struct rb_js_stream_config config;
     struct rb_slice subjects[1];
-    struct rb_msgstore_home *home;
+    struct store_rig stores;
+    bool on_disk, hold_disk; /* the store is in files; their reads do not end */
     struct rig_command *commands;
     uint32_t command_count, command_cap, committed;
     struct rig_sent *sent;
@@ -69,6 +70,10 @@ struct rig {
 };
 
 struct rig *rig_create(void);
+/** Replaces the empty store in memory by one on the simulated disk that caches nothing. */
+void rig_use_disk(struct rig *rig);
+/** Opens that store again, so that its messages must be read. There is no consumer. */
+void rig_reopen_store(struct rig *rig);
 void rig_destroy(struct rig *rig);
 /** Subscribes a client; `queue` NULL: without a queue group. */
 void rig_listen(struct rig *rig, const char *subject, const char *queue);

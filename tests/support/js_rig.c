@@ -10,9 +10,6 @@
 #include "base/steps.h"
 #include "js/api/api.h"
 #include "json/doc.h"
-#ifdef RB_MSGSTORE_MODEL
-#include "msgstore_model.h"
-#endif
 #include "core/client/client.h"
 #include "ringbus/check.h"
 #include "storage/disk/sim.h"
@@ -330,11 +327,7 @@ void js_rig_cut(struct js_rig *rig, bool power)
     rig->js->store_home = NULL;
     rb_js_destroy(rig->js);
     rig->js = NULL;
-#ifdef RB_MSGSTORE_MODEL
-    rb_msgstore_model_crash(home);
-#else
     rb_msgstore_home_destroy(home);
-#endif
     memset(&rig->shared, 0, sizeof(rig->shared));
 }
 
@@ -349,9 +342,6 @@ void js_rig_deinit(struct js_rig *rig)
     rb_disk_destroy(rig->disk);
     rb_core_deinit(&rig->core);
     rb_account_table_deinit(&rig->table);
-#ifdef RB_MSGSTORE_MODEL
-    rb_msgstore_model_wipe();
-#endif
     if (rig->budget.used_bytes != 0) {
         (void)fprintf(stderr, "js_rig: %llu bytes of the budget were not given back\n",
                       (unsigned long long)rig->budget.used_bytes);

@@ -29,21 +29,7 @@ foreach path : [
                           inc_mqtt, inc_server, inc_transport, inc_storage, include_directories('../sim')]))}
 endforeach
 
-# A message store in arrays, with the symbols of the real one. Whole, so that it comes before storage's.
-lib_msgstore_model_static = static_library('msgstoremodel', 'msgstore_model.c', 'msgstore_model_messages.c', 'msgstore_model_pin.c', 'msgstore_model_stage.c',
-  include_directories: [inc_public, inc_proto], dependencies: [lib_proto, lib_base])
-lib_msgstore_model = declare_dependency(link_whole: lib_msgstore_model_static,
-  include_directories: [inc_public, include_directories('.')], dependencies: [lib_proto, lib_base])
-
-# JetStream of one shard by hand, over the model of the message store.
-lib_js_rig_static = static_library('jsrig', 'js_rig.c', c_args: '-DRB_MSGSTORE_MODEL',
-  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage],
-  dependencies: [lib_msgstore_model, lib_js, lib_core, lib_storage, lib_base])
-lib_js_rig = declare_dependency(link_with: lib_js_rig_static,
-  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage, include_directories('.')],
-  dependencies: [lib_msgstore_model, lib_js, lib_core, lib_storage, lib_base])
-
-# The same over the real store.
+# JetStream of one shard by hand.
 lib_js_rig_real_static = static_library('jsrigreal', 'js_rig.c',
   include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage],
   dependencies: [lib_js, lib_core, lib_storage, lib_base])

@@ -46,7 +46,7 @@ unit_tests = {
     'postings': [lib_storage, []],
   },
   'storage/store': {
-    'msgstore_model': [lib_msgstore_model, []],
+    'msgstore_contract': [lib_storage, ['store_rig']],
     'msgstore': [lib_storage, ['store_rig', 'msgstore_rig']],
     'msgstore_damage': [lib_storage, ['store_rig', 'msgstore_rig']],
     'msgstore_packed': [lib_storage, ['store_rig']],
@@ -150,7 +150,7 @@ unit_tests = {
     'transport_epoll': [lib_transport, ['transport_suite', 'suite_rig', 'suite_many', 'socket_suite', 'socket_threads', 'socket_unix']],
   },
   'js/doc': {
-    'js_config': [lib_js_rig, []],
+    'js_config': [lib_js_rig_real, []],
     'js_doc': [lib_js, []],
     'js_errors': [lib_js, []],
   },
@@ -168,36 +168,37 @@ unit_tests = {
   },
   'js/stream': {
     'mqtt_senders': [lib_js, []],
-    'js_stream': [lib_js_rig, []],
-    'js_counter': [lib_js_rig, []],
+    'js_stream': [lib_js_rig_real, []],
+    'js_counter': [lib_js_rig_real, []],
     'js_replicated': [lib_js_rig_real, []],
-    'js_schedule': [lib_js_rig, []],
-    'js_barrier': [lib_js_rig, []],
-    'js_batch': [lib_js_rig, []],
-    'js_brake': [lib_js_rig, []],
+    'js_schedule': [lib_js_rig_real, []],
+    'js_barrier': [lib_js_rig_real, []],
+    'js_batch': [lib_js_rig_real, []],
+    'js_brake': [lib_js_rig_real, []],
     'js_checkpoint': [lib_js_rig_real, []],
     'js_staging': [lib_js_rig_real, []],
-    'js_fast_batch': [lib_js_rig, []],
-    'js_retention': [lib_js_rig, []],
-    'js_role': [lib_js_rig, []],
-    'js_update': [lib_js_rig, []],
+    'js_fast_batch': [lib_js_rig_real, []],
+    'js_retention': [lib_js_rig_real, []],
+    'js_role': [lib_js_rig_real, []],
+    'js_trim': [lib_js_rig_real, []],
+    'js_update': [lib_js_rig_real, []],
   },
   'js/consumer': {
-    'js_consumer': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_acks': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_random': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_config': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_pull': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_push': [[lib_msgstore_model, lib_js], ['consumer_rig', 'consumer_rig_calls']],
+    'js_consumer': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_acks': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_random': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_config': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_pull': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_push': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
     'js_consumer_sets': [lib_js, []],
     'js_order': [lib_js_rig_real, ['js_worker']],
     'js_delays': [lib_js_rig_real, ['js_worker']],
     'js_dead_letters': [lib_js_rig_real, ['js_worker']],
   },
   'js/source': {
-    'js_source': [lib_js_rig, []],
-    'js_source_history': [lib_js_rig, []],
-    'js_epochs': [lib_js_rig, []],
+    'js_source': [lib_js_rig_real, []],
+    'js_source_history': [lib_js_rig_real, []],
+    'js_epochs': [lib_js_rig_real, []],
   },
   'js/snapshot': {
     'js_snapshots': [servers_rig, ['servers_ask']],
@@ -218,21 +219,21 @@ unit_tests = {
     'js_replicas': [servers_rig, ['servers_ask']],
   },
   'js/api': {
-    'js_api': [lib_js_rig, []],
+    'js_api': [lib_js_rig_real, []],
     'js_api_cluster': [lib_js_rig_real, []],
-    'js_api_direct': [lib_js_rig, []],
+    'js_api_direct': [lib_js_rig_real, []],
     'js_read_after_write': [servers_rig, ['servers_ask']],
   },
   'js/backup': {
-    'js_backup': [lib_js_rig, ['old_archive']],
+    'js_backup': [lib_js_rig_real, ['old_archive']],
     'js_restore': [servers_rig, ['servers_ask']],
   },
   'js/control': {
     'js_control': [servers_rig, []],
   },
   'js/home': {
-    'js_power_cuts': [lib_js_rig, []],
-    'js_recover': [lib_js_rig, []],
+    'js_power_cuts': [lib_js_rig_real, []],
+    'js_recover': [lib_js_rig_real, []],
     'js_move': [lib_js_rig_real, []],
     'js_erasure': [lib_js_rig_real, []],
     'js_tidy': [lib_js_rig_real, []],
@@ -346,15 +347,6 @@ if dep_dpdk.found()
   test('thread_local', find_program('thread_local.py'), args: lib_lwip_static, suite: 'dpdk')
   alias_target('dpdk_tests', test_dpdk_headers, test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours, test_dpdk_fit, test_dpdk_resets)
 endif
-
-# The streams' tests once more, over the real message store.
-foreach name, folder : {'js_backup': 'js/backup', 'js_stream': 'js/stream', 'js_power_cuts': 'js/home', 'js_recover': 'js/home', 'js_retention': 'js/stream', 'js_trim': 'js/stream',
-  'js_update': 'js/stream'}
-  exe = executable('test_' + name + '_real', folder / 'test_' + name + '.c', include_directories: [inc_public, inc_support],
-    c_args: '-DJS_RIG_REAL', override_options: quick_to_compile,
-    dependencies: [name == 'js_backup' ? rig['old_archive'] : [], lib_js_rig_real, dep_cmocka])
-  test(name + '_real', exe, suite: 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
-endforeach
 
 # Not a test: the monitor over a server that does not exist, for the dashboard and test_monitor.py.
 executable('monitor_demo', 'monitor_demo.c',

@@ -547,7 +547,6 @@ static void archives_in_any_order(void **state)
     free(archive.bytes);
 }
 
-#ifdef JS_RIG_REAL
 enum { KEYS = 3000 };
 
 static void put_keys(struct js_rig *rig, const char *headers, int version)
@@ -655,7 +654,6 @@ static void sorting_is_cut(void **state)
     }
     free(archive.bytes);
 }
-#endif
 
 int main(void)
 {
@@ -675,11 +673,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(archives_are_not_news, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(full_streams_come_back, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(archives_in_any_order, setup, js_rig_free),
-#ifdef JS_RIG_REAL
         cmocka_unit_test_setup_teardown(rewritten_keys_are_saved, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(erased_values_are_not_saved, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(sorting_is_cut, setup, js_rig_free),
-#endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

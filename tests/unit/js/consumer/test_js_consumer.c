@@ -325,16 +325,17 @@ static void bodies_may_come_from_disk(void **state)
 {
     struct rig *rig = *state;
     char why[128];
+    rig_use_disk(rig);
     rig_publish_many(rig, "s.a", 3);
+    rig_reopen_store(rig);
     struct rb_js_consumer *consumer =
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\"}");
-    rb_msgstore_model_set_cold(rig->stream.store, true);
-    rb_msgstore_model_hold_loads(rig->home, true);
+    rig->hold_disk = true;
     rig_pull(rig, consumer, "r.1", "{\"batch\":3,\"no_wait\":true}");
     rig_expect_nothing(rig);
     struct rb_slice text = rb_js_consumer_why(consumer, why, sizeof(why));
     assert_memory_equal(text.ptr, "waiting for a message from disk", text.len);
-    rb_msgstore_model_hold_loads(rig->home, false);
+    rig->hold_disk = false;
     rig_turn(rig);
     (void)rig_expect_message(rig, "r.1", 1, 1);
     (void)rig_expect_message(rig, "r.1", 2, 1);
@@ -345,10 +346,19 @@ static void bodies_may_come_from_disk(void **state)
 static void damaged_bodies_are_passed_over(void **state)
 {
     struct rig *rig = *state;
-    rig_publish_many(rig, "s.a", 3);
+    const char *const segment = "S/0000000000000001.seg";
+    uint64_t size;
+    rig_use_disk(rig);
+    (void)rig_publish(rig, "s.a", "first");
+    (void)rig_publish(rig, "s.a", "second");
+    (void)rig_publish(rig, "s.a", "third");
+    rig_reopen_store(rig);
+    const uint8_t *bytes = rb_sim_disk_bytes(rig->stores.disk, segment, &size);
+    const uint8_t *body = memmem(bytes, size, "second", 6);
+    assert_non_null(body);
     struct rb_js_consumer *consumer =
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\"}");
-    assert_true(rb_msgstore_model_damage(rig->stream.store, 2));
+    assert_true(rb_sim_disk_flip(rig->stores.disk, segment, (uint64_t)(body - bytes), 1));
     rig_pull(rig, consumer, "r.1", "2");
     (void)rig_expect_message(rig, "r.1", 1, 1);
     (void)rig_expect_message(rig, "r.1", 3, 1);

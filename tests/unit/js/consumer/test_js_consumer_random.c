@@ -207,7 +207,7 @@ static void step(struct world *w, const char *policy)
         rig->refuse = below(w, 3) == 0 ? RB_ERR_FULL : RB_OK;
         break;
     case 7:
-        rb_msgstore_model_set_cold(rig->stream.store, below(w, 2) == 0);
+        rig->hold_disk = below(w, 2) == 0;
         break;
     case 8:
         if (rig->refuse == RB_OK && !rig->hold && below(w, 4) == 0) {
@@ -245,6 +245,7 @@ static void run_seed(uint64_t seed, const char *policy)
     struct world *w = calloc(1, sizeof(*w));
     char json[256];
     w->rig = rig_create();
+    rig_use_disk(w->rig);
     w->random = seed;
     rig_listen(w->rig, "r.*", NULL);
     publish_some(w);
@@ -257,7 +258,7 @@ static void run_seed(uint64_t seed, const char *policy)
         step(w, policy);
     }
     /* In the end everything comes through. */
-    w->rig->hold = false;
+    w->rig->hold = w->rig->hold_disk = false;
     w->rig->refuse = RB_OK;
     rig_turn(w->rig);
     for (uint32_t i = 0; i < 500; i++) {
@@ -281,6 +282,8 @@ static void run_seed(uint64_t seed, const char *policy)
     assert_int_equal(consumer_of(w)->inside->acks.live, 0);
     struct rb_js_consumer *consumer = consumer_of(w);
     assert_int_equal(consumer->ack_floor.stream_seq, consumer->delivered.stream_seq);
+    assert_true(w->rig->stores.loaded_count >=
+                10); /* after a restart, messages come from the disk */
     /* and a restart from the beginning finds the same */
     struct rb_js_consumer_place delivered = consumer->delivered;
     w->has_checkpoint ? rb_out_deinit(&w->checkpoint) : (void)0;

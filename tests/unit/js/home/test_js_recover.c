@@ -323,7 +323,6 @@ static void full_log_is_purged(void **state)
     close_rig(rig);
 }
 
-#ifdef JS_RIG_REAL
 /* Publishes that are refused since the disk was nearly full when it was asked last go on with its next answer. */
 static void room_is_asked_again(void **state)
 {
@@ -575,7 +574,6 @@ static void lost_checkpoints(void **state)
     assert_non_null(strstr(js_rig_stream(rig, "L")->why, "checkpoints"));
     close_rig(rig);
 }
-#endif
 
 /* The server died in the middle of a restore. */
 static void half_restored(void **state)
@@ -752,7 +750,6 @@ int main(void)
         cmocka_unit_test(starts_by_itself),
         cmocka_unit_test(full_log),
         cmocka_unit_test(full_log_is_purged),
-#ifdef JS_RIG_REAL
         cmocka_unit_test(room_is_asked_again),
         cmocka_unit_test(a_purge_frees_the_open_segment),
         cmocka_unit_test(compaction_waits_for_room),
@@ -761,7 +758,6 @@ int main(void)
         cmocka_unit_test(the_server_stops_on_a_disk_without_a_block),
         cmocka_unit_test(tails_are_short),
         cmocka_unit_test(lost_checkpoints),
-#endif
         cmocka_unit_test(half_restored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* Streams over the model of the message store: what each published message becomes, in the order of the checks, and what the
+/* Streams: what each published message becomes, in the order of the checks, and what the
  * publisher is told, byte for byte. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -9,11 +9,9 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "js/home/home.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
-#ifndef JS_RIG_REAL
-#include "msgstore_model.h"
-#endif
 
 static int setup(void **state)
 {
@@ -285,11 +283,9 @@ static void lowered_limits(void **state)
         expect(rig, "n.a", NULL, "another", OK("N", 11));
         assert_int_equal(messages_of(rig, "N", &first), 9);
         assert_int_equal(first, 3);
-#ifdef JS_RIG_REAL
         js_rig_cut(rig, true);
         js_rig_open(rig);
         assert_int_equal(messages_of(rig, "N", &first), 9);
-#endif
         (void)snprintf(json, sizeof(json), "{\"name\":\"N\",\"subjects\":[\"n.*\"],%s}",
                        lowered[i]);
         assert_true(js_rig_update(rig, json, NULL));
@@ -586,27 +582,60 @@ static void acks_for_nobody(void **state)
     assert_false(not_taken(rig, "$JS.ACK._.NUmM6cRx.S.C.1.0.0.1.0"));
 }
 
-#ifndef JS_RIG_REAL
+struct held_ops {
+    struct rb_disk_op *ops[RB_DISK_DONE_MAX];
+    uint32_t count;
+};
+
+/* Lets time pass with a disk that serves the log, while the operations of the stores do not end. */
+static void pass_holding_stores(struct js_rig *rig, struct held_ops *held, uint32_t ms)
+{
+    for (; ms > 0; ms--) {
+        struct rb_disk_op **ops;
+        rig->now_ns += 1000000;
+        js_rig_begin(rig);
+        const uint32_t count = rb_disk_poll(rig->disk, 0, &ops);
+        for (uint32_t i = 0; i < count; i++) {
+            if (ops[i]->owner == rig->js->store_home) {
+                assert_true(held->count < RB_DISK_DONE_MAX);
+                held->ops[held->count++] = ops[i];
+            } else {
+                rb_js_complete(rig->js, &ops[i], 1);
+            }
+        }
+        (void)js_rig_turn(rig);
+    }
+}
+
 /* What the disk is too slow for waits in memory instead of being refused. */
 static void stores_that_are_behind(void **state)
 {
+    static const uint8_t body[32 << 10];
     struct js_rig *rig = *state;
+    struct held_ops held = { 0 };
+    js_rig_close(rig);
+    rig->budget.limit_bytes = 64 << 20; /* a quarter of it may wait for the disk */
+    js_rig_open(rig);
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"]}");
+    js_rig_make(rig, "{\"name\":\"FLOOD\",\"subjects\":[\"flood\"]}");
     js_rig_listen(rig, "acks");
     js_rig_publish(rig, "s", "acks", NULL, "before");
-    js_rig_settle(rig);
+    pass_holding_stores(rig, &held, 100);
     assert_int_equal(js_rig_heard(rig, "acks"), 1);
-    rb_msgstore_model_set_pressure(rig->js->store_home, true);
+    for (uint32_t i = 0; !rb_msgstore_home_pressure(rig->js->store_home); i++) {
+        assert_in_range(i, 0, 1000);
+        js_rig_publish_bytes(rig, "flood", NULL, 0, rb_slice_of(body, sizeof(body)));
+        pass_holding_stores(rig, &held, 2);
+    }
     js_rig_publish(rig, "s", "acks", NULL, "1");
     js_rig_publish(rig, "s", "acks", NULL, "2");
-    js_rig_advance(rig, 1000000000);
+    pass_holding_stores(rig, &held, 1000);
     assert_int_equal(js_rig_heard(rig, "acks"), 1);
-    rb_msgstore_model_set_pressure(rig->js->store_home, false);
+    rb_js_complete(rig->js, held.ops, held.count);
     js_rig_advance(rig, 1000000000);
     assert_int_equal(js_rig_heard(rig, "acks"), 3);
     assert_string_equal(js_rig_nth(rig, "acks", 2)->body, "{\"stream\":\"S\",\"seq\":3}");
 }
-#endif
 
 int main(void)
 {
@@ -632,9 +661,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(memory_streams, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(life, setup, js_rig_free),
         cmocka_unit_test_setup_teardown(too_many_wait, setup, js_rig_free),
-#ifndef JS_RIG_REAL
         cmocka_unit_test_setup_teardown(stores_that_are_behind, setup, js_rig_free),
-#endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
