@@ -24,7 +24,7 @@ static void ack_batch(struct rig *rig, struct rb_js_consumer *consumer, uint64_t
     for (uint64_t seq = first; seq < first + BATCH; seq++) {
         rb_js_consumer_ack(consumer, seq, seq, 1, RB_S(""), RB_S("+ACK"));
     }
-    rig_turn(rig);
+    rig_run(rig);
 }
 
 static void measure(struct rig *rig, const char *config, bool acks)
@@ -47,7 +47,7 @@ static void measure(struct rig *rig, const char *config, bool acks)
 
 int main(void)
 {
-    struct rig *rig = rig_create();
+    struct rig *rig = consumer_rig_create();
     rig->quiet = true;
     for (uint32_t i = 0; i < MESSAGES; i++) {
         (void)rig_publish(rig, "s.a",
@@ -58,6 +58,6 @@ int main(void)
     measure(rig,
             "{\"durable_name\":\"filter\",\"ack_policy\":\"explicit\",\"filter_subject\":\"s.*\"}",
             true);
-    rig_destroy(rig);
+    consumer_rig_destroy(rig);
     return 0;
 }

@@ -26,7 +26,7 @@ void setup_policy(struct fixture *f)
     f->context.policy = f->policy;
 }
 
-int setup(void **state)
+int auth_rig_setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     struct rb_env env;
@@ -45,7 +45,7 @@ int setup(void **state)
     return 0;
 }
 
-int teardown(void **state)
+int auth_rig_teardown(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(f->policy->ref_count, 1);

@@ -27,8 +27,8 @@ struct fixture {
 #define REFUSES(f, ...) assert_int_equal(JUDGE(f, __VA_ARGS__).kind, RB_VERDICT_REFUSE)
 
 void setup_policy(struct fixture *f);
-int setup(void **state);
+int auth_rig_setup(void **state);
 /** Checks that no login holds the policy any more, as a forgotten wait would. */
-int teardown(void **state);
+int auth_rig_teardown(void **state);
 struct rb_policy_user *add_user(struct fixture *f, const char *name, const char *pass);
 struct rb_verdict judge(struct fixture *f, struct rb_auth_request request);

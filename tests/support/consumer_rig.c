@@ -111,7 +111,7 @@ void rig_reopen_store(struct rig *rig)
     open_store(rig);
 }
 
-struct rig *rig_create(void)
+struct rig *consumer_rig_create(void)
 {
     struct rig *rig = calloc(1, sizeof(*rig));
     the_rig = rig;
@@ -142,7 +142,7 @@ struct rig *rig_create(void)
     store_rig_init_memory(&rig->stores);
     open_store(rig);
     begin_life(rig);
-    rig_turn(rig);
+    rig_run(rig);
     return rig;
 }
 
@@ -157,7 +157,7 @@ void rig_forget(struct rig *rig)
     rig->sent_count = rig->seen = 0;
 }
 
-void rig_destroy(struct rig *rig)
+void consumer_rig_destroy(struct rig *rig)
 {
     end_life(rig);
     store_rig_close(&rig->stores, rig->stream.store);
@@ -255,7 +255,7 @@ void rig_publish_many(struct rig *rig, const char *subject, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         (void)rig_publish(rig, subject, "a message");
     }
-    rig_turn(rig);
+    rig_run(rig);
 }
 
 bool rig_remove(struct rig *rig, uint64_t seq)
@@ -267,6 +267,13 @@ bool rig_remove(struct rig *rig, uint64_t seq)
     }
     each_match(rig, subject, seq, rb_js_consumer_removed);
     return true;
+}
+
+uint64_t rig_removed_count(struct rig *rig)
+{
+    struct rb_msgstore_state state;
+    rb_msgstore_state(rig->stream.store, &state);
+    return state.last_seq - state.messages;
 }
 
 void rig_purge(struct rig *rig, const char *filter, uint64_t below, uint64_t keep)
@@ -323,7 +330,7 @@ struct rb_js_consumer *rig_consumer_action(struct rig *rig, const char *json,
     }
     assert_int_equal(rig->changes, before + 1);
     struct rb_js_consumer *consumer = rig->consumer;
-    rig_turn(rig);
+    rig_run(rig);
     return consumer;
 }
 
@@ -398,7 +405,7 @@ static bool one_turn(struct rig *rig)
     return worked;
 }
 
-void rig_turn(struct rig *rig)
+void rig_run(struct rig *rig)
 {
     for (uint32_t i = 0; one_turn(rig); i++) {
         assert_true(i < 10000); /* the consumer never stops working */
@@ -417,7 +424,7 @@ void rig_pass(struct rig *rig, uint64_t ns)
         }
         rig->js.now_ns += step_ns;
         rig->js.wall_ns += step_ns;
-        rig_turn(rig);
+        rig_run(rig);
     }
 }
 
@@ -437,7 +444,7 @@ void rig_request(struct rig *rig, struct rb_js_consumer *consumer, const char *r
 void rig_pull(struct rig *rig, struct rb_js_consumer *consumer, const char *reply, const char *body)
 {
     rig_request(rig, consumer, reply, "", body);
-    rig_turn(rig);
+    rig_run(rig);
 }
 
 void rig_ack(struct rig *rig, struct rb_js_consumer *consumer, const struct rig_sent *sent,
@@ -527,7 +534,7 @@ void rig_checkpoint(struct rig *rig, struct rb_out *out, uint32_t *ret_committed
     *ret_committed = rig->committed;
 }
 
-void rig_restart(struct rig *rig, const struct rb_out *checkpoint, uint32_t committed)
+void rig_recover(struct rig *rig, const struct rb_out *checkpoint, uint32_t committed)
 {
     end_life(rig);
     rig_forget(rig);
@@ -552,7 +559,7 @@ void rig_restart(struct rig *rig, const struct rb_out *checkpoint, uint32_t comm
         rb_js_consumer_opened(RB_CONTAINER(at, struct rb_js_consumer, of_stream));
         count_uncounted(rig);
     }
-    rig_turn(rig);
+    rig_run(rig);
 }
 
 uint64_t rig_naive_pending(struct rig *rig, struct rb_js_consumer *consumer)

@@ -1,8 +1,8 @@
 /* consumer_rig.h - consumers without a real stream: a store of its own, the group a list of
  * commands that the test commits, the clients a list of sent messages.
  *
- * The functions of stream.h, js.h and account.h that consumers call are defined in consumer_rig.c,
- * so a test that links it must not use the real ones.
+ * While a rig exists, consumer_rig_calls.c takes the calls to streams and accounts, so a test cannot
+ * use real ones beside it.
  */
 #pragma once
 
@@ -48,11 +48,8 @@ struct rig {
     uint32_t sent_count, sent_cap, seen;
     char *listening[64]; /* "subject" or "subject queue" */
     uint32_t listening_count;
-    uint64_t acked_count, released_count, refiltered_count; /* calls */
-    char offline[160];                                      /* why the stream was taken offline */
-    bool importer_gone; /* no client listens to subjects after "_R_." */
-    uint64_t last_acked;
-    struct rb_slice removing;        /* a consumer whose ack removes a message */
+    char offline[160];               /* why the stream was taken offline */
+    bool importer_gone;              /* no client listens to subjects after "_R_." */
     enum rb_err refuse;              /* result of proposals; RB_OK: accepted */
     rb_js_work_step step, next_step; /* of the command that is being applied */
     bool replicated;                 /* the group has a second member */
@@ -69,12 +66,12 @@ struct rig {
     void (*on_send)(struct rig *rig, const struct rig_sent *sent);
 };
 
-struct rig *rig_create(void);
+struct rig *consumer_rig_create(void);
 /** Replaces the empty store in memory by one on the simulated disk that caches nothing. */
 void rig_use_disk(struct rig *rig);
 /** Opens that store again, so that its messages must be read. There is no consumer. */
 void rig_reopen_store(struct rig *rig);
-void rig_destroy(struct rig *rig);
+void consumer_rig_destroy(struct rig *rig);
 /** Subscribes a client; `queue` NULL: without a queue group. */
 void rig_listen(struct rig *rig, const char *subject, const char *queue);
 void rig_unlisten(struct rig *rig, const char *subject);
@@ -84,13 +81,15 @@ uint64_t rig_publish_headers(struct rig *rig, const char *subject, const char *h
                              const char *body);
 /** Removes a message and tells consumers. */
 bool rig_remove(struct rig *rig, uint64_t seq);
+/** Messages that have left the store; with interest or a work queue, acks remove them. */
+uint64_t rig_removed_count(struct rig *rig);
 void rig_purge(struct rig *rig, const char *filter, uint64_t below, uint64_t keep);
 /** Creates or updates a consumer; NULL: rig->error is set. */
 struct rb_js_consumer *rig_consumer(struct rig *rig, const char *config);
 struct rb_js_consumer *rig_consumer_action(struct rig *rig, const char *config,
                                            enum rb_js_consumer_action action, bool pedantic);
 /** Takes turns until nothing more happens. */
-void rig_turn(struct rig *rig);
+void rig_run(struct rig *rig);
 /** Commits the proposed commands. */
 void rig_commit(struct rig *rig);
 /** Moves time, in steps that timers need. */
@@ -124,7 +123,7 @@ bool rig_saw(struct rig *rig, const char *to, const char *text);
  * commands were committed, then applies the later commands.
  */
 void rig_checkpoint(struct rig *rig, struct rb_out *out, uint32_t *ret_committed);
-void rig_restart(struct rig *rig, const struct rb_out *checkpoint, uint32_t committed);
+void rig_recover(struct rig *rig, const struct rb_out *checkpoint, uint32_t committed);
 /** Number of matching messages that were not delivered yet, counted without the index. */
 uint64_t rig_naive_pending(struct rig *rig, struct rb_js_consumer *consumer);
 

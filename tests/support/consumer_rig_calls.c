@@ -1,5 +1,5 @@
-/* consumer_rig_calls.c - the functions of streams, accounts and messages that consumers call; they
- * record the calls for the test. */
+/* consumer_rig_calls.c - takes the calls from consumers to streams and accounts while a rig exists,
+ * and records them for the test. meson.build lists the wrapped functions. */
 #include "consumer_rig.h"
 
 #include <setjmp.h>
@@ -14,15 +14,20 @@
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/barrier.h"
 #include "proto/subject.h"
+#include "wrap.h"
 
 static struct rig *rig_of(const struct rb_js_stream *stream)
 {
     return RB_CONTAINER(stream, struct rig, stream);
 }
 
-enum rb_err rb_js_stream_propose(struct rb_js_stream *stream, const struct rb_command *command,
-                                 struct rb_js_waiter *waiter)
+WRAP(rb_js_stream_propose);
+enum rb_err wrap_rb_js_stream_propose(struct rb_js_stream *stream, const struct rb_command *command,
+                                      struct rb_js_waiter *waiter)
 {
+    if (the_rig == NULL) {
+        return real_rb_js_stream_propose(stream, command, waiter);
+    }
     struct rig *rig = rig_of(stream);
     if (rig->refuse != RB_OK) {
         return rig->refuse;
@@ -40,65 +45,39 @@ enum rb_err rb_js_stream_propose(struct rb_js_stream *stream, const struct rb_co
     return RB_OK;
 }
 
-struct rb_slice rb_js_account_hash(struct rb_js_account *account)
+WRAP(rb_js_stream_go_on);
+void wrap_rb_js_stream_go_on(struct rb_js_stream *stream, const struct rb_command *command,
+                             const char *name, rb_js_work_step step)
 {
-    return RB_S("hash");
-}
-
-uint32_t rb_js_stream_consumers_in(const struct rb_js_stream *stream, uint32_t tier)
-{
-    return stream->consumer_count;
-}
-
-void rb_js_stream_count_led(struct rb_js_stream *stream)
-{
-}
-
-void rb_js_stream_acked(struct rb_js_stream *stream, struct rb_js_consumer *consumer, uint64_t seq)
-{
-    struct rig *rig = rig_of(stream);
-    rig->acked_count++;
-    rig->last_acked = seq;
-    if (stream->config->retention == RB_JS_WORKQUEUE) {
-        (void)rb_msgstore_remove(stream->store, seq, false);
+    if (the_rig == NULL) {
+        real_rb_js_stream_go_on(stream, command, name, step);
+        return;
     }
-}
-
-void rb_js_consumer_released(struct rb_js_consumer *consumer)
-{
-    rig_of(consumer->stream)->released_count++;
-    rb_js_consumer_close(consumer, RB_S(""));
-}
-
-void rb_js_consumer_refiltered(struct rb_js_consumer *consumer)
-{
-    rig_of(consumer->stream)->refiltered_count++;
-}
-
-void rb_js_stream_go_on(struct rb_js_stream *stream, const struct rb_command *command,
-                        const char *name, rb_js_work_step step)
-{
     struct rig *rig = rig_of(stream);
     rb_js_work_step *place = rig->step == NULL ? &rig->step : &rig->next_step;
     assert_null(*place);
     *place = step;
 }
 
-void rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why)
+WRAP(rb_js_stream_go_offline);
+void wrap_rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why)
 {
+    if (the_rig == NULL) {
+        real_rb_js_stream_go_offline(stream, why);
+        return;
+    }
     (void)snprintf(rig_of(stream)->offline, sizeof(rig_of(stream)->offline), "%s", why);
 }
 
 /* Nothing is under way for a stream without a group. */
-bool rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
-                 rb_js_deferred_take take)
+WRAP(rb_js_defer);
+bool wrap_rb_js_defer(struct rb_js_stream *stream, struct rb_slice name, const struct rb_msg *msg,
+                      rb_js_deferred_take take)
 {
+    if (the_rig == NULL) {
+        return real_rb_js_defer(stream, name, msg, take);
+    }
     return false;
-}
-
-void rb_js_stream_error(struct rb_js_error *error, enum rb_err err)
-{
-    rb_js_error_set(error, 10012, rb_err_text(err));
 }
 
 bool rig_listens(struct rig *rig, struct rb_slice subject)
@@ -123,10 +102,15 @@ char *rig_text_of(struct rb_slice s)
     return text;
 }
 
-bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_slice subject,
-                struct rb_slice reply, uint32_t header_len, struct rb_slice payload)
+WRAP(rb_account_deliver);
+bool wrap_rb_account_deliver(struct rb_account *account, struct rb_slice to,
+                             struct rb_slice subject, struct rb_slice reply, uint32_t header_len,
+                             struct rb_slice payload)
 {
-    struct rig *rig = RB_CONTAINER(account, struct rig, account);
+    if (the_rig == NULL) {
+        return real_rb_account_deliver(account, to, subject, reply, header_len, payload);
+    }
+    struct rig *rig = RB_CONTAINER(account, struct rig, core_account);
     if (rig->quiet) {
         rig->quiet_count++;
         return true;
@@ -166,111 +150,121 @@ bool rb_js_send(struct rb_js_account *account, struct rb_slice to, struct rb_sli
     return true;
 }
 
-struct rb_slice rb_js_status_write(uint8_t out[RB_JS_STATUS_MAX], struct rb_slice line,
-                                   struct rb_slice fields)
+WRAP(rb_js_stream_release);
+enum rb_js_release wrap_rb_js_stream_release(const struct rb_js_stream *stream)
 {
-    int len = snprintf((char *)out, RB_JS_STATUS_MAX, "NATS/1.0 %.*s\r\n%.*s\r\n", RB_S_ARG(line),
-                       RB_S_ARG(fields));
-    assert_true(len > 0 && (size_t)len < RB_JS_STATUS_MAX);
-    return rb_slice_of(out, (size_t)len);
-}
-
-void rb_js_send_status(struct rb_js_account *account, struct rb_slice to, struct rb_slice reply,
-                       struct rb_slice line, struct rb_slice fields)
-{
-    uint8_t bytes[RB_JS_STATUS_MAX];
-    struct rb_slice status = rb_js_status_write(bytes, line, fields);
-    (void)rb_js_send(account, to, RB_S(""), reply, (uint32_t)status.len, status);
-}
-
-enum rb_js_release rb_js_stream_release(const struct rb_js_stream *stream)
-{
+    if (the_rig == NULL) {
+        return real_rb_js_stream_release(stream);
+    }
     return RB_JS_RELEASE_RECENT;
 }
 
-bool rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
+WRAP(rb_js_stream_has_other_replicas);
+bool wrap_rb_js_stream_has_other_replicas(const struct rb_js_stream *stream)
 {
+    if (the_rig == NULL) {
+        return real_rb_js_stream_has_other_replicas(stream);
+    }
     return rig_of(stream)->replicated;
 }
 
-void rb_js_advise(struct rb_js_account *account, struct rb_slice subject, struct rb_slice type,
-                  struct rb_slice members)
+WRAP(rb_js_advise);
+void wrap_rb_js_advise(struct rb_js_account *account, struct rb_slice subject, struct rb_slice type,
+                       struct rb_slice members)
 {
+    if (the_rig == NULL) {
+        real_rb_js_advise(account, subject, type, members);
+        return;
+    }
     char text[4096];
     int len =
         snprintf(text, sizeof(text), "{\"type\":\"%.*s\",%.*s}", RB_S_ARG(type), RB_S_ARG(members));
-    (void)rb_js_send(account, subject, RB_S(""), RB_S(""), 0, rb_slice_of(text, (size_t)len));
+    (void)wrap_rb_account_deliver(account->account, subject, RB_S(""), RB_S(""), 0,
+                                  rb_slice_of(text, (size_t)len));
 }
 
-void rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
-                           const char *action)
+WRAP(rb_js_advise_consumer);
+void wrap_rb_js_advise_consumer(const struct rb_js_stream *stream, struct rb_slice name,
+                                const char *action)
 {
+    if (the_rig == NULL) {
+        real_rb_js_advise_consumer(stream, name, action);
+        return;
+    }
     char subject[600];
     int len = snprintf(subject, sizeof(subject), "$JS.EVENT.ADVISORY.CONSUMER.%s.%.*s", action,
                        RB_S_ARG(name));
-    (void)rb_js_send(stream->account, rb_slice_of(subject, (size_t)len), RB_S(""), RB_S(""), 0,
-                     RB_S("{}"));
+    (void)wrap_rb_account_deliver(stream->account->account, rb_slice_of(subject, (size_t)len),
+                                  RB_S(""), RB_S(""), 0, RB_S("{}"));
 }
 
-bool rb_service_wanted(struct rb_account *account, struct rb_slice subject)
+WRAP(rb_service_wanted);
+bool wrap_rb_service_wanted(struct rb_account *account, struct rb_slice subject)
 {
+    if (the_rig == NULL) {
+        return real_rb_service_wanted(account, subject);
+    }
     return !the_rig->importer_gone || !rb_slice_starts(subject, RB_S("_R_."));
 }
 
-bool rb_account_has(const struct rb_account *account, struct rb_slice subject,
-                    struct rb_slice queue)
+WRAP(rb_account_has);
+bool wrap_rb_account_has(const struct rb_account *account, struct rb_slice subject,
+                         struct rb_slice queue)
 {
+    if (the_rig == NULL) {
+        return real_rb_account_has(account, subject, queue);
+    }
     return account->sublist != NULL &&
            rb_sublist_dest_weight(account->sublist, subject, queue, 1) > 0;
 }
 
-enum rb_err rb_account_watch(struct rb_account *account, struct rb_slice subject)
+WRAP(rb_account_watch);
+enum rb_err wrap_rb_account_watch(struct rb_account *account, struct rb_slice subject)
 {
+    if (the_rig == NULL) {
+        return real_rb_account_watch(account, subject);
+    }
     account->watch_count++;
     return RB_OK;
 }
 
-void rb_account_unwatch(struct rb_account *account, struct rb_slice subject)
+WRAP(rb_account_unwatch);
+void wrap_rb_account_unwatch(struct rb_account *account, struct rb_slice subject)
 {
+    if (the_rig == NULL) {
+        real_rb_account_unwatch(account, subject);
+        return;
+    }
     account->watch_count--;
 }
 
-bool rb_account_wanted(struct rb_account *account, struct rb_slice subject)
+WRAP(rb_account_wanted);
+bool wrap_rb_account_wanted(struct rb_account *account, struct rb_slice subject)
 {
+    if (the_rig == NULL) {
+        return real_rb_account_wanted(account, subject);
+    }
     return rig_listens(the_rig, subject);
 }
 
-bool rb_deliver_publish(struct rb_account *account, const struct rb_msg *msg)
-{
-    fail_msg("this rig has no stream for dead letters");
-    return false;
-}
-
-enum rb_err rb_account_listen(struct rb_account *account, struct rb_slice subject,
+WRAP(rb_js_listen);
+enum rb_err wrap_rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
                               struct rb_internal_sub *internal)
 {
-    internal->sub.sid_len = 1; /* rig_listens */
+    if (the_rig == NULL) {
+        return real_rb_js_listen(own, subject, internal);
+    }
+    internal->sub.sid_len = 1;
     return RB_OK;
 }
 
-enum rb_err rb_js_listen(struct rb_js_account *own, struct rb_slice subject,
-                         struct rb_internal_sub *internal)
+WRAP(rb_account_unlisten);
+void wrap_rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
 {
-    return rb_account_listen(own->account, subject, internal);
-}
-
-bool rb_js_inbox_open(struct rb_inbox *inbox, struct rb_js_account *own, rb_inbox_take *take,
-                      void *ctx, const char *name)
-{
-    return rb_inbox_open(inbox, own->account, take, ctx, "%s", name);
-}
-
-void rb_account_unlisten(struct rb_account *account, struct rb_internal_sub *internal)
-{
+    if (the_rig == NULL) {
+        real_rb_account_unlisten(account, internal);
+        return;
+    }
     assert_int_equal(internal->sub.sid_len, 1);
     internal->sub.sid_len = 0;
-}
-
-void rb_js_meta_copy_changed(const struct rb_js_consumer *consumer)
-{
 }

@@ -243,7 +243,7 @@ struct rb_index *load_image(struct index_rig *r, const uint8_t *image, uint32_t 
     return index;
 }
 
-void rig_init(struct index_rig *r, uint64_t seed)
+void index_rig_init(struct index_rig *r, uint64_t seed)
 {
     memset(r, 0, sizeof(*r));
     random_state = seed * UINT64_C(0x9E3779B97F4A7C15) + 1;
@@ -252,7 +252,7 @@ void rig_init(struct index_rig *r, uint64_t seed)
     r->model.newest_us = 0;
 }
 
-void rig_deinit(struct index_rig *r)
+void index_rig_deinit(struct index_rig *r)
 {
     for (uint32_t i = 0; i < CURSORS; i++) {
         drop_cursor(r, i);

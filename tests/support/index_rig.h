@@ -56,5 +56,5 @@ void drop_cursor(struct index_rig *r, uint32_t i);
 void update_image(struct index_rig *r);
 struct rb_index *load_image(struct index_rig *r, const uint8_t *image, uint32_t pages,
                             enum rb_err *ret_err);
-void rig_init(struct index_rig *r, uint64_t seed);
-void rig_deinit(struct index_rig *r);
+void index_rig_init(struct index_rig *r, uint64_t seed);
+void index_rig_deinit(struct index_rig *r);

@@ -48,3 +48,9 @@ voters_world = declare_dependency(
 servers_rig = declare_dependency(
   link_with: static_library('serversrig', 'servers_rig.c', include_directories: include_directories('../sim'), dependencies: lib_js_rig_real),
   include_directories: include_directories('../sim'), dependencies: [rig['seed'], rig['js_lanes'], lib_js_rig_real])
+
+# The calls that consumer_rig_calls.c takes.
+consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
+  'rb_js_stream_propose', 'rb_js_stream_go_on', 'rb_js_stream_go_offline', 'rb_js_defer', 'rb_account_deliver',
+  'rb_js_stream_release', 'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
+  'rb_account_has', 'rb_account_watch', 'rb_account_unwatch', 'rb_account_wanted', 'rb_js_listen', 'rb_account_unlisten']))

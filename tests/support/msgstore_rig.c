@@ -11,7 +11,7 @@
 #include "ringbus/msgstore.h"
 #include "store_rig.h"
 
-int setup(void **state)
+int msgstore_rig_setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
@@ -20,7 +20,7 @@ int setup(void **state)
     return 0;
 }
 
-int teardown(void **state)
+int msgstore_rig_teardown(void **state)
 {
     struct fixture *f = *state;
     if (f->store != NULL) {
@@ -50,7 +50,7 @@ static struct rb_message message_of(struct fixture *f, uint64_t seq, uint32_t le
                                 .header_len = seq % 3 == 0 && len > 2 ? 2 : 0 };
 }
 
-enum rb_err append(struct fixture *f, uint64_t seq, uint32_t len)
+enum rb_err append_one(struct fixture *f, uint64_t seq, uint32_t len)
 {
     char subject[32];
     struct rb_message message = message_of(f, seq, len, subject);
@@ -60,7 +60,7 @@ enum rb_err append(struct fixture *f, uint64_t seq, uint32_t len)
 void append_many(struct fixture *f, uint64_t from, uint64_t to, uint32_t len)
 {
     for (uint64_t seq = from; seq <= to; seq++) {
-        assert_int_equal(append(f, seq, len), RB_OK);
+        assert_int_equal(append_one(f, seq, len), RB_OK);
     }
 }
 
@@ -86,7 +86,7 @@ void check_many(struct fixture *f, uint64_t from, uint64_t to, uint32_t len)
 
 /* ---- damage ---- */
 
-void reopen(struct fixture *f)
+void reopen_store(struct fixture *f)
 {
     store_rig_close(&f->rig, f->store);
     open_store(f, DIRECTORY);

@@ -14,11 +14,11 @@ struct fixture {
     uint8_t body[70000];
 };
 
-int setup(void **state);
-int teardown(void **state);
+int msgstore_rig_setup(void **state);
+int msgstore_rig_teardown(void **state);
 void open_store(struct fixture *f, const char *directory);
-enum rb_err append(struct fixture *f, uint64_t seq, uint32_t len);
+enum rb_err append_one(struct fixture *f, uint64_t seq, uint32_t len);
 void append_many(struct fixture *f, uint64_t from, uint64_t to, uint32_t len);
 void check(struct fixture *f, uint64_t seq, uint32_t len);
 void check_many(struct fixture *f, uint64_t from, uint64_t to, uint32_t len);
-void reopen(struct fixture *f);
+void reopen_store(struct fixture *f);

@@ -155,7 +155,8 @@ struct world *relay_rig_begin(const uint32_t shards[RELAY_RIG_SERVERS], uint32_t
     }
     assert_true(is_founded(w));
     assert_int_equal(rb_sim_peer_connect(w->net, 0, CLIENT_PORT, &w->client), RB_OK);
-    rb_sim_peer_send(w->client, RB_S("CONNECT {\"verbose\":false}\r\nSUB r 1\r\n"));
+    rb_sim_peer_send(w->client,
+                     RB_S("CONNECT {\"verbose\":false,\"headers\":true}\r\nSUB r 1\r\n"));
     relay_rig_run(w, SECOND);
     return w;
 }

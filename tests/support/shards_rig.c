@@ -51,7 +51,7 @@ struct rb_conn *conn_of(struct fixture *f, uint32_t shard)
                                        : RB_CONTAINER(core->conns.next, struct rb_conn, link_all);
 }
 
-int setup(void **state)
+int shards_rig_setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
@@ -97,7 +97,7 @@ int setup(void **state)
     return 0;
 }
 
-int teardown(void **state)
+int shards_rig_teardown(void **state)
 {
     struct fixture *f = *state;
     atomic_store(&f->shared.stopping, 1);

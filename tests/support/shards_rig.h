@@ -39,8 +39,8 @@ struct fixture {
 };
 
 /** For cmocka. */
-int setup(void **state);
-int teardown(void **state);
+int shards_rig_setup(void **state);
+int shards_rig_teardown(void **state);
 void turn(struct fixture *f);
 void pass(struct fixture *f, uint64_t ns);
 void say(struct fixture *f, uint32_t client, const char *text);

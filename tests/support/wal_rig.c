@@ -10,7 +10,7 @@
 
 #include "log_rig.h"
 
-int setup(void **state)
+int wal_rig_setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     rig_init_sim(&f->rig, 7);
@@ -19,7 +19,7 @@ int setup(void **state)
     return 0;
 }
 
-int teardown(void **state)
+int wal_rig_teardown(void **state)
 {
     struct fixture *f = *state;
     if (f->rig.log != NULL) {

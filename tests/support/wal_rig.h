@@ -15,10 +15,10 @@ struct fixture {
     uint8_t body[20000], found[20000];
 };
 
-#define WITH(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+#define WITH(test) cmocka_unit_test_setup_teardown(test, wal_rig_setup, wal_rig_teardown)
 
-int setup(void **state);
-int teardown(void **state);
+int wal_rig_setup(void **state);
+int wal_rig_teardown(void **state);
 struct rb_wal_write *next_write(struct fixture *f);
 /** A body of `len` bytes that names its group and index. */
 struct rb_slice body_of(struct fixture *f, uint64_t group, uint64_t index, size_t len);

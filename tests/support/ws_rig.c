@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-int setup(void **state)
+int ws_rig_setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     rb_bufpool_init(&f->pool, &f->budget);
@@ -22,7 +22,7 @@ int setup(void **state)
     return 0;
 }
 
-int teardown(void **state)
+int ws_rig_teardown(void **state)
 {
     struct fixture *f = *state;
     rb_ws_deflater_destroy(f->deflater);

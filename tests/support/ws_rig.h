@@ -20,12 +20,12 @@ struct fixture {
     uint64_t blocks_max; /* most blocks held at a time */
 };
 
-#define FIXED(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
+#define FIXED(test) cmocka_unit_test_setup_teardown(test, ws_rig_setup, ws_rig_teardown)
 
 extern const uint8_t test_mask[4];
 
-int setup(void **state);
-int teardown(void **state);
+int ws_rig_setup(void **state);
+int ws_rig_teardown(void **state);
 /** Appends a frame that begins with `first` and announces `len` in `form` (0, 2 or 8) bytes. */
 void add_frame_of(struct fixture *f, uint8_t first, const void *bytes, size_t len, int form,
                   bool masked);

@@ -4,7 +4,7 @@ simulated_nodes = declare_dependency(include_directories: include_directories('.
   dependencies: [rig['node'], rig['seed'], lib_server])
 many_shards = declare_dependency(compile_args: '-DSHARDS_MAX=64', sources: files('../sim/cluster/node.c'),
   include_directories: include_directories('../sim', '../sim/cluster'), dependencies: [rig['seed'], lib_server])
-counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock', dependencies: system_world)
+counted_locks = declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock', sources: '../support/relay_rig.c', dependencies: many_shards)
 
 unit_tests = {
   'base': {
@@ -184,12 +184,12 @@ unit_tests = {
     'js_update': [lib_js_rig_real, []],
   },
   'js/consumer': {
-    'js_consumer': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_acks': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_random': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_config': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_pull': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
-    'js_consumer_push': [lib_js, ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_acks': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_random': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_config': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_pull': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
+    'js_consumer_push': [[lib_js, consumer_wraps], ['store_rig', 'consumer_rig', 'consumer_rig_calls']],
     'js_consumer_sets': [lib_js, []],
     'js_order': [lib_js_rig_real, ['js_worker']],
     'js_delays': [lib_js_rig_real, ['js_worker']],
@@ -269,7 +269,7 @@ unit_tests = {
     'node': [lib_server, []],
     'driver': [lib_server, []],
     'route_tls': [lib_server, ['tls_pair']],
-    'advertise': [lib_server, []],
+    'advertise': [[lib_server, declare_dependency(link_args: '-Wl,--wrap=getifaddrs')], []],
   },
   'server/monitor': {
     'docs': [lib_server, ['docs_rig', 'fake_view']],

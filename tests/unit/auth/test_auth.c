@@ -359,7 +359,7 @@ static void many_users(void **state)
 
 int main(void)
 {
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define TEST(name) cmocka_unit_test_setup_teardown(name, auth_rig_setup, auth_rig_teardown)
     const struct CMUnitTest tests[] = {
         TEST(nothing_required_accepts_anything),
         TEST(login_by_token_or_user),

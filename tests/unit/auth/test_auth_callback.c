@@ -309,7 +309,7 @@ static void answers_race_with_the_end(void **state)
 
 int main(void)
 {
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define TEST(name) cmocka_unit_test_setup_teardown(name, auth_rig_setup, auth_rig_teardown)
     const struct CMUnitTest tests[] = {
         TEST(the_callback_grants),
         TEST(the_callback_refuses),

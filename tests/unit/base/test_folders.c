@@ -16,8 +16,12 @@
 
 static char root[64], synced[1024];
 
+/* Takes the place of the C library's, also for other files of the program: they have no root. */
 int fsync(int fd)
 {
+    if (root[0] == '\0') {
+        return (int)syscall(SYS_fsync, fd);
+    }
     char link[64], path[256];
     (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
     ssize_t len = readlink(link, path, sizeof(path) - 1);

@@ -142,10 +142,14 @@ static void a_full_table_refuses_until_a_count_goes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(one_account_comes_changes_and_goes, setup, teardown),
-        cmocka_unit_test_setup_teardown(slots_are_used_again_under_new_ids, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_account_in_use_keeps_its_id, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_full_table_refuses_until_a_count_goes, setup, teardown),
+        cmocka_unit_test_setup_teardown(one_account_comes_changes_and_goes, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(slots_are_used_again_under_new_ids, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(an_account_in_use_keeps_its_id, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_full_table_refuses_until_a_count_goes, shards_rig_setup,
+                                        shards_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -201,16 +201,21 @@ static void a_stopped_shard_stays_stopped_when_a_client_arrives(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_stopped_shard_stays_stopped_when_a_client_arrives, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(a_stopped_shard_stays_stopped_when_a_client_arrives,
+                                        shards_rig_setup, shards_rig_teardown),
         cmocka_unit_test(tickets),
-        cmocka_unit_test_setup_teardown(held_on_the_same_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(held_on_another_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(ends_while_held, setup, teardown),
-        cmocka_unit_test_setup_teardown(goes_in_order_while_held, setup, teardown),
-        cmocka_unit_test_setup_teardown(server_stops_meanwhile, setup, teardown),
-        cmocka_unit_test_setup_teardown(little_is_never_held, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_end_in_slices, setup, teardown),
+        cmocka_unit_test_setup_teardown(held_on_the_same_shard, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(held_on_another_shard, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(ends_while_held, shards_rig_setup, shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(goes_in_order_while_held, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(server_stops_meanwhile, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(little_is_never_held, shards_rig_setup,
+                                        shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(many_end_in_slices, shards_rig_setup, shards_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

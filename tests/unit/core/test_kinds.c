@@ -121,13 +121,14 @@ static void an_answer_for_a_connection_that_has_gone_changes_nothing(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_kind_writes_its_messages_and_sees_their_origin, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_message_completes_a_login_that_then_expires, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_message_refuses_a_login, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_kind_writes_its_messages_and_sees_their_origin,
+                                        shards_rig_setup, shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_message_completes_a_login_that_then_expires,
+                                        shards_rig_setup, shards_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_message_refuses_a_login, shards_rig_setup,
+                                        shards_rig_teardown),
         cmocka_unit_test_setup_teardown(an_answer_for_a_connection_that_has_gone_changes_nothing,
-                                        setup, teardown),
+                                        shards_rig_setup, shards_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <sys/mman.h>
 #include <sys/random.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -25,13 +26,18 @@ struct drawn {
     uint8_t nonce[DRAWN_BYTES], hello[DRAWN_BYTES], key[DRAWN_BYTES];
 };
 
+static bool resumed; /* else the next two do what the C library's do */
+
 __attribute__((visibility("default"))) pid_t getpid(void)
 {
-    return INT32_MAX; /* no process has it */
+    return resumed ? INT32_MAX /* no process has it */ : (pid_t)syscall(SYS_getpid);
 }
 
 ssize_t getrandom(void *out, size_t len, unsigned flags)
 {
+    if (!resumed) {
+        return syscall(SYS_getrandom, out, len, flags);
+    }
     memset(out, 7, len);
     return (ssize_t)len;
 }
@@ -62,6 +68,7 @@ static void nonces_randoms_and_keys_differ(void **state)
     char error[256];
     struct drawn *drawn =
         mmap(NULL, 2 * sizeof(*drawn), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    resumed = true;
     rb_env_init_system(&env);
     assert_int_equal(rb_tls_context_create(&options, &context, error, sizeof(error)), RB_OK);
     assert_true(drawn != MAP_FAILED && draw(&env, context, drawn));

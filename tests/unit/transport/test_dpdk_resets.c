@@ -1,5 +1,5 @@
 /* test_dpdk_resets.c - a tap that behaves as ena does: its watchdog is a timer of the thread that started the port, it asks for
- * a reset by an event, and it refuses an offload that it has offered. The linker puts the __wrap_ functions in DPDK's place. */
+ * a reset by an event, and it refuses an offload that it has offered. The linker puts the wrap_ functions in DPDK's place. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -19,6 +19,7 @@
 
 #include "transport/dpdk/dpdk.h"
 #include "veth.h"
+#include "wrap.h"
 
 #define SKIPPED 77
 #define PATIENCE_SECONDS 30
@@ -26,6 +27,7 @@
 #define BLOCK_BYTES 50000
 
 static struct {
+    bool faked; /* false while the tests of other files run */
     struct rte_timer watchdog;
     uint16_t number;
     rte_eth_dev_cb_fn tell;
@@ -34,12 +36,9 @@ static struct {
     _Atomic uint32_t failing_resets, reset_count, polls_in_reset;
 } device;
 
-/* Named as the linker's --wrap demands. */
-int real_start(uint16_t number) __asm__("__real_rte_eth_dev_start");
-int fake_start(uint16_t number) __asm__("__wrap_rte_eth_dev_start");
-int fake_reset(uint16_t number) __asm__("__wrap_rte_eth_dev_reset");
-int fake_register(uint16_t number, enum rte_eth_event_type event, rte_eth_dev_cb_fn tell,
-                  void *ctx) __asm__("__wrap_rte_eth_dev_callback_register");
+WRAP(rte_eth_dev_start);
+WRAP(rte_eth_dev_reset);
+WRAP(rte_eth_dev_callback_register);
 
 static void check_keep_alive(struct rte_timer *timer, void *ctx)
 {
@@ -48,12 +47,15 @@ static void check_keep_alive(struct rte_timer *timer, void *ctx)
     }
 }
 
-int fake_start(uint16_t number)
+int wrap_rte_eth_dev_start(uint16_t number)
 {
+    if (!device.faked) {
+        return real_rte_eth_dev_start(number);
+    }
     (void)rte_timer_subsystem_init();
     rte_timer_reset_sync(&device.watchdog, rte_get_timer_hz() / 10, PERIODICAL, rte_lcore_id(),
                          check_keep_alive, NULL);
-    return real_start(number);
+    return real_rte_eth_dev_start(number);
 }
 
 static uint16_t count_poll(void *queue, struct rte_mbuf **mbufs, uint16_t count)
@@ -62,8 +64,11 @@ static uint16_t count_poll(void *queue, struct rte_mbuf **mbufs, uint16_t count)
     return 0;
 }
 
-int fake_reset(uint16_t number)
+int wrap_rte_eth_dev_reset(uint16_t number)
 {
+    if (!device.faked) {
+        return real_rte_eth_dev_reset(number);
+    }
     const struct rte_eth_fp_ops before = rte_eth_fp_ops[number];
     rte_eth_fp_ops[number].rx_pkt_burst = rte_eth_fp_ops[number].tx_pkt_burst = count_poll;
     usleep(RESET_US);
@@ -77,8 +82,12 @@ int fake_reset(uint16_t number)
 }
 
 /* The first card is the one that hangs. */
-int fake_register(uint16_t number, enum rte_eth_event_type event, rte_eth_dev_cb_fn tell, void *ctx)
+int wrap_rte_eth_dev_callback_register(uint16_t number, enum rte_eth_event_type event,
+                                       rte_eth_dev_cb_fn tell, void *ctx)
 {
+    if (!device.faked) {
+        return real_rte_eth_dev_callback_register(number, event, tell, ctx);
+    }
     if (event == RTE_ETH_EVENT_INTR_RESET && device.tell == NULL) {
         device.number = number;
         device.tell = tell;
@@ -271,6 +280,7 @@ int main(void)
         printf("SKIP all: a network of its own with taps and a bridge needs root\n");
         return SKIPPED;
     }
+    device.faked = true;
     veth_set_up("br0", "10.80.0.1/24");
     for (size_t i = 0; i < sizeof(block); i++) {
         block[i] = (uint8_t)(i * 2654435761U >> 13);

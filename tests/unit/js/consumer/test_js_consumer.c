@@ -14,14 +14,14 @@
 
 static int setup(void **state)
 {
-    *state = rig_create();
+    *state = consumer_rig_create();
     rig_listen(*state, "r.*", NULL);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    rig_destroy(*state);
+    consumer_rig_destroy(*state);
     return 0;
 }
 
@@ -49,19 +49,20 @@ static void a_batch_is_delivered_and_acked(void **state)
     rb_js_consumer_info(consumer, &info);
     assert_int_equal(info.ack_pending, 3);
     assert_int_equal(info.waiting, 0);
+    rig->config.retention = RB_JS_INTEREST;
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->ack_floor.stream_seq, 0);
     rig_ack(rig, consumer, &rig->sent[0], "", "");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->ack_floor.stream_seq, 2);
     assert_int_equal(consumer->ack_floor.consumer_seq, 2);
     rig_ack(rig, consumer, &rig->sent[2], "+OK", "");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->ack_floor.stream_seq, 3);
     rb_js_consumer_info(consumer, &info);
     assert_int_equal(info.ack_pending, 0);
-    assert_int_equal(rig->acked_count, 3);
+    assert_int_equal(rig_removed_count(rig), 3);
 }
 
 static void max_ack_pending_stops_new_ones(void **state)
@@ -82,7 +83,7 @@ static void max_ack_pending_stops_new_ones(void **state)
     (void)rig_expect_message(rig, "r.1", 1, 2);
     (void)rig_expect_message(rig, "r.1", 2, 2);
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.1", 3, 1);
 }
 
@@ -198,7 +199,7 @@ static void last_per_subject_is_as_of_creation(void **state)
     struct rb_out checkpoint;
     uint32_t committed;
     rig_checkpoint(rig, &checkpoint, &committed);
-    rig_restart(rig, &checkpoint, committed);
+    rig_recover(rig, &checkpoint, committed);
     rb_out_deinit(&checkpoint);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->inside->pending, 3);
@@ -207,7 +208,7 @@ static void last_per_subject_is_as_of_creation(void **state)
     (void)rig_expect_message(rig, "r.1", 6, 1);
     (void)rig_expect_message(rig, "r.1", 8, 1);
     (void)rig_publish(rig, "s.a", "a message");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.1", 9, 1);
     rig_expect_nothing(rig);
 }
@@ -216,7 +217,7 @@ static void reset_to_floor(struct rig *rig, struct rb_js_consumer *consumer)
 {
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_RESET);
     assert_int_equal(rb_js_stream_propose(&rig->stream, &command, NULL), RB_OK);
-    rig_turn(rig);
+    rig_run(rig);
 }
 
 /* Messages that were stored, delivered and not acked since the consumer was made come after a reset,
@@ -238,7 +239,7 @@ static void a_reset_lists_the_last_ones_anew(void **state)
     assert_int_equal(rig_expect_message(rig, "r.1", 3, 1)->pending, 1);
     (void)rig_expect_message(rig, "r.1", 4, 1);
     rig_expect_nothing(rig);
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->inside->acks.live, 2);
     assert_int_equal(consumer->inside->pending, 0);
@@ -254,7 +255,7 @@ static void a_restart_finds_the_same(void **state)
                           "\"ack_wait\":10000000000}");
     rig_pull(rig, consumer, "r.1", "5");
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     struct rb_out checkpoint;
     uint32_t committed;
     rig_checkpoint(rig, &checkpoint, &committed);
@@ -264,7 +265,7 @@ static void a_restart_finds_the_same(void **state)
     assert_int_equal(consumer->delivered.consumer_seq, 8);
     struct rb_js_consumer_place delivered = consumer->delivered, floor = consumer->ack_floor;
     for (uint32_t i = 0; i < 2; i++) {
-        rig_restart(rig, i == 0 ? NULL : &checkpoint, i == 0 ? 0 : committed);
+        rig_recover(rig, i == 0 ? NULL : &checkpoint, i == 0 ? 0 : committed);
         consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
         assert_memory_equal(&consumer->delivered, &delivered, sizeof(delivered));
         assert_memory_equal(&consumer->ack_floor, &floor, sizeof(floor));
@@ -292,10 +293,10 @@ static void volatile_ones_end_with_their_server(void **state)
     rig->seen = rig->sent_count;
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "r.a");
     assert_string_equal(rig_next(rig)->to, "r.a"); /* at once */
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(rig->command_count, commands);
     assert_int_equal(consumer->ack_floor.stream_seq, 1);
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
 }
 
@@ -315,7 +316,7 @@ static void the_log_may_refuse_for_a_while(void **state)
     rig_pass(rig, 100 * RIG_MS);
     assert_int_equal(consumer->ack_floor.stream_seq, 1);
     assert_true(rig_saw(rig, "r.a", ""));
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.stream_seq, 3);
     assert_int_equal(consumer->inside->acks.live, 2);
@@ -336,7 +337,7 @@ static void bodies_may_come_from_disk(void **state)
     struct rb_slice text = rb_js_consumer_why(consumer, why, sizeof(why));
     assert_memory_equal(text.ptr, "waiting for a message from disk", text.len);
     rig->hold_disk = false;
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.1", 1, 1);
     (void)rig_expect_message(rig, "r.1", 2, 1);
     (void)rig_expect_message(rig, "r.1", 3, 1);

@@ -13,14 +13,14 @@
 
 static int setup(void **state)
 {
-    *state = rig_create();
+    *state = consumer_rig_create();
     rig_listen(*state, "r.*", NULL);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    rig_destroy(*state);
+    consumer_rig_destroy(*state);
     return 0;
 }
 
@@ -38,13 +38,13 @@ static void answers_wait_for_the_log(void **state)
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "r.a");
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "r.b");
     rig_ack(rig, consumer, &rig->sent[2], "+ACK", "r.c");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(rig->command_count, commands + 1);
     assert_int_equal(rig->commands[commands].type, RB_COMMAND_ACKED);
     rig_expect_nothing(rig);
     assert_int_equal(consumer->inside->acks.live, 3);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.a");
     assert_string_equal(rig_next(rig)->to, "r.b");
     assert_string_equal(rig_next(rig)->to, "r.c");
@@ -54,7 +54,7 @@ static void answers_wait_for_the_log(void **state)
     assert_string_equal(rig_next(rig)->to, "r.d");
     /* never delivered: no answer */
     rb_js_consumer_ack(consumer, 99, 99, 1, RB_S("r.e"), RB_S("+ACK"));
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
 }
 
@@ -71,7 +71,7 @@ static void an_ack_in_flight_is_not_delivered_again(void **state)
     rig_pass(rig, 5 * RIG_SECOND);
     rig_expect_nothing(rig);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->inside->acks.live, 0);
 }
 
@@ -157,7 +157,7 @@ static void refused_messages_come_again(void **state)
                                 "\"consumer\":\"C\",\"consumer_seq\":1,\"stream_seq\":1,"
                                 "\"deliveries\":1}");
     assert_string_equal(rig_next(rig)->to, "r.n");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.1", 1, 2);
     /* delays, in both forms */
     rig_ack(rig, consumer, &first, "-NAK {\"delay\": 3000000000}", "");
@@ -182,7 +182,7 @@ static void refused_messages_come_again(void **state)
     /* what cannot be read is a plain one */
     rig_ack(rig, consumer, &first, "-NAK nonsense", "");
     (void)rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.S.C");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.1", 1, 6);
     rig_expect_nothing(rig);
 }
@@ -223,13 +223,13 @@ static void terminated_is_done(void **state)
                         "\"stream\":\"S\",\"consumer\":\"C\",\"consumer_seq\":1,"
                         "\"stream_seq\":1,\"deliveries\":1,\"reason\":\"it is \\\"bad\\\"\"}");
     rig_expect_nothing(rig);
-    rig_turn(rig);
+    rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.t");
     assert_int_equal(consumer->ack_floor.stream_seq, 1);
     rig_ack(rig, consumer, &second, "+TERM", "");
     assert_null(
         strstr(rig_expect_advice(rig, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.S.C"), "reason"));
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->inside->acks.live, 0);
     rig_pass(rig, 5 * RIG_SECOND);
     rig_expect_nothing(rig);
@@ -244,10 +244,10 @@ static void an_ack_asks_for_the_next(void **state)
     rig_pull(rig, consumer, "r.1", "1");
     struct rig_sent first = *rig_expect_message(rig, "r.1", 1, 1);
     rig_ack(rig, consumer, &first, "+NXT", "r.2");
-    rig_turn(rig);
+    rig_run(rig);
     struct rig_sent second = *rig_expect_message(rig, "r.2", 2, 1);
     rig_ack(rig, consumer, &second, "+NXT {\"batch\": 2}", "r.3");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "r.3", 3, 1);
     (void)rig_expect_message(rig, "r.3", 4, 1);
     rig_expect_nothing(rig);
@@ -264,7 +264,7 @@ static void unknown_verbs_are_answered_only(void **state)
     struct rig_sent first = *rig_expect_message(rig, "r.1", 1, 1);
     rig_ack(rig, consumer, &first, "+ACKED", "r.x");
     assert_string_equal(rig_next(rig)->to, "r.x");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->inside->acks.live, 1);
 }
 
@@ -296,11 +296,11 @@ static void deliveries_have_a_maximum(void **state)
     assert_int_equal(info.redelivered, 1);
     /* of interest until it is acked after all */
     assert_true(rb_js_consumer_needs(consumer, 1));
-    uint64_t acked = rig->acked_count;
+    rig->config.retention = RB_JS_INTEREST;
     rig_ack(rig, consumer, &first, "+ACK", "r.late");
-    rig_turn(rig);
+    rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.late");
-    assert_int_equal(rig->acked_count, acked + 1);
+    assert_int_equal(rig_removed_count(rig), 1);
     assert_int_equal(consumer->ack_floor.stream_seq, 0); /* nor does one that comes too late */
     assert_false(rb_js_consumer_needs(consumer, 1));
 }
@@ -335,13 +335,14 @@ static void ack_all_acks_what_is_before(void **state)
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"all\"}");
     rig_pull(rig, consumer, "r.1", "5");
     rig->seen = rig->sent_count;
+    rig->config.retention = RB_JS_INTEREST;
     rig_ack(rig, consumer, &rig->sent[2], "+ACK", "r.a");
-    rig_turn(rig);
+    rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.a");
     assert_int_equal(consumer->ack_floor.stream_seq, 3);
     assert_int_equal(consumer->ack_floor.consumer_seq, 3);
     assert_int_equal(consumer->inside->acks.live, 2);
-    assert_int_equal(rig->acked_count, 3);
+    assert_int_equal(rig_removed_count(rig), 3);
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "r.b"); /* known */
     assert_string_equal(rig_next(rig)->to, "r.b");
 }
@@ -358,7 +359,7 @@ static void ack_none_is_acked_by_delivery(void **state)
     rig_pass(rig, 1100 * RIG_MS);
     assert_int_equal(rig->command_count, commands + 1);
     struct rig_sent first = rig->sent[0];
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.stream_seq, 3);
     assert_int_equal(consumer->inside->pending, 0);
@@ -378,12 +379,12 @@ static void one_ack_settles_many(void **state)
     rig->seen = rig->sent_count;
     assert_int_equal(consumer->inside->acks.live, 5000);
     rig_ack(rig, consumer, &rig->sent[4899], "+ACK", "r.2");
-    rig_turn(rig);
+    rig_run(rig);
     assert_string_equal(rig_next(rig)->to, "r.2");
     assert_int_equal(consumer->inside->acks.live, 100);
     assert_int_equal(consumer->ack_floor.consumer_seq, 4900);
     assert_int_equal(consumer->ack_floor.stream_seq, 4900);
-    assert_int_equal(rig->acked_count, 4900);
+    assert_int_equal(rig_removed_count(rig), 4900);
 }
 
 /* A client that acks within the delivery, as a function of the server would. */
@@ -481,7 +482,7 @@ static struct rb_js_consumer *replicated(struct rig *rig, uint32_t count)
 static void commit_all(struct rig *rig)
 {
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     rig->hold = true;
 }
 
@@ -506,7 +507,7 @@ static void a_deposed_leader_sends_only_what_is_committed(void **state)
     rig_pull(rig, consumer, "r.1", "1");
     rig_commit(rig);
     rig_request(rig, consumer, "r.2", "", "2");
-    rig_turn(rig);
+    rig_run(rig);
     rb_js_consumer_shut(consumer);
     rig_expect_message(rig, "r.1", 1, 1);
     rig_expect_status(rig, "r.2", "409 Leadership Change", NULL);
@@ -522,11 +523,11 @@ static void a_waiting_redelivery_precedes_the_confirmation_of_its_ack(void **sta
     commit_all(rig);
     const struct rig_sent first = *rig_expect_message(rig, "r.1", 1, 1);
     rig_ack(rig, consumer, &first, "-NAK", "");
-    rig_turn(rig);
+    rig_run(rig);
     rig_ack(rig, consumer, &first, "+ACK", "r.a");
-    rig_turn(rig);
+    rig_run(rig);
     rig_ack(rig, consumer, &first, "+TERM", "r.b");
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     commit_all(rig);
     rig_expect_message(rig, "r.1", 1, 2);

@@ -15,13 +15,13 @@
 
 static int setup(void **state)
 {
-    *state = rig_create();
+    *state = consumer_rig_create();
     return 0;
 }
 
 static int teardown(void **state)
 {
-    rig_destroy(*state);
+    consumer_rig_destroy(*state);
     return 0;
 }
 
@@ -147,16 +147,16 @@ static void active_deliver_subjects_stay(void **state)
     struct rb_js_consumer *consumer =
         rig_consumer(rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"d\"}");
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     expect_error(rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"e\"}", RB_JS_CONSUMER_ANY,
                  10013, "consumer name already in use");
     rig_unlisten(rig, "d");
     rig_listen(rig, "e", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     assert_ptr_equal(rig_consumer(rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"e\"}"),
                      consumer);
     (void)rig_publish(rig, "s.a", "a message");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "e", 1, 1);
 }
 
@@ -218,7 +218,7 @@ static void the_accounts_limit_holds_in_a_turn(void **state)
     }
     assert_int_equal(changes[2].code, 10026);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(changes[0].code, 0);
     assert_int_equal(changes[1].code, 0);
     assert_true(rb_list_empty(&rig->stream.consumers_coming));
@@ -267,7 +267,7 @@ static void requests_of_one_turn_see_each_other(void **state)
     ask_for(rig, "{\"durable_name\":\"B\"}", &asked[3]);
     ask_for(rig, "{\"durable_name\":\"C\"}", &asked[4]); /* one too many */
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     static const uint16_t codes[] = { 0, 10013, 0, 0, 10026 };
     for (uint32_t i = 0; i < 5; i++) {
         assert_int_equal(asked[i].code, codes[i]);
@@ -279,7 +279,7 @@ static void requests_of_one_turn_see_each_other(void **state)
     rb_js_consumer_delete(rb_js_consumer_find(&rig->stream, RB_S("B")), &asked[2].change);
     ask_for(rig, "{\"durable_name\":\"C\"}", &asked[3]);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     for (uint32_t i = 0; i < 4; i++) {
         assert_int_equal(asked[i].code, 0);
     }
@@ -290,7 +290,7 @@ static void requests_of_one_turn_see_each_other(void **state)
     rb_js_consumer_pause(consumer, (int64_t)(rig->js.wall_ns + RIG_SECOND), &asked[0].change);
     ask_for(rig, "{\"durable_name\":\"C\",\"description\":\"new\"}", &asked[1]);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(asked[1].code, 0);
     assert_true(consumer->config->pause_until != RB_DOC_NO_TIME);
     assert_int_equal(consumer->config->description.len, 3);
@@ -330,7 +330,7 @@ static void limits_hold(void **state)
     expect_error(rig, "{\"durable_name\":\"D\"}", RB_JS_CONSUMER_ANY, 10026, NULL);
     /* who was there before stays, also with less room */
     rig->account.limits.max_consumers = 1;
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     assert_int_equal(rig->stream.consumer_count, 2);
 }
 
@@ -348,7 +348,7 @@ static void damaged_states_are_refused(void **state)
         rig_consumer(rig, "{\"durable_name\":\"C\",\"ack_policy\":\"explicit\"}");
     rig_pull(rig, consumer, "r.1", "20");
     rig_ack(rig, consumer, &rig->sent[3], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     rig_checkpoint(rig, &out, &committed);
     rb_js_consumer_close(consumer, RB_S(""));
     uint32_t refused = 0;

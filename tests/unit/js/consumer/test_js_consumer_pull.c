@@ -13,14 +13,14 @@
 
 static int setup(void **state)
 {
-    *state = rig_create();
+    *state = consumer_rig_create();
     rig_listen(*state, "r.*", NULL);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    rig_destroy(*state);
+    consumer_rig_destroy(*state);
     return 0;
 }
 
@@ -387,7 +387,7 @@ static void the_unused_are_deleted(void **state)
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
     rig_pass(rig, 1 * RIG_SECOND);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
-    assert_int_equal(rig->released_count, 1);
+    assert_true(rig->stream.removals.release.leaves);
     assert_true(rig_saw(rig, "$JS.EVENT.ADVISORY.CONSUMER.delete.E", ""));
     (void)pull_consumer(rig, ""); /* durable: stays */
     rig_pass(rig, 60 * RIG_SECOND);

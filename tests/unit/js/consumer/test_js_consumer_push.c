@@ -15,13 +15,13 @@
 
 static int setup(void **state)
 {
-    *state = rig_create();
+    *state = consumer_rig_create();
     return 0;
 }
 
 static int teardown(void **state)
 {
-    rig_destroy(*state);
+    consumer_rig_destroy(*state);
     return 0;
 }
 
@@ -49,7 +49,7 @@ static void interest_decides(void **state)
     struct rb_slice text = rb_js_consumer_why(consumer, why, sizeof(why));
     assert_memory_equal(text.ptr, "nobody subscribed to the deliver subject", text.len);
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "d", 1, 1);
     (void)rig_expect_message(rig, "d", 2, 1);
     rb_js_consumer_info(consumer, &info);
@@ -62,13 +62,13 @@ static void interest_decides(void **state)
     rb_js_consumer_info(consumer, &info);
     assert_false(info.push_bound);
     rig_listen(rig, ">", NULL); /* looks on, and asks for nothing */
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     rig_listen(rig, "d", "g"); /* nor does a queue group, without deliver_group */
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "d", 4, 1);
 }
 
@@ -78,14 +78,14 @@ static void a_group_wants_its_queue(void **state)
     rig_publish_many(rig, "s.a", 1);
     struct rb_js_consumer *consumer = push_consumer(rig, "\"deliver_group\":\"g\"");
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     rig_listen(rig, "d", "other");
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     assert_false(consumer->inside->active);
     rig_listen(rig, "d", "g");
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "d", 1, 1);
 }
 
@@ -96,7 +96,7 @@ static void heartbeats_come_in_silence(void **state)
     rig_pass(rig, 3 * RIG_SECOND);
     rig_expect_nothing(rig); /* nobody is there */
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     rig_pass(rig, 700 * RIG_MS);
     rig_publish_many(rig, "s.a", 1);
     (void)rig_expect_message(rig, "d", 1, 1);
@@ -142,7 +142,7 @@ static void flow_control_bounds_what_is_on_the_way(void **state)
     struct rb_js_consumer *consumer =
         push_consumer(rig, "\"flow_control\":true,\"idle_heartbeat\":5000000000");
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     uint32_t messages;
     uint64_t bytes = sent_bytes(rig, &messages, request);
     assert_in_range(bytes, 2 << 20, (2 << 20) + 4300); /* the window, and one more */
@@ -159,22 +159,22 @@ static void flow_control_bounds_what_is_on_the_way(void **state)
                    messages, messages, request);
     rig_expect_status(rig, "d", "100 Idle Heartbeat", fields);
     confirm(consumer, "$JS.FC.S.C.nope"); /* not the one */
-    rig_turn(rig);
+    rig_run(rig);
     rig_expect_nothing(rig);
     confirm(consumer, request);
-    rig_turn(rig);
+    rig_run(rig);
     bytes = sent_bytes(rig, &messages, second);
     assert_true(strcmp(request, second) != 0);
     /* the confirmed half of the window went off, the window is twice as large */
     assert_in_range(bytes, (4 << 20) + (1 << 20), (4 << 20) + (1 << 20) + 9000);
     confirm(consumer, request); /* an old one */
     uint32_t before = rig->sent_count;
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(rig->sent_count, before);
     for (uint32_t i = 0; i < 20 && consumer->inside->pending > 0; i++) {
         (void)sent_bytes(rig, &messages, second);
         confirm(consumer, second);
-        rig_turn(rig);
+        rig_run(rig);
     }
     assert_int_equal(consumer->inside->pending, 0);
     assert_int_equal(consumer->delivered.stream_seq, 3000);
@@ -190,7 +190,7 @@ static void flow_control_may_ack(void **state)
     assert_non_null(consumer);
     assert_true(consumer->config->flow_control);
     rig_listen(rig, "d", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     for (uint64_t seq = 1; seq <= 10; seq++) {
         (void)rig_expect_message(rig, "d", seq, 1);
     }
@@ -202,7 +202,7 @@ static void flow_control_may_ack(void **state)
     char token[5] = { 0 };
     memcpy(token, request->reply + 11, 4);
     rb_js_consumer_flow(consumer, rb_slice_text(token), (uint32_t)answer.len, answer);
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->ack_floor.stream_seq, 10);
     (void)rig_expect_message(rig, "d", 11, 1);
 }
@@ -252,7 +252,7 @@ static void the_unheard_are_deleted(void **state)
     rig_pass(rig, 60 * RIG_SECOND);
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
     rig_unlisten(rig, "d");
-    rig_turn(rig);
+    rig_run(rig);
     rig_pass(rig, 4900 * RIG_MS);
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("E")));
     rig_pass(rig, 200 * RIG_MS);
@@ -280,16 +280,16 @@ static void pauses_are_commands(void **state)
     rig_listen(rig, "d", NULL);
     struct rb_js_consumer *consumer = push_consumer(rig, "");
     rb_js_consumer_pause(consumer, (int64_t)(rig->js.wall_ns + 10 * RIG_SECOND), &waiting.change);
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(waiting.done, 1);
     assert_ptr_equal(waiting.outcome.consumer, consumer);
     rig_publish_many(rig, "s.a", 1);
     rig_expect_nothing(rig);
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     rig_expect_nothing(rig);
     rb_js_consumer_pause(consumer, RB_DOC_NO_TIME, &waiting.change);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "d", 1, 1);
     assert_int_equal(consumer->config->pause_until, RB_DOC_NO_TIME);
 }
@@ -299,7 +299,7 @@ static uint16_t reset_error(struct rig *rig, struct rb_js_consumer *consumer, ui
 {
     struct waiting waiting = { .change.done = was_done };
     rb_js_consumer_reset(consumer, seq, &waiting.change);
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(waiting.done, 1);
     if (text != NULL) {
         assert_string_equal(waiting.outcome.error.text, text);
@@ -319,7 +319,7 @@ static void resets_begin_anew(void **state)
     rig->seen = rig->sent_count;
     struct rig_sent old = rig->sent[7];
     rig_ack(rig, consumer, &rig->sent[0], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(reset_error(rig, consumer, 0, NULL), 0);
     assert_int_equal(rig->changed_seq, 2);
     const struct rig_sent *sent = rig_expect_message(rig, "d", 2, 1);
@@ -330,7 +330,7 @@ static void resets_begin_anew(void **state)
     (void)rig_expect_message(rig, "d", 6, 1);
     assert_int_equal(consumer->delivered.consumer_seq, 5);
     assert_int_equal(consumer->inside->acks.live, 5);
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     assert_int_equal(consumer->delivered.consumer_seq, 5);
     assert_int_equal(consumer->delivered.stream_seq, 10);
@@ -370,7 +370,7 @@ static void interest_is_told_to_whom_it_concerns(void **state)
     rb_js_watches_interest(&rig->account, RB_S("d"));
     assert_true(looks(rig, "P0") && looks(rig, "P1"));
     assert_false(looks(rig, "P2") || looks(rig, "PULL"));
-    rig_turn(rig);
+    rig_run(rig);
     assert_false(looks(rig, "P0"));
     /* another deliver subject */
     assert_non_null(rig_consumer(rig, "{\"durable_name\":\"P0\",\"deliver_subject\":\"f\"}"));
@@ -379,9 +379,9 @@ static void interest_is_told_to_whom_it_concerns(void **state)
     assert_true(!looks(rig, "P0") && looks(rig, "P1"));
     rb_js_watches_interest(&rig->account, RB_S("f"));
     assert_true(looks(rig, "P0"));
-    rig_turn(rig);
+    rig_run(rig);
     rig_listen(rig, "f", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     struct rb_js_consumer_info info;
     rb_js_consumer_info(rb_js_consumer_find(&rig->stream, RB_S("P0")), &info);
     assert_true(info.push_bound);
@@ -406,14 +406,14 @@ static void another_subject_gets_what_is_unacked(void **state)
     struct rb_js_consumer *consumer = rb_js_consumer_find(&rig->stream, RB_S("C"));
     rig->seen = rig->sent_count;
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     rig_unlisten(rig, "d");
-    rig_turn(rig);
+    rig_run(rig);
     assert_non_null(rig_consumer(
         rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"n\",\"ack_policy\":\"explicit\"}"));
     rig_publish_many(rig, "s.a", 1);
     rig_listen(rig, "n", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "n", 1, 2);
     (void)rig_expect_message(rig, "n", 3, 2);
     (void)rig_expect_message(rig, "n", 4, 2);
@@ -428,13 +428,13 @@ static void the_next_leader_sends_what_is_unacked(void **state)
     rig_publish_many(rig, "s.a", 2);
     (void)push_consumer(rig, "\"ack_policy\":\"explicit\"");
     rig_unlisten(rig, "d");
-    rig_turn(rig);
+    rig_run(rig);
     assert_non_null(rig_consumer(
         rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"n\",\"ack_policy\":\"explicit\"}"));
     rig_publish_many(rig, "s.a", 1);
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     rig_listen(rig, "n", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "n", 1, 2);
     (void)rig_expect_message(rig, "n", 2, 2);
     (void)rig_expect_message(rig, "n", 3, 1);
@@ -450,18 +450,18 @@ static void a_checkpoint_has_what_is_owed_to_the_new_subject(void **state)
     rig_publish_many(rig, "s.a", 2);
     (void)push_consumer(rig, "\"ack_policy\":\"explicit\"");
     rig_unlisten(rig, "d");
-    rig_turn(rig);
+    rig_run(rig);
     assert_non_null(rig_consumer(
         rig, "{\"durable_name\":\"C\",\"deliver_subject\":\"n\",\"ack_policy\":\"explicit\"}"));
     rig_publish_many(rig, "s.a", 1);
     rig_checkpoint(rig, &checkpoint, &committed);
-    rig_restart(rig, &checkpoint, committed);
+    rig_recover(rig, &checkpoint, committed);
     rig_listen(rig, "n", NULL);
-    rig_turn(rig);
+    rig_run(rig);
     (void)rig_expect_message(rig, "n", 1, 2);
     (void)rig_expect_message(rig, "n", 2, 2);
     (void)rig_expect_message(rig, "n", 3, 1);
-    rig_restart(rig, &checkpoint, committed);
+    rig_recover(rig, &checkpoint, committed);
     rig_expect_nothing(rig);
     rb_out_deinit(&checkpoint);
 }
@@ -502,19 +502,19 @@ static void late_commands_are_ignored(void **state)
     rb_js_consumer_reset(consumer, 2, &waiting.change);
     rig_publish_many(rig, "s.a", 2); /* delivered before the reset is applied */
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_int_equal(consumer->delivered.consumer_seq, 4); /* 2 3 4 5 */
     assert_int_equal(consumer->inside->acks.live, 4);
     rig->hold = true;
     rb_js_consumer_delete(consumer, &waiting.change);
     rig_ack(rig, consumer, &rig->sent[1], "+ACK", "");
-    rig_turn(rig);
+    rig_run(rig);
     rig->hold = false;
-    rig_turn(rig);
+    rig_run(rig);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
-    rig_restart(rig, NULL, 0);
+    rig_recover(rig, NULL, 0);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
 }
 

@@ -155,7 +155,7 @@ static void restart(struct world *w)
     struct rig *rig = w->rig;
     /* what was not committed is lost; what was sent is forgotten by the rig only */
     take_in(w);
-    rig_restart(rig, w->has_checkpoint ? &w->checkpoint : NULL,
+    rig_recover(rig, w->has_checkpoint ? &w->checkpoint : NULL,
                 w->has_checkpoint ? w->committed : 0);
     w->looked = 0;
 }
@@ -235,7 +235,7 @@ static void step(struct world *w, const char *policy)
         break;
     }
     if (below(w, 3) != 0) {
-        rig_turn(rig);
+        rig_run(rig);
     }
     check(w);
 }
@@ -244,7 +244,7 @@ static void run_seed(uint64_t seed, const char *policy)
 {
     struct world *w = calloc(1, sizeof(*w));
     char json[256];
-    w->rig = rig_create();
+    w->rig = consumer_rig_create();
     rig_use_disk(w->rig);
     w->random = seed;
     rig_listen(w->rig, "r.*", NULL);
@@ -260,7 +260,7 @@ static void run_seed(uint64_t seed, const char *policy)
     /* In the end everything comes through. */
     w->rig->hold = w->rig->hold_disk = false;
     w->rig->refuse = RB_OK;
-    rig_turn(w->rig);
+    rig_run(w->rig);
     for (uint32_t i = 0; i < 500; i++) {
         struct rb_js_consumer *consumer = consumer_of(w);
         if (consumer->inside->pending == 0 && consumer->inside->acks.live == 0) {
@@ -275,7 +275,7 @@ static void run_seed(uint64_t seed, const char *policy)
                 rig_ack(w->rig, consumer, &sent, "+ACK", "");
             }
         }
-        rig_turn(w->rig);
+        rig_run(w->rig);
         check(w);
     }
     assert_int_equal(consumer_of(w)->inside->pending, 0);
@@ -287,13 +287,13 @@ static void run_seed(uint64_t seed, const char *policy)
     /* and a restart from the beginning finds the same */
     struct rb_js_consumer_place delivered = consumer->delivered;
     w->has_checkpoint ? rb_out_deinit(&w->checkpoint) : (void)0;
-    rig_restart(w->rig, NULL, 0);
+    rig_recover(w->rig, NULL, 0);
     consumer = consumer_of(w);
     assert_int_equal(consumer->delivered.consumer_seq, delivered.consumer_seq);
     /* The rig's store is not replayed, so the first filter lists last messages that came under later ones. */
     assert_int_equal(consumer->inside->pending,
                      w->other_filters ? consumer->inside->starts.left : 0);
-    rig_destroy(w->rig);
+    consumer_rig_destroy(w->rig);
     free(w);
 }
 

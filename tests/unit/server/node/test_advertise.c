@@ -9,9 +9,16 @@
 
 #include <cmocka.h>
 
-/* Takes the place of the C library's: as under systemd without AF_NETLINK. */
-int getifaddrs(struct ifaddrs **ifap)
+#include "wrap.h"
+
+static bool without_netlink; /* as systemd can arrange it */
+
+WRAP(getifaddrs);
+int wrap_getifaddrs(struct ifaddrs **ifap)
 {
+    if (!without_netlink) {
+        return real_getifaddrs(ifap);
+    }
     errno = EAFNOSUPPORT;
     return -1;
 }
@@ -27,6 +34,7 @@ static void says_that_it_cannot_list_interfaces(void **state)
     struct rb_log log = { .fd = -1, .sink = keep_line, .sink_ctx = line };
     struct rb_advertised advertised;
     struct rb_arena *arena;
+    without_netlink = true;
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
     rb_advertise_hosts(arena, &log, "", "10.0.0.1", NULL, &advertised);
     assert_int_equal(advertised.host_count, 1);

@@ -365,7 +365,7 @@ static void check_all(struct index_rig *r)
 static void run_random(uint64_t seed, uint32_t steps, uint32_t variety, uint32_t removes)
 {
     struct index_rig r;
-    rig_init(&r, seed);
+    index_rig_init(&r, seed);
     for (uint32_t i = 0; i < steps; i++) {
         uint64_t kind = random_below(100);
         if (kind < 50) {
@@ -397,7 +397,7 @@ static void run_random(uint64_t seed, uint32_t steps, uint32_t variety, uint32_t
         remove_at(&r, random_below(r.model.count));
     }
     check_all(&r);
-    rig_deinit(&r);
+    index_rig_deinit(&r);
 }
 
 static void random_few_subjects(void **state)

@@ -21,7 +21,7 @@ static void damaged_images(void **state)
     uint32_t refused = 0;
     for (uint64_t seed = 1; seed <= 4; seed++) {
         struct index_rig r;
-        rig_init(&r, seed + 400);
+        index_rig_init(&r, seed + 400);
         for (uint32_t i = 0; i < 4000; i++) {
             if (random_below(4) != 0) {
                 step_append(&r, seed % 2 == 0 ? 20 : 1500);
@@ -61,7 +61,7 @@ static void damaged_images(void **state)
             rb_index_destroy(index);
         }
         free(image);
-        rig_deinit(&r);
+        index_rig_deinit(&r);
     }
     assert_in_range(refused, 200, 1999);
 }
@@ -85,7 +85,7 @@ static void large_images(void **state)
 {
     enum { N = 200000 };
     struct index_rig r;
-    rig_init(&r, 77);
+    index_rig_init(&r, 77);
     struct small s = { .index = r.index };
     char text[32];
     for (uint64_t seq = 1; seq <= N; seq++) {
@@ -144,7 +144,7 @@ static void large_images(void **state)
         assert_int_equal(put(&s, seq, text), RB_OK);
     }
     assert_int_equal(count_of(&s, "third.*", 2 * N + N / 2), N / 2 + 1);
-    rig_deinit(&r);
+    index_rig_deinit(&r);
 }
 
 /* So large that it is not followed from its roots: with holes in it, as it was, and with a page
@@ -153,7 +153,7 @@ static void images_taken_by_the_page(void **state)
 {
     enum { N = 500000, GONE = 150000 };
     struct index_rig r;
-    rig_init(&r, 78);
+    index_rig_init(&r, 78);
     struct small s = { .index = r.index };
     char text[32];
     for (uint64_t seq = 1; seq <= N; seq++) {
@@ -186,7 +186,7 @@ static void images_taken_by_the_page(void **state)
     struct rb_index *damaged = load_image(&r, r.image, r.image_pages, &err);
     assert_int_equal(err, RB_ERR_CORRUPT);
     rb_index_destroy(damaged);
-    rig_deinit(&r);
+    index_rig_deinit(&r);
 }
 
 int main(void)

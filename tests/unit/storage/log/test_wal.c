@@ -374,7 +374,7 @@ static void opening_reads_the_log_once(void **state)
         expect_entry(f, 1, i, 3000);
     }
     void *fixture = f;
-    teardown(&fixture);
+    wal_rig_teardown(&fixture);
 }
 
 /* Records that come during a write leave with the next one; both writes are counted. */
@@ -392,7 +392,7 @@ static void writes_are_measured(void **state)
     assert_int_equal(rb_histogram_quantile(&metrics->batch_records, 1.0),
                      rb_histogram_bound(rb_histogram_index(30)));
     void *fixture = f;
-    teardown(&fixture);
+    wal_rig_teardown(&fixture);
     free(metrics);
 }
 

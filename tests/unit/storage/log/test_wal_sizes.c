@@ -13,7 +13,7 @@
 
 #define SMALL (UINT64_C(64) << 10)
 #define LARGE (UINT64_C(1) << 20)
-#define ELASTIC(test) cmocka_unit_test_setup_teardown(test, setup_elastic, teardown)
+#define ELASTIC(test) cmocka_unit_test_setup_teardown(test, setup_elastic, wal_rig_teardown)
 
 static int setup_elastic(void **state)
 {
@@ -147,7 +147,7 @@ static void a_close_leaves_no_unused_file_of_a_new_size(void **state)
         }
         rig_close(&f->rig);
         assert_false(has_odd_unused_file(f));
-        teardown((void **)&f);
+        wal_rig_teardown((void **)&f);
     }
 }
 
@@ -318,7 +318,7 @@ static void a_crash_in_an_opening_misses_no_file_without_records(void **state)
         rig_cut(&f->rig, false);
         assert_int_equal(rig_open(&f->rig), RB_OK);
         assert_int_equal(f->rig.damage_count, 0);
-        teardown((void **)&f);
+        wal_rig_teardown((void **)&f);
     }
 }
 

@@ -126,7 +126,7 @@ static void files_follow_what_lives(void **state)
     }
     store_rig_settle(&f->rig);
     assert_true(files_bytes(f) < full / 3);
-    reopen(f);
+    reopen_store(f);
     for (uint64_t seq = 10; seq <= 8000; seq += 10) {
         check(f, seq, 1000);
     }
@@ -147,7 +147,7 @@ static void erased_bodies_leave_the_disk(void **state)
     assert_true(rb_msgstore_remove(f->store, 21, true));
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 2, RB_S("")), RB_OK);
     assert_false(store_rig_on_disk(&f->rig, "the secret body"));
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 20, 100);
     check_many(f, 22, 40, 100);
     assert_int_equal(f->rig.damage_count, 0);
@@ -185,7 +185,7 @@ static void full_disk_holds_back_and_goes_on(void **state)
     assert_true(rb_msgstore_home_due(f->rig.home) > f->rig.now_ns + UINT64_C(1000000000));
     assert_false(rb_msgstore_home_pressure(f->rig.home));
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 2, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 4000, 1000);
 }
 
@@ -250,7 +250,7 @@ static void waits_end_once_or_not_at_all(void **state)
     open_store(f, DIRECTORY);
     append_many(f, 1, 100, 1000);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     assert_int_equal(rb_msgstore_get(f->store, 5, NULL, &found), RB_ERR_BUSY);
     assert_int_equal(rb_msgstore_get(f->store, 50, &first, &found), RB_ERR_BUSY);
     assert_int_equal(rb_msgstore_get(f->store, 50, &second, &found), RB_ERR_BUSY);
@@ -287,7 +287,7 @@ static void few_among_many_are_read_in_pages(void **state)
     open_store(f, DIRECTORY);
     append_many(f, 1, 20000, 200);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     for (uint64_t i = 0; i < 20; i++) {
         seqs[i] = 9500 + i * 500;
         again[i] = 9000 + i;
@@ -324,7 +324,7 @@ static void reading_ahead_has_a_bound(void **state)
     open_store(f, DIRECTORY);
     append_many(f, 1, 10000, 2000);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     for (uint64_t i = 0; i < 100; i++) {
         seqs[i] = 50 + i * 99;
     }
@@ -386,7 +386,7 @@ static void last_of_a_full_block_is_found(void **state)
         assert_int_equal(rb_msgstore_append(f->store, &message), RB_OK);
     }
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     for (uint64_t seq = 300; seq > 0; seq--) {
         struct rb_message found;
         assert_int_equal(store_rig_get(&f->rig, f->store, seq, &found), RB_OK);
@@ -403,7 +403,7 @@ static void reads_begin_with_the_flush(void **state)
     open_store(f, DIRECTORY);
     append_many(f, 1, 100, 1000);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     assert_int_equal(rb_msgstore_get(f->store, 50, &wait, &found), RB_ERR_BUSY);
     assert_true(rb_sim_disk_due(f->rig.disk) == UINT64_MAX);
     rb_msgstore_home_flush(f->rig.home);
@@ -450,7 +450,7 @@ static void who_owns_it_hears_what_goes(void **state)
     rb_msgstore_state(f->store, &s);
     assert_int_equal(s.first_seq, 100);
     assert_int_equal(s.last_seq, 99);
-    assert_int_equal(append(f, 99, 10), RB_ERR_INVALID); /* used up */
+    assert_int_equal(append_one(f, 99, 10), RB_ERR_INVALID); /* used up */
     struct rb_message late = { .seq = 100, .subject = RB_S("x"), .header_len = 5 };
     assert_int_equal(rb_msgstore_append(f->store, &late),
                      RB_ERR_INVALID); /* longer than the payload */
@@ -495,7 +495,7 @@ static void budget_refuses_and_nothing_happens(void **state)
     f->rig.budget.limit_bytes = f->rig.budget.used_bytes;
     uint64_t seq = 101;
     enum rb_err err;
-    while ((err = append(f, seq, 1000)) == RB_OK && seq < 10000) {
+    while ((err = append_one(f, seq, 1000)) == RB_OK && seq < 10000) {
         seq++;
     }
     assert_int_equal(err, RB_ERR_MEMORY);
@@ -512,7 +512,7 @@ static void large_messages(void **state)
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
     for (uint64_t seq = 1; seq <= 60; seq++) {
-        assert_int_equal(append(f, seq, seq % 2 == 0 ? 70000 : 100), RB_OK);
+        assert_int_equal(append_one(f, seq, seq % 2 == 0 ? 70000 : 100), RB_OK);
     }
     uint8_t *body = malloc(RB_MSGSTORE_BYTES_MAX);
     assert_non_null(body);
@@ -525,7 +525,7 @@ static void large_messages(void **state)
     huge.payload.len++;
     assert_int_equal(rb_msgstore_append(f->store, &huge), RB_ERR_INVALID);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     for (uint64_t seq = 1; seq <= 60; seq++) {
         check(f, seq, seq % 2 == 0 ? 70000 : 100);
     }
@@ -539,25 +539,43 @@ static void large_messages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(memory_store_keeps_and_forgets, setup, teardown),
-        cmocka_unit_test_setup_teardown(memory_follows_what_lives, setup, teardown),
-        cmocka_unit_test_setup_teardown(file_store_is_found_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(files_follow_what_lives, setup, teardown),
-        cmocka_unit_test_setup_teardown(erased_bodies_leave_the_disk, setup, teardown),
-        cmocka_unit_test_setup_teardown(full_disk_holds_back_and_goes_on, setup, teardown),
-        cmocka_unit_test_setup_teardown(failed_checkpoint_can_be_tried_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(small_checkpoints_are_cheap, setup, teardown),
-        cmocka_unit_test_setup_teardown(destroy_leaves_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(waits_end_once_or_not_at_all, setup, teardown),
-        cmocka_unit_test_setup_teardown(few_among_many_are_read_in_pages, setup, teardown),
-        cmocka_unit_test_setup_teardown(reading_ahead_has_a_bound, setup, teardown),
-        cmocka_unit_test_setup_teardown(written_leaves_when_nobody_asks, setup, teardown),
-        cmocka_unit_test_setup_teardown(last_of_a_full_block_is_found, setup, teardown),
-        cmocka_unit_test_setup_teardown(reads_begin_with_the_flush, setup, teardown),
-        cmocka_unit_test_setup_teardown(who_owns_it_hears_what_goes, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_small_stores, setup, teardown),
-        cmocka_unit_test_setup_teardown(budget_refuses_and_nothing_happens, setup, teardown),
-        cmocka_unit_test_setup_teardown(large_messages, setup, teardown),
+        cmocka_unit_test_setup_teardown(memory_store_keeps_and_forgets, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(memory_follows_what_lives, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(file_store_is_found_again, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(files_follow_what_lives, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(erased_bodies_leave_the_disk, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(full_disk_holds_back_and_goes_on, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(failed_checkpoint_can_be_tried_again, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(small_checkpoints_are_cheap, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(destroy_leaves_nothing, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(waits_end_once_or_not_at_all, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(few_among_many_are_read_in_pages, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(reading_ahead_has_a_bound, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(written_leaves_when_nobody_asks, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(last_of_a_full_block_is_found, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(reads_begin_with_the_flush, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(who_owns_it_hears_what_goes, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(many_small_stores, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(budget_refuses_and_nothing_happens, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(large_messages, msgstore_rig_setup, msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

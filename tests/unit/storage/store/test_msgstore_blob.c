@@ -70,7 +70,7 @@ static void every_size_comes_back(void **state)
         struct rb_slice blob = make_blob(sizes[i - 1], i);
         append_many(f, i, i, 100);
         assert_int_equal(store_rig_checkpoint(&f->rig, f->store, i, blob), RB_OK);
-        reopen(f);
+        reopen_store(f);
         expect(f, i, blob);
         check_many(f, 1, i, 100);
         free_blob(blob);
@@ -92,7 +92,7 @@ static void only_a_long_one_needs_version_4(void **state)
     assert_true(store_rig_until(&f->rig, &f->rig.checkpointed, 100000));
     assert_int_equal(f->rig.checkpoint_err, RB_OK);
     assert_int_equal(newest_version(f), CHECKPOINT_VERSION_MORE);
-    reopen(f);
+    reopen_store(f);
     expect(f, 1, blob);
 
     /* the next checkpoint ends the loan of the restored blob; its memory leaves over several turns */
@@ -170,11 +170,16 @@ static void damage_in_any_piece_is_found(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_size_comes_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_a_long_one_needs_version_4, setup, teardown),
-        cmocka_unit_test_setup_teardown(too_long_is_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_power_cut_leaves_the_old_or_the_new, setup, teardown),
-        cmocka_unit_test_setup_teardown(damage_in_any_piece_is_found, setup, teardown),
+        cmocka_unit_test_setup_teardown(every_size_comes_back, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(only_a_long_one_needs_version_4, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(too_long_is_refused, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_power_cut_leaves_the_old_or_the_new, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(damage_in_any_piece_is_found, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -188,12 +188,16 @@ static void a_sparse_index_is_built_anew_while_it_changes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(in_memory_it_goes_on, setup, teardown),
-        cmocka_unit_test_setup_teardown(in_files_it_goes_on_and_is_found_again, setup, teardown),
-        cmocka_unit_test_setup_teardown(memory_comes_back_in_parts, setup, teardown),
-        cmocka_unit_test_setup_teardown(checkpoint_under_way_keeps_what_it_had, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_sparse_index_is_built_anew_while_it_changes, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(in_memory_it_goes_on, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(in_files_it_goes_on_and_is_found_again, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(memory_comes_back_in_parts, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(checkpoint_under_way_keeps_what_it_had, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_sparse_index_is_built_anew_while_it_changes,
+                                        msgstore_rig_setup, msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -70,7 +70,7 @@ static void the_other_checkpoint_takes_over(void **state)
     check_many(f, 1, 50, 100);
     append_many(f, 51, 60, 300); /* in another file than those that were lost */
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 15, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 50, 100);
     check_many(f, 51, 60, 300);
 }
@@ -100,7 +100,7 @@ static void segments_are_scanned_without_checkpoints(void **state)
     check_many(f, 1, 80, 100);
     append_many(f, 81, 90, 100);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 30, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 90, 100);
 }
 
@@ -129,7 +129,7 @@ static void make_segments(struct fixture *f)
     open_store(f, DIRECTORY);
     append_many(f, 1, 50, 60000);
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
 }
 
 /* Reads message 1 while each opening fails, for that many turns at most. */
@@ -166,7 +166,7 @@ static void a_file_that_does_not_open_is_named(void **state)
     assert_int_equal(get_without_files(f, RB_ERR_IO, 2000), RB_ERR_CORRUPT);
     assert_true(store_rig_damage_named(&f->rig, "0000000000000001.seg: the file cannot be opened"));
     check(f, 50, 60000);
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 50, 60000);
 }
 
@@ -206,15 +206,24 @@ static void a_scan_without_descriptors_loses_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(damaged_body_is_named_and_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_other_checkpoint_takes_over, setup, teardown),
-        cmocka_unit_test_setup_teardown(one_copy_of_a_header_is_enough, setup, teardown),
-        cmocka_unit_test_setup_teardown(segments_are_scanned_without_checkpoints, setup, teardown),
-        cmocka_unit_test_setup_teardown(pages_that_are_bad_leave_the_table, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_read_waits_for_descriptors, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_does_not_open_is_named, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_goes_is_named, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_scan_without_descriptors_loses_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(damaged_body_is_named_and_refused, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(the_other_checkpoint_takes_over, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(one_copy_of_a_header_is_enough, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(segments_are_scanned_without_checkpoints,
+                                        msgstore_rig_setup, msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(pages_that_are_bad_leave_the_table, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_read_waits_for_descriptors, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_does_not_open_is_named, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_file_that_goes_is_named, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(a_scan_without_descriptors_loses_nothing,
+                                        msgstore_rig_setup, msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

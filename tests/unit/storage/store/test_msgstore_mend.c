@@ -84,7 +84,7 @@ static void text_comes_back(void **state)
 
     /* it is in another file, which a checkpoint makes durable */
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 2, RB_S("")), RB_OK);
-    reopen(f);
+    reopen_store(f);
     check_many(f, 1, 100, 1000);
     append_many(f, 101, 110, 1000);
     check_many(f, 1, 110, 1000);
@@ -190,7 +190,7 @@ static void compaction_waits(void **state)
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 3, RB_S("")), RB_OK);
     store_rig_settle(&f->rig);
     assert_null(rb_sim_disk_bytes(f->rig.disk, FIRST_FILE, NULL));
-    reopen(f);
+    reopen_store(f);
     check(f, bad, 1000);
     free(copy);
 }
@@ -198,12 +198,16 @@ static void compaction_waits(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(text_comes_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(power_cut_takes_it_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(other_messages_are_refused, setup, teardown),
-        cmocka_unit_test_setup_teardown(nobody_has_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(removed_meanwhile, setup, teardown),
-        cmocka_unit_test_setup_teardown(compaction_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(text_comes_back, msgstore_rig_setup, msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(power_cut_takes_it_back, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(other_messages_are_refused, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(nobody_has_it, msgstore_rig_setup, msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(removed_meanwhile, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(compaction_waits, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -56,16 +56,19 @@ static void pin_may_outlive_its_store(void **state)
 {
     struct fixture *f = *state;
     struct rb_msgpin *const pin = pin_half_removed(f, DIRECTORY);
-    reopen(f);
+    reopen_store(f);
     rb_msgpin_destroy(pin);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(reading_frees_what_was_kept, setup, teardown),
-        cmocka_unit_test_setup_teardown(pin_lets_go_when_memory_is_short, setup, teardown),
-        cmocka_unit_test_setup_teardown(pin_may_outlive_its_store, setup, teardown),
+        cmocka_unit_test_setup_teardown(reading_frees_what_was_kept, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(pin_lets_go_when_memory_is_short, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(pin_may_outlive_its_store, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

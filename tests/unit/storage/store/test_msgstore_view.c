@@ -243,11 +243,15 @@ static void fails_alone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(has_the_state_at_its_beginning, setup, teardown),
-        cmocka_unit_test_setup_teardown(copy_takes_messages_and_checkpoints, setup, teardown),
-        cmocka_unit_test_setup_teardown(leaves_nothing_after_a_crash, setup, teardown),
-        cmocka_unit_test_setup_teardown(ends_at_any_moment, setup, teardown),
-        cmocka_unit_test_setup_teardown(fails_alone, setup, teardown),
+        cmocka_unit_test_setup_teardown(has_the_state_at_its_beginning, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(copy_takes_messages_and_checkpoints, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(leaves_nothing_after_a_crash, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(ends_at_any_moment, msgstore_rig_setup,
+                                        msgstore_rig_teardown),
+        cmocka_unit_test_setup_teardown(fails_alone, msgstore_rig_setup, msgstore_rig_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
