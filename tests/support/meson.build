@@ -13,6 +13,9 @@ inc_support = include_directories('.')
 # Under the sanitizers a test takes longer to optimise than to run.
 quick_to_compile = get_option('sanitizers') == 'none' or get_option('fuzz') ? [] : ['optimization=0']
 
+test_main = declare_dependency(include_directories: inc_support,
+  link_with: static_library('test_main', 'test_main.c', dependencies: [dep_cmocka, lib_base]), dependencies: dep_cmocka)
+
 # Files that several programs link, each compiled once: rig[NAME].
 rig = {}
 foreach path : [

@@ -313,7 +313,7 @@ foreach folder, tests : unit_tests
     exe = executable('test_' + name, folder / 'test_' + name + '.c',
       include_directories: [inc_public, inc_support], override_options: quick_to_compile,
       c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"',
-      dependencies: [rigs, needs[0], dep_cmocka])
+      dependencies: [rigs, needs[0], test_main])
     threaded = folder in with_threads or folder.startswith('server/')
     test(name, exe, suite: threaded ? ['unit', 'threads'] : 'unit', timeout: 0, priority: name in long_tests ? 1 : 0)
     threaded_tests += threaded ? [exe] : []
@@ -321,28 +321,28 @@ foreach folder, tests : unit_tests
 endforeach
 
 test('dpdk_sender', executable('test_dpdk_sender', 'transport/test_dpdk_sender.c', '../support/tcp_path.c', dpdk_sender_sources,
-  include_directories: [inc_public, inc_support, inc_transport], dependencies: [lib_base, dep_cmocka]), suite: 'unit', timeout: 0)
+  include_directories: [inc_public, inc_support, inc_transport], dependencies: [lib_base, test_main]), suite: 'unit', timeout: 0)
 
 # Needs root: a network of its own, with the kernel's TCP at the other end.
 if dep_dpdk.found()
   test_transport_dpdk = executable('test_transport_dpdk', 'transport/test_transport_dpdk.c', '../support/transport_suite.c', '../support/suite_rig.c', '../support/suite_many.c', '../support/socket_suite.c', '../support/socket_threads.c', '../support/socket_unix.c', '../support/veth.c',
-    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, test_main])
   test('transport_dpdk', test_transport_dpdk, suite: 'dpdk', timeout: 900)
   test_dpdk_frames = executable('test_dpdk_frames', 'transport/test_dpdk_frames.c', '../support/veth.c',
-    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, test_main])
   test('dpdk_frames', test_dpdk_frames, suite: 'dpdk', timeout: 120)
   test_dpdk_neighbours = executable('test_dpdk_neighbours', 'transport/test_dpdk_neighbours.c', '../support/veth.c',
-    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_cmocka])
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, test_main])
   test('dpdk_neighbours', test_dpdk_neighbours, suite: 'dpdk', timeout: 120)
   test_dpdk_headers = executable('test_dpdk_headers', 'transport/test_dpdk_headers.c',
-    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, test_main])
   test('dpdk_headers', test_dpdk_headers, suite: 'dpdk')
   test_dpdk_fit = executable('test_dpdk_fit', 'transport/test_dpdk_fit.c',
-    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+    include_directories: inc_public, dependencies: [lib_transport, dep_dpdk_whole, test_main])
   test('dpdk_fit', test_dpdk_fit, suite: 'dpdk')
   test_dpdk_resets = executable('test_dpdk_resets', 'transport/test_dpdk_resets.c', '../support/veth.c',
     link_args: '-Wl,--wrap=rte_eth_dev_start,--wrap=rte_eth_dev_reset,--wrap=rte_eth_dev_callback_register',
-    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, dep_cmocka])
+    include_directories: [inc_public, inc_support], dependencies: [lib_transport, dep_dpdk_whole, test_main])
   test('dpdk_resets', test_dpdk_resets, suite: 'dpdk', timeout: 120)
   test('thread_local', find_program('thread_local.py'), args: lib_lwip_static, suite: 'dpdk')
   alias_target('dpdk_tests', test_dpdk_headers, test_transport_dpdk, test_dpdk_frames, test_dpdk_neighbours, test_dpdk_fit, test_dpdk_resets)
