@@ -1,15 +1,12 @@
 /* auth_rig.c - makes a policy with users, and judges logins by it. */
 #include "auth_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "ringbus/check.h"
 #include "auth/auth.h"
 #include "auth/nkey.h"
+#include "test.h"
 
 void setup_policy(struct fixture *f)
 {

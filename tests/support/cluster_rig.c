@@ -1,14 +1,11 @@
 /* cluster_rig.c */
 #include "cluster_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
+
+#include "test.h"
 
 struct cluster_rig *cluster_begin(uint32_t count)
 {

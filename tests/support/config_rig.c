@@ -1,15 +1,10 @@
 /* config_rig.c - loads texts, and expects them to be accepted or refused. */
 #include "config_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "server/config/config.h"
+#include "test.h"
 
 /* Every configuration that a test loads; freed at its end. */
 #define LOADED_MAX 64

@@ -1,15 +1,12 @@
 #include "consumer_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "js/stream/barrier.h"
 #include "proto/subject.h"
+#include "test.h"
 
 struct rig *the_rig;
 

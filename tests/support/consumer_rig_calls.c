@@ -2,18 +2,15 @@
  * and records them for the test. meson.build lists the wrapped functions. */
 #include "consumer_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "core/deliver/service.h"
 #include "js/consumer/consumer_inside.h"
 #include "js/stream/barrier.h"
 #include "proto/subject.h"
+#include "test.h"
 #include "wrap.h"
 
 static struct rig *rig_of(const struct rb_js_stream *stream)

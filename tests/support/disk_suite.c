@@ -1,13 +1,11 @@
 /* disk_suite.c - checks the contract of disk.h (disk_suite.h). */
 #include "disk_suite.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define BLOCK RB_DISK_ALIGN
 #define MANY 64

@@ -1,13 +1,10 @@
 /* docs_rig.c - plans, collects and builds documents as the monitor does. */
 #include "docs_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <time.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 int set_up(void **state)
 {

@@ -16,8 +16,6 @@ struct fixture {
     uint64_t requests[RB_PAGE_COUNTED];
 };
 
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
 int set_up(void **state);
 int tear_down(void **state);
 /** Plans, collects and builds as the monitor does; the text, or "" with `error`. */

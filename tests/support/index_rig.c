@@ -1,17 +1,13 @@
 /* index_rig.c - random messages and filters, and the comparison of an index with its model. */
 #include "index_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "small_index.h"
 #include "storage/index/index.h"
+#include "test.h"
 
 /* ---- the model ---- */
 

@@ -1,14 +1,11 @@
 /* js_worker.c - see js_worker.h. */
 #include "js_worker.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
+
+#include "test.h"
 
 #define COUNTS_MAX 64u
 

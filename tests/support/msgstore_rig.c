@@ -1,15 +1,12 @@
 /* msgstore_rig.c - fills a store and checks its messages. */
 #include "msgstore_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "ringbus/msgstore.h"
 #include "store_rig.h"
+#include "test.h"
 
 int msgstore_rig_setup(void **state)
 {

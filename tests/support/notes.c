@@ -2,12 +2,10 @@
 #include "notes.h"
 
 #include <inttypes.h>
-#include <setjmp.h>
 #include <stdarg.h>
-#include <stdint.h>
 #include <stdio.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 void note(struct notes *notes, const char *format, ...)
 {

@@ -1,15 +1,11 @@
 /* pipe_rig.c - opens a shard over epoll or io_uring, and ends it. */
 #include "pipe_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/ring.h"
+#include "test.h"
 #include "transport/epoll/epoll.h"
 #include "transport/mux/mux.h"
 #include "transport/pipe/pipe.h"

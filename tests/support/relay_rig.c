@@ -1,17 +1,15 @@
 /* relay_rig.c - see relay_rig.h. */
 #include "relay_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster/cluster.h"
 #include "js/meta/meta.h"
 #include "server/jetstream/jetstream.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define TURN_NS (MS / 5)
 #define BATCH 32u /* requests under way */

@@ -3,19 +3,15 @@
  * The user is set while a shard is made, as JetStream does it. The functions of the system account are called there:
  * the rig puts its own in front of one of them.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "cluster/members/members.h"
 #include "replication_rig.h"
 #include "limit.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
+#include "test.h"
 
 static struct lane_server *starting; /* one at a time */
 static _Thread_local struct rb_shard *making;

@@ -1,13 +1,10 @@
 /* servers_ask.c */
 #include "servers_ask.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
+
+#include "test.h"
 
 #define PATIENCE_MS 3000
 

@@ -1,20 +1,16 @@
 /* Two shards over a simulated network, in virtual time, with a client on each. */
 #pragma once
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/client/client.h"
 #include "core/gates.h"
 #include "server/node/settings.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
+#include "test.h"
 #include "transport/sim/sim.h"
 
 #define SHARDS 2

@@ -5,9 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
@@ -15,11 +12,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "limit.h"
 #include "ringbus/bounds.h"
 #include "socket_rig.h"
+#include "test.h"
 #include "transport/drain.h"
 
 const struct socket_driver *socket_running;

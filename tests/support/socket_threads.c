@@ -4,18 +4,14 @@
 #include <poll.h>
 #include <pthread.h>
 #include <sched.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "limit.h"
 #include "socket_suite.h"
+#include "test.h"
 
 /* ---- several members, a thread each ---- */
 

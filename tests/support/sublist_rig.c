@@ -1,16 +1,11 @@
 /* sublist_rig.c - the naive model of a sublist, and the comparison of both. */
 #include "sublist_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "proto/subject.h"
+#include "test.h"
 
 static const uint32_t dests[DESTS] = { 0, 1, 2, RB_DEST_PEERS, RB_DEST_PEERS + 63 };
 

@@ -2,15 +2,12 @@
  * order. */
 #include "suite_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <string.h>
 #include <sys/resource.h>
 
-#include <cmocka.h>
-
 #include "ringbus/bounds.h"
 #include "ringbus/env.h"
+#include "test.h"
 #include "transport_suite.h"
 
 /* ---- many of everything ---- */

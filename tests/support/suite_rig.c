@@ -1,13 +1,10 @@
 /* suite_rig.c - records the events of two transports and polls them until something is true. */
 #include "suite_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/bounds.h"
+#include "test.h"
 
 uint8_t byte_at(uint64_t offset)
 {

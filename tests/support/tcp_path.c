@@ -1,12 +1,10 @@
 /* tcp_path.c - see tcp_path.h. The path has one bottleneck, whose queue drops from its tail. */
 #include "tcp_path.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define PATTERN_BYTES 65521 /* a prime, so a byte at a wrong offset shows */
 #define DELAYED_ACK_NS (40 * PATH_MS)

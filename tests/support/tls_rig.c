@@ -1,15 +1,13 @@
 /* tls_rig.c - makes contexts and moves records between the two ends of a connection. */
 #include "tls_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include "test.h"
 #include "tls/tls.h"
 #include "tls_pair.h"
 

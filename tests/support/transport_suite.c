@@ -4,16 +4,13 @@
  */
 #include "transport_suite.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "ringbus/bounds.h"
 #include "ringbus/check.h"
 #include "suite_rig.h"
+#include "test.h"
 
 #define STUCK_BYTES ((size_t)16 << 20) /* more than the buffers of both sockets hold */
 

@@ -1,14 +1,10 @@
 /* wal_rig.c - appends to a log and looks its entries up. */
 #include "wal_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "log_rig.h"
+#include "test.h"
 
 int wal_rig_setup(void **state)
 {

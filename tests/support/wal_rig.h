@@ -15,8 +15,6 @@ struct fixture {
     uint8_t body[20000], found[20000];
 };
 
-#define WITH(test) cmocka_unit_test_setup_teardown(test, wal_rig_setup, wal_rig_teardown)
-
 int wal_rig_setup(void **state);
 int wal_rig_teardown(void **state);
 struct rb_wal_write *next_write(struct fixture *f);

@@ -4,16 +4,14 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
+#include "test.h"
 
 struct wire_client *wire_client_dial(uint16_t port, const char *user, const char *pass,
                                      const char *more)

@@ -1,12 +1,10 @@
 /* ws_rig.c - creates frames, and reads them in pieces of any size. */
 #include "ws_rig.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 int ws_rig_setup(void **state)
 {

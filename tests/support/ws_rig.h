@@ -20,8 +20,6 @@ struct fixture {
     uint64_t blocks_max; /* most blocks held at a time */
 };
 
-#define FIXED(test) cmocka_unit_test_setup_teardown(test, ws_rig_setup, ws_rig_teardown)
-
 extern const uint8_t test_mask[4];
 
 int ws_rig_setup(void **state);

@@ -1,14 +1,13 @@
 /* test_auth.c - the identity of a connection: the order of checks, and every proof. */
 #include "auth/auth.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "auth_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(auth_rig_setup, auth_rig_teardown);
 
 #define HORSE "$2a$04$ouP9y98wtTSy6iTqUtDffecKNvP4IKZtt9TuZGdaGt0PnpN4KacMy" /* correct horse */
 
@@ -21,7 +20,7 @@ static struct rb_policy_user *add_nkey(struct fixture *f)
 
 #define ACCEPTS(f, ...) assert_int_equal(JUDGE(f, __VA_ARGS__).kind, RB_VERDICT_ACCEPT)
 
-static void nothing_required_accepts_anything(void **state)
+TEST(nothing_required_accepts_anything)
 {
     struct fixture *f = *state;
     struct rb_verdict verdict = JUDGE(f, .user = RB_S("x"), .pass = RB_S("y"));
@@ -33,7 +32,7 @@ static void nothing_required_accepts_anything(void **state)
     assert_false(rb_policy_nonce_required(f->policy));
 }
 
-static void login_by_token_or_user(void **state)
+TEST(login_by_token_or_user)
 {
     struct fixture *f = *state;
     const struct rb_policy_login none = { .no_auth_user = -1 },
@@ -55,7 +54,7 @@ static void login_by_token_or_user(void **state)
     REFUSES(f, .user = RB_S("p"), .pass = RB_S("p"));
 }
 
-static void token_and_single_user(void **state)
+TEST(token_and_single_user)
 {
     struct fixture *f = *state;
     f->policy->login.token = RB_S("tok");
@@ -80,7 +79,7 @@ static void token_and_single_user(void **state)
     REFUSES(f, .token = RB_S("p"));
 }
 
-static void hashes_of_token_and_single_user(void **state)
+TEST(hashes_of_token_and_single_user)
 {
     struct fixture *f = *state;
     f->policy->login.token = RB_S(HORSE);
@@ -99,7 +98,7 @@ static void hashes_of_token_and_single_user(void **state)
     assert_true(f->waited); /* an unknown name takes as long */
 }
 
-static void users_by_name(void **state)
+TEST(users_by_name)
 {
     struct fixture *f = *state;
     struct rb_policy_user *ann = add_user(f, "ann", "a"), *web = add_user(f, "web", "w");
@@ -128,7 +127,7 @@ static void users_by_name(void **state)
 
 /* Each refusal by name takes a hash, whatever the reason: the time does not tell which names there
  * are. */
-static void refusals_by_name_take_equally_long(void **state)
+TEST(refusals_by_name_take_equally_long)
 {
     struct fixture *f = *state;
     add_user(f, "plain", "p");
@@ -151,7 +150,7 @@ static void refusals_by_name_take_equally_long(void **state)
     assert_false(f->waited);
 }
 
-static void nkeys_sign_the_nonce(void **state)
+TEST(nkeys_sign_the_nonce)
 {
     struct fixture *f = *state;
     add_user(f, "ann", "a");
@@ -174,7 +173,7 @@ static void nkeys_sign_the_nonce(void **state)
     REFUSES(f, .nkey = nkey, .sig = sig);
 }
 
-static void no_auth_user_named(void **state)
+TEST(no_auth_user_named)
 {
     struct fixture *f = *state;
     struct rb_policy_user *anonymous = add_user(f, "anon", "secret");
@@ -199,7 +198,7 @@ static void no_auth_user_named(void **state)
     assert_null(rb_auth_anonymous(f->policy, RB_TYPE_STANDARD));
 }
 
-static void no_auth_user_by_nkey(void **state)
+TEST(no_auth_user_by_nkey)
 {
     struct fixture *f = *state;
     struct rb_policy_user *anonymous = add_nkey(f);
@@ -210,7 +209,7 @@ static void no_auth_user_by_nkey(void **state)
     REFUSES(f, .user = RB_S("x"));
 }
 
-static void a_websocket_block_of_its_own(void **state)
+TEST(a_websocket_block_of_its_own)
 {
     struct fixture *f = *state;
     f->policy->websocket_login.overrides = true;
@@ -226,7 +225,7 @@ static void a_websocket_block_of_its_own(void **state)
     ACCEPTS(f, .type = RB_TYPE_WEBSOCKET, .token = RB_S("all"));
 }
 
-static void certificates(void **state)
+TEST(certificates)
 {
     struct fixture *f = *state;
     struct rb_policy_user *host = add_user(f, "host.a", ""), *both = add_user(f, "host.b", "pw");
@@ -252,7 +251,7 @@ static void certificates(void **state)
     REFUSES(f, .user = RB_S("host.a"), .type = RB_TYPE_WEBSOCKET);
 }
 
-static void proxies(void **state)
+TEST(proxies)
 {
     struct fixture *f = *state;
     struct rb_slice keys[] = { RB_S("UBV5U7P6NIFRA3LE3SCIWV3IFLQCKH4PR77ZDUJ7QQIH7X36DI7M6O2F"),
@@ -273,7 +272,7 @@ static void proxies(void **state)
     assert_int_equal(verdict.refusal, RB_REFUSAL_PROXY_NOT_TRUSTED);
 }
 
-static void a_single_user_may_need_a_proxy(void **state)
+TEST(a_single_user_may_need_a_proxy)
 {
     struct fixture *f = *state;
     f->policy->login.token = RB_S("t");
@@ -281,7 +280,7 @@ static void a_single_user_may_need_a_proxy(void **state)
     assert_int_equal(JUDGE(f, .token = RB_S("t")).refusal, RB_REFUSAL_PROXY_REQUIRED);
 }
 
-static void a_full_queue_refuses(void **state)
+TEST(a_full_queue_refuses)
 {
     struct fixture *f = *state;
     f->policy->login.token = RB_S(HORSE);
@@ -303,7 +302,7 @@ static void a_full_queue_refuses(void **state)
 }
 
 /* Also a right password is refused when the connection is gone. */
-static void canceled_is_refused(void **state)
+TEST(canceled_is_refused)
 {
     struct fixture *f = *state;
     f->policy->login.token = RB_S(HORSE);
@@ -326,7 +325,7 @@ static void canceled_is_refused(void **state)
 }
 
 /* A hundred thousand users are found at once. */
-static void many_users(void **state)
+TEST(many_users)
 {
     struct fixture *f = *state;
     enum { MANY = 100000 };
@@ -353,30 +352,4 @@ static void many_users(void **state)
     f->policy->user_count = 0;
     free(names);
     free(users);
-}
-
-/* ------------------------------------------------------------------ the callback */
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, auth_rig_setup, auth_rig_teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(nothing_required_accepts_anything),
-        TEST(login_by_token_or_user),
-        TEST(token_and_single_user),
-        TEST(hashes_of_token_and_single_user),
-        TEST(users_by_name),
-        TEST(refusals_by_name_take_equally_long),
-        TEST(nkeys_sign_the_nonce),
-        TEST(no_auth_user_named),
-        TEST(no_auth_user_by_nkey),
-        TEST(a_websocket_block_of_its_own),
-        TEST(certificates),
-        TEST(proxies),
-        TEST(a_single_user_may_need_a_proxy),
-        TEST(a_full_queue_refuses),
-        TEST(canceled_is_refused),
-        TEST(many_users),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,15 @@
 #include "auth/auth.h"
 
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/check.h"
 #include "auth/custom.h"
 #include "auth_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(auth_rig_setup, auth_rig_teardown);
 
 /* The next answer of the callback, and the request it saw. */
 struct program {
@@ -50,7 +49,7 @@ static void act_accept(struct program *program, struct rb_auth_ticket *ticket)
     rb_assert(rb_auth_ticket_refuse(ticket, "twice") == RB_AUTH_LATE);
 }
 
-static void the_callback_grants(void **state)
+TEST(the_callback_grants)
 {
     struct fixture *f = *state;
     const char *const publish[] = { "a.>" }, *const subscribe[] = { "b q", "c.*" };
@@ -120,7 +119,7 @@ static void act_keep_and_drop(struct program *program, struct rb_auth_ticket *ti
     rb_auth_ticket_drop(ticket);
 }
 
-static void the_callback_refuses(void **state)
+TEST(the_callback_refuses)
 {
     struct fixture *f = *state;
     struct program program = { .act = act_refuse };
@@ -175,7 +174,7 @@ static void act_try_bad_grants(struct program *program, struct rb_auth_ticket *t
     act_accept(program, ticket); /* the client still waits */
 }
 
-static void bad_grants_leave_the_ticket_open(void **state)
+TEST(bad_grants_leave_the_ticket_open)
 {
     struct fixture *f = *state;
     struct program program = { .act = act_try_bad_grants };
@@ -219,7 +218,7 @@ static struct rb_verdict come_home(struct fixture *f, struct rb_auth_wait *wait)
     return rb_auth_finish(wait);
 }
 
-static void answers_that_come_later(void **state)
+TEST(answers_that_come_later)
 {
     struct fixture *f = *state;
     struct program program = { .grant = { .user = "ann" } };
@@ -240,7 +239,7 @@ static void answers_that_come_later(void **state)
 }
 
 /* The connection goes away, then the server; the program still has its ticket. */
-static void answers_that_come_too_late(void **state)
+TEST(answers_that_come_too_late)
 {
     struct fixture *f = *state;
     struct program program = { 0 };
@@ -283,7 +282,7 @@ static void act_in_a_thread(struct program *program, struct rb_auth_ticket *tick
 
 /* The program answers on a thread of its own while the connection may be given up: one of both
  * counts. */
-static void answers_race_with_the_end(void **state)
+TEST(answers_race_with_the_end)
 {
     struct fixture *f = *state;
     struct program program = { .act = act_in_a_thread, .grant = { .account = "APP" } };
@@ -305,18 +304,4 @@ static void answers_race_with_the_end(void **state)
         rb_auth_custom_release(verdict.custom);
         assert_int_equal(pthread_join(program.thread, NULL), 0);
     }
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, auth_rig_setup, auth_rig_teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(the_callback_grants),
-        TEST(the_callback_refuses),
-        TEST(bad_grants_leave_the_ticket_open),
-        TEST(answers_that_come_later),
-        TEST(answers_that_come_too_late),
-        TEST(answers_race_with_the_end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* test_creds.c - credentials files as people save them. */
 #include "auth/creds.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
+#include "test.h"
 
 #define JWT "-----BEGIN NATS USER JWT-----\na.b.c\n------END NATS USER JWT------\n"
 #define SEED "-----BEGIN USER NKEY SEED-----\nSUAAA\n------END USER NKEY SEED------\n"
 
-static void both_blocks_are_found(void **state)
+TEST(both_blocks_are_found)
 {
     static const char *const files[] = {
         JWT "\n*** IMPORTANT ***\nKeep it secret.\n\n" SEED "\n*******\n",
@@ -25,7 +21,7 @@ static void both_blocks_are_found(void **state)
     }
 }
 
-static void fewer_blocks_are_refused(void **state)
+TEST(fewer_blocks_are_refused)
 {
     static const char *const files[] = { "", "SUAAA\n", JWT, JWT "--- B ---\nSUAAA\n",
                                          JWT "--- B ---\n--- B ---\n" };
@@ -33,13 +29,4 @@ static void fewer_blocks_are_refused(void **state)
         struct rb_slice jwt, seed;
         assert_false(rb_creds_parse(rb_slice_text(files[i]), &jwt, &seed));
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(both_blocks_are_found),
-        cmocka_unit_test(fewer_blocks_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,10 @@
 /* test_nkey.c - nkeys as text, and Ed25519: keys made with the Go implementation, a vector of RFC 8032, and broken ones. */
 #include "auth/nkey.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 /* Made for this test, and for nothing else. */
 static const struct made {
@@ -38,7 +36,7 @@ static struct rb_slice nonce(void)
     return RB_S("nonce-of-a-test");
 }
 
-static void keys_of_go_are_understood(void **state)
+TEST(keys_of_go_are_understood)
 {
     for (int i = 0; i < MADE; i++) {
         struct rb_slice text = rb_slice_text(made[i].public_key);
@@ -57,7 +55,7 @@ static void keys_of_go_are_understood(void **state)
     }
 }
 
-static void seeds_of_go_are_understood(void **state)
+TEST(seeds_of_go_are_understood)
 {
     for (int i = 0; i < MADE; i++) {
         struct rb_nkey nkey;
@@ -72,7 +70,7 @@ static void seeds_of_go_are_understood(void **state)
     }
 }
 
-static void signatures_of_go_are_ours(void **state)
+TEST(signatures_of_go_are_ours)
 {
     for (int i = 0; i < MADE; i++) {
         struct rb_nkey nkey;
@@ -103,7 +101,7 @@ static void signatures_of_go_are_ours(void **state)
 }
 
 /* Any change of one character breaks the checksum, or is outside the alphabet. */
-static void broken_keys_are_refused(void **state)
+TEST(broken_keys_are_refused)
 {
     char text[RB_NKEY_SEED_LEN + 2];
     for (size_t at = 0; at < RB_NKEY_PUBLIC_LEN; at++) {
@@ -125,7 +123,7 @@ static void broken_keys_are_refused(void **state)
     assert_false(rb_nkey_is_any_public(rb_slice_of(NULL, 0)));
 }
 
-static void broken_seeds_are_refused(void **state)
+TEST(broken_seeds_are_refused)
 {
     struct rb_nkey nkey = { .kind = RB_NKEY_USER };
     char text[RB_NKEY_SEED_LEN + 1];
@@ -143,7 +141,7 @@ static void broken_seeds_are_refused(void **state)
 }
 
 /* An unknown letter with a right checksum is still no key. */
-static void unknown_kinds_are_refused(void **state)
+TEST(unknown_kinds_are_refused)
 {
     uint8_t key[RB_NKEY_RAW_BYTES] = { 1, 2, 3 };
     char text[RB_NKEY_PUBLIC_LEN + 1];
@@ -166,7 +164,7 @@ static void hex(const char *text, uint8_t *out, size_t len)
 }
 
 /* RFC 8032, section 7.1, TEST 2. */
-static void ed25519_as_published(void **state)
+TEST(ed25519_as_published)
 {
     uint8_t seed[32], key[32], signature[64], signed_here[64];
     hex("4ccd089b28ff96da9db6c346ec114e0f5b8a319f35aba624da8cf6ed4fb8a6fb", seed, 32);
@@ -188,7 +186,7 @@ static void ed25519_as_published(void **state)
 }
 
 /* Users may pad, proxies may not; nothing else passes. */
-static void signatures_as_text(void **state)
+TEST(signatures_as_text)
 {
     uint8_t raw[RB_NKEY_SIGNATURE_BYTES], back[RB_NKEY_SIGNATURE_BYTES];
     char text[RB_NKEY_SIGNATURE_LEN + 3];
@@ -213,7 +211,7 @@ static void signatures_as_text(void **state)
     assert_int_equal(rb_nkey_decode_signature(RB_S(""), true, back), RB_ERR_INVALID);
 }
 
-static void boxes_open_for_their_receiver_only(void **state)
+TEST(boxes_open_for_their_receiver_only)
 {
     struct rb_env env;
     struct rb_nkey keys[3];
@@ -236,20 +234,4 @@ static void boxes_open_for_their_receiver_only(void **state)
         assert_false(rb_nkey_open(&keys[1], sender, sealed, opened));
         box[i] ^= 1;
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(keys_of_go_are_understood),
-        cmocka_unit_test(seeds_of_go_are_understood),
-        cmocka_unit_test(signatures_of_go_are_ours),
-        cmocka_unit_test(broken_keys_are_refused),
-        cmocka_unit_test(broken_seeds_are_refused),
-        cmocka_unit_test(unknown_kinds_are_refused),
-        cmocka_unit_test(ed25519_as_published),
-        cmocka_unit_test(signatures_as_text),
-        cmocka_unit_test(boxes_open_for_their_receiver_only),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,14 @@
 /* test_password.c - plain secrets and bcrypt hashes. The hashes were made by Go's bcrypt, as `nats server passwd` does. */
 #include "auth/password.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define HORSE "$2a$04$ouP9y98wtTSy6iTqUtDffecKNvP4IKZtt9TuZGdaGt0PnpN4KacMy" /* correct horse */
 
-static void plain_secrets(void **state)
+TEST(plain_secrets)
 {
     assert_true(rb_password_equal(RB_S("a"), RB_S("a")));
     assert_true(rb_password_equal(RB_S(""), rb_slice_of(NULL, 0)));
@@ -19,7 +17,7 @@ static void plain_secrets(void **state)
     assert_false(rb_password_equal(RB_S("a\0b"), RB_S("a\0c")));
 }
 
-static void what_looks_like_a_hash(void **state)
+TEST(what_looks_like_a_hash)
 {
     static const struct {
         const char *text;
@@ -45,7 +43,7 @@ static void what_looks_like_a_hash(void **state)
 }
 
 /* Go knows one algorithm behind all four prefixes, also for the bytes that $2x$ and $2a$ were once about. */
-static void all_four_prefixes_are_one(void **state)
+TEST(all_four_prefixes_are_one)
 {
     static const struct {
         const char *hash, *password;
@@ -68,7 +66,7 @@ static void all_four_prefixes_are_one(void **state)
     }
 }
 
-static void seventy_two_bytes_count(void **state)
+TEST(seventy_two_bytes_count)
 {
     struct rb_slice hash = RB_S("$2a$04$G9Wmu8jZ9/ssujG79SA8gemLigh9eVNRNpy3vVLMIYbQJg2ZS3uCm");
     char text[80];
@@ -85,7 +83,7 @@ static void seventy_two_bytes_count(void **state)
 }
 
 /* Behind a NUL a C string ends; a password does not. */
-static void a_nul_fits_nothing(void **state)
+TEST(a_nul_fits_nothing)
 {
     struct rb_slice hash = RB_S("$2a$04$WcYnRgTcAayOyBszWQQTGeATvtXZjW1BSk.VD17o/u87kjBqIu2zS");
     assert_true(rb_password_check_hash(hash, RB_S("ab")));
@@ -93,7 +91,7 @@ static void a_nul_fits_nothing(void **state)
     assert_false(rb_password_check_hash(hash, RB_S("ab\0")));
 }
 
-static void broken_hashes_fit_nothing(void **state)
+TEST(broken_hashes_fit_nothing)
 {
     static const char *const hashes[] = {
         "",
@@ -108,7 +106,7 @@ static void broken_hashes_fit_nothing(void **state)
     }
 }
 
-static void made_hashes_fit(void **state)
+TEST(made_hashes_fit)
 {
     char hash[RB_PASSWORD_HASH_CAP];
     uint8_t salt[RB_PASSWORD_SALT_BYTES], text[73];
@@ -124,18 +122,4 @@ static void made_hashes_fit(void **state)
     assert_int_equal(rb_password_make_hash(RB_S("a\0b"), 4, salt, hash), RB_ERR_INVALID);
     assert_int_equal(rb_password_make_hash(RB_S("a"), 3, salt, hash), RB_ERR_INVALID);
     assert_int_equal(rb_password_make_hash(RB_S("a"), 32, salt, hash), RB_ERR_INVALID);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain_secrets),
-        cmocka_unit_test(what_looks_like_a_hash),
-        cmocka_unit_test(all_four_prefixes_are_one),
-        cmocka_unit_test(seventy_two_bytes_count),
-        cmocka_unit_test(a_nul_fits_nothing),
-        cmocka_unit_test(broken_hashes_fit_nothing),
-        cmocka_unit_test(made_hashes_fit),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,22 +1,20 @@
 /* test_tlsmap.c - distinguished names, and certificates to users. */
 #include "auth/tlsmap.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
 #include <openssl/evp.h>
 #include <openssl/x509.h>
 
 #include "ringbus/check.h"
 
 #include "auth/dn.h"
+#include "test.h"
 
 /* ------------------------------------------------------------------ distinguished names */
 
-static void texts_that_are_names(void **state)
+TEST(texts_that_are_names)
 {
     static const struct {
         const char *text;
@@ -58,7 +56,7 @@ static void texts_that_are_names(void **state)
     }
 }
 
-static void names_have_bounds(void **state)
+TEST(names_have_bounds)
 {
     static char text[RB_DN_TEXT_MAX + 2];
     struct rb_dn dn;
@@ -75,7 +73,7 @@ static void names_have_bounds(void **state)
     assert_false(rb_dn_parse(rb_slice_of(text, RB_DN_TEXT_MAX + 1), &dn));
 }
 
-static void names_compared(void **state)
+TEST(names_compared)
 {
     static const struct {
         const char *a, *b;
@@ -183,7 +181,7 @@ static void check_subject(const char *const *attributes, const char *const *name
 #define LIST(...) ((const char *const[]){ __VA_ARGS__, NULL })
 
 /* The same certificates and users were shown to nats-server 2.15.2, with the same outcome. */
-static void subjects_to_users(void **state)
+TEST(subjects_to_users)
 {
     const char *const *usual = LIST("C=US", "O=Acme", "OU=dev", "CN=ann");
     check_subject(usual, LIST("ann", "CN=ann,OU=dev,O=Acme,C=US"), "CN=ann,OU=dev,O=Acme,C=US");
@@ -218,7 +216,7 @@ static void subjects_to_users(void **state)
     check_subject(LIST("O=x"), LIST("x", "CN=x"), NULL);
 }
 
-static void the_subject_as_text(void **state)
+TEST(the_subject_as_text)
 {
     static const struct {
         const char *attributes[8];
@@ -247,7 +245,7 @@ static void the_subject_as_text(void **state)
 }
 
 /* E-mail, DNS, URI, subject; a user who may not come this way is passed over. */
-static void the_order_of_names(void **state)
+TEST(the_order_of_names)
 {
     unsigned char *der;
     const struct rb_slice emails[] = { RB_S("x@y.z"), RB_S("a@b.c") };
@@ -279,14 +277,4 @@ static void the_order_of_names(void **state)
     assert_null(rb_tlsmap_find(policy, &empty, RB_TYPE_WEBSOCKET));
     rb_policy_release(policy);
     OPENSSL_free(der);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(texts_that_are_names), cmocka_unit_test(names_have_bounds),
-        cmocka_unit_test(names_compared),       cmocka_unit_test(subjects_to_users),
-        cmocka_unit_test(the_subject_as_text),  cmocka_unit_test(the_order_of_names),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

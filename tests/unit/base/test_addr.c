@@ -1,13 +1,9 @@
 /* test_addr.c - end points as text and back. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/transport.h"
+#include "test.h"
 
 static void assert_round_trip(const char *host, const char *ip, const char *with_port)
 {
@@ -19,7 +15,7 @@ static void assert_round_trip(const char *host, const char *ip, const char *with
     assert_string_equal(rb_addr_format(&addr, text), with_port);
 }
 
-static void literals_round_trip(void **state)
+TEST(literals_round_trip)
 {
     assert_round_trip("1.2.3.4", "1.2.3.4", "1.2.3.4:4222");
     assert_round_trip("255.255.255.255", "255.255.255.255", "255.255.255.255:4222");
@@ -32,7 +28,7 @@ static void literals_round_trip(void **state)
     assert_round_trip("::ffff:1.2.3.4", "1.2.3.4", "1.2.3.4:4222");
 }
 
-static void bytes_are_in_network_order(void **state)
+TEST(bytes_are_in_network_order)
 {
     struct rb_addr addr;
     assert_int_equal(rb_addr_parse("1.2.3.4", 0, &addr), RB_OK);
@@ -46,7 +42,7 @@ static void bytes_are_in_network_order(void **state)
     assert_int_equal(addr.scope, 0);
 }
 
-static void zones_are_kept(void **state)
+TEST(zones_are_kept)
 {
     struct rb_addr addr;
     assert_round_trip("fe80::1%7", "fe80::1%7", "[fe80::1%7]:4222");
@@ -60,7 +56,7 @@ static void zones_are_kept(void **state)
 }
 
 /* The longest texts there are must fit RB_ADDR_TEXT_MAX. */
-static void longest_text_fits(void **state)
+TEST(longest_text_fits)
 {
     struct rb_addr addr;
     char text[RB_ADDR_TEXT_MAX];
@@ -73,7 +69,7 @@ static void longest_text_fits(void **state)
 }
 
 /* No address: in-process connections. */
-static void family_none_is_a_pipe(void **state)
+TEST(family_none_is_a_pipe)
 {
     struct rb_addr addr = { .port = 9 };
     char text[RB_ADDR_TEXT_MAX];
@@ -83,7 +79,7 @@ static void family_none_is_a_pipe(void **state)
     assert_string_equal(rb_addr_format(&addr, text), "pipe");
 }
 
-static void localhost_is_ipv4(void **state)
+TEST(localhost_is_ipv4)
 {
     struct rb_addr addr;
     char text[RB_ADDR_TEXT_MAX];
@@ -93,7 +89,7 @@ static void localhost_is_ipv4(void **state)
 
 /* None of these may reach the resolver: it would take some for addresses, and ask the network for
  * others. */
-static void malformed_literals_are_refused(void **state)
+TEST(malformed_literals_are_refused)
 {
     static const char *const hosts[] = {
         "1.2.3",      "127.1",      "1.2.3.4.5",   "256.1.1.1", "0x7f.0.0.1", "0x7f000001",
@@ -110,7 +106,7 @@ static void malformed_literals_are_refused(void **state)
     }
 }
 
-static void too_long_names_are_refused(void **state)
+TEST(too_long_names_are_refused)
 {
     char host[300];
     struct rb_addr addr;
@@ -122,19 +118,4 @@ static void too_long_names_are_refused(void **state)
     memset(host, ':', 255);
     host[255] = '\0';
     assert_int_equal(rb_addr_parse(host, 1, &addr), RB_ERR_ADDRESS);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(literals_round_trip),
-        cmocka_unit_test(bytes_are_in_network_order),
-        cmocka_unit_test(zones_are_kept),
-        cmocka_unit_test(longest_text_fits),
-        cmocka_unit_test(family_none_is_a_pipe),
-        cmocka_unit_test(localhost_is_ipv4),
-        cmocka_unit_test(malformed_literals_are_refused),
-        cmocka_unit_test(too_long_names_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,12 +2,9 @@
 #include "ringbus/budget.h"
 
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
 
 #include "ringbus/buf.h"
+#include "test.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define SECOND UINT64_C(1000000000)
@@ -61,7 +58,7 @@ static void cache(struct rb_budget *budget, uint64_t bytes, uint64_t rank)
     rb_budget_settle(budget, NOW);
 }
 
-static void one_shard_gets_all_but_the_floors(void **state)
+TEST(one_shard_gets_all_but_the_floors)
 {
     for (uint32_t count = 1; count <= RB_SHARDS_MAX; count *= 2) {
         for (uint64_t total = MIB; total <= 65536 * MIB; total *= 256) {
@@ -78,7 +75,7 @@ static void one_shard_gets_all_but_the_floors(void **state)
     }
 }
 
-static void freed_memory_goes_to_another_shard(void **state)
+TEST(freed_memory_goes_to_another_shard)
 {
     begin(1024 * MIB, 8);
     const uint64_t first = take_all(&budgets[0], MIB);
@@ -97,7 +94,7 @@ static void freed_memory_goes_to_another_shard(void **state)
     assert_true(rb_budget_pool_rests(&pool));
 }
 
-static void small_changes_leave_the_pool_alone(void **state)
+TEST(small_changes_leave_the_pool_alone)
 {
     begin(1024 * MIB, 8);
     assert_true(rb_budget_take(&budgets[0], 100 * MIB));
@@ -111,7 +108,7 @@ static void small_changes_leave_the_pool_alone(void **state)
     }
 }
 
-static void free_lists_borrow_nothing(void **state)
+TEST(free_lists_borrow_nothing)
 {
     struct rb_bufpool bufs;
     struct rb_buf *held[128];
@@ -129,7 +126,7 @@ static void free_lists_borrow_nothing(void **state)
     rb_bufpool_deinit(&bufs);
 }
 
-static void each_shard_keeps_its_reserve(void **state)
+TEST(each_shard_keeps_its_reserve)
 {
     begin(1024 * MIB, 8);
     rb_budget_reserve(&budgets[0]);
@@ -152,7 +149,7 @@ static void each_shard_keeps_its_reserve(void **state)
     assert_true(budgets[1].limit_bytes - budgets[1].used_bytes >= 16 * MIB);
 }
 
-static void a_sleeping_cache_refuses_nobody(void **state)
+TEST(a_sleeping_cache_refuses_nobody)
 {
     begin(1024 * MIB, 8);
     cache(&budgets[0], 400 * MIB, NOW - 2 * SECOND);
@@ -179,7 +176,7 @@ static void a_sleeping_cache_refuses_nobody(void **state)
     assert_true(rb_budget_sheds(&budgets[0], NOW + 600 * SECOND));
 }
 
-static void the_machine_limits_the_caches(void **state)
+TEST(the_machine_limits_the_caches)
 {
     begin(1024 * MIB, 2);
     assert_true(rb_budget_pool_rests(&pool));
@@ -195,7 +192,7 @@ static void the_machine_limits_the_caches(void **state)
     assert_false(rb_budget_sheds(&budgets[1], 0));
 }
 
-static void indexes_share_their_limit(void **state)
+TEST(indexes_share_their_limit)
 {
     begin(1024 * MIB, 8);
     assert_int_equal(rb_budget_index_limit(&budgets[0], &users[0], 80 * MIB, 80 * MIB), 80 * MIB);
@@ -208,7 +205,7 @@ static void indexes_share_their_limit(void **state)
 }
 
 /* After a start with fewer shards, one shard has several homes. */
-static void users_of_one_shard_add_up(void **state)
+TEST(users_of_one_shard_add_up)
 {
     struct rb_budget_user other;
     begin(1024 * MIB, 2);
@@ -247,7 +244,7 @@ static void *churn(void *arg)
     return NULL;
 }
 
-static void threads_stay_within_the_budget(void **state)
+TEST(threads_stay_within_the_budget)
 {
     pthread_t threads[4];
     begin(16 * MIB, 4);
@@ -259,21 +256,4 @@ static void threads_stay_within_the_budget(void **state)
     }
     assert_false(exceeded);
     assert_true(pool.lent_bytes == 0 && pool.held_bytes == 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(one_shard_gets_all_but_the_floors),
-        cmocka_unit_test(freed_memory_goes_to_another_shard),
-        cmocka_unit_test(small_changes_leave_the_pool_alone),
-        cmocka_unit_test(free_lists_borrow_nothing),
-        cmocka_unit_test(each_shard_keeps_its_reserve),
-        cmocka_unit_test(a_sleeping_cache_refuses_nobody),
-        cmocka_unit_test(the_machine_limits_the_caches),
-        cmocka_unit_test(indexes_share_their_limit),
-        cmocka_unit_test(users_of_one_shard_add_up),
-        cmocka_unit_test(threads_stay_within_the_budget),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,8 @@
 /* Chores: everybody has a turn, a turn's work is bounded, and the longest slice has a name. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "base/chore.h"
+#include "test.h"
 
 struct counting {
     struct rb_chore chore;
@@ -52,7 +47,7 @@ static void set_up(struct fixture *f, uint64_t first_steps, uint64_t second_step
     f->first.clock_ns = f->second.clock_ns = &f->clock_ns;
 }
 
-static void chores_take_turns(void **state)
+TEST(chores_take_turns)
 {
     struct fixture f;
     set_up(&f, 1000000, 3 * RB_CHORE_SLICE_STEPS);
@@ -70,7 +65,7 @@ static void chores_take_turns(void **state)
     assert_int_equal(f.first.done, 1000000);
 }
 
-static void slow_steps_end_the_turn(void **state)
+TEST(slow_steps_end_the_turn)
 {
     struct fixture f;
     set_up(&f, 1000000, 0);
@@ -100,7 +95,7 @@ static struct rb_list *run_pass(struct fixture *f, struct rb_list *list, uint32_
     return list->next;
 }
 
-static void a_pass_leaves_the_rest_at_the_front(void **state)
+TEST(a_pass_leaves_the_rest_at_the_front)
 {
     struct fixture f;
     struct rb_list list, owners[10];
@@ -114,14 +109,4 @@ static void a_pass_leaves_the_rest_at_the_front(void **state)
     assert_ptr_equal(run_pass(&f, &list, 100, RB_PASS_NS / 4), &owners[7]);
     assert_ptr_equal(run_pass(&f, &list, 100, 50 * RB_PASS_NS), &owners[8]);
     assert_ptr_equal(run_pass(&f, &list, 100, 0), &owners[8]); /* each one once */
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(chores_take_turns),
-        cmocka_unit_test(slow_steps_end_the_turn),
-        cmocka_unit_test(a_pass_leaves_the_rest_at_the_front),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

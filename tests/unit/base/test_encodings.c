@@ -1,17 +1,12 @@
 /* test_encodings.c - base64, varints, UTF-8 and the errors of durations. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "base/base64.h"
 #include "base/duration.h"
 #include "base/utf8.h"
 #include "base/varint.h"
+#include "test.h"
 
 /* The examples of RFC 4648, section 10. */
-static void base64_goes_both_ways(void **state)
+TEST(base64_goes_both_ways)
 {
     static const char *const texts[] = { "",         "Zg==",     "Zm8=",    "Zm9v",
                                          "Zm9vYg==", "Zm9vYmE=", "Zm9vYmFy" };
@@ -26,7 +21,7 @@ static void base64_goes_both_ways(void **state)
     }
 }
 
-static void bad_base64_is_refused(void **state)
+TEST(bad_base64_is_refused)
 {
     const struct rb_slice texts[] = { RB_S("Zg"),   RB_S("Z==="), RB_S("===="),
                                       RB_S("Zg=v"), RB_S("Zm-v"), RB_S("Zm9\0") };
@@ -37,7 +32,7 @@ static void bad_base64_is_refused(void **state)
     }
 }
 
-static void varints_end_at_64_bits(void **state)
+TEST(varints_end_at_64_bits)
 {
     static const uint64_t values[] = { 0, 127, 128, UINT32_MAX, UINT64_MAX };
     uint8_t bytes[RB_VARINT_MAX];
@@ -54,7 +49,7 @@ static void varints_end_at_64_bits(void **state)
     assert_int_equal(rb_varint_take(&(struct rb_slice){ bytes, sizeof(bytes) }, &value), -1);
 }
 
-static void every_code_point_goes_both_ways(void **state)
+TEST(every_code_point_goes_both_ways)
 {
     for (uint32_t code = 0; code <= 0x110000; code += code < 0x10100 ? 1 : 0x100) {
         uint8_t bytes[RB_UTF8_MAX];
@@ -68,7 +63,7 @@ static void every_code_point_goes_both_ways(void **state)
     }
 }
 
-static void durations_name_their_fault(void **state)
+TEST(durations_name_their_fault)
 {
     static const char *const cases[][2] = {
         { "-", "time: invalid duration \"-\"" },
@@ -86,16 +81,4 @@ static void durations_name_their_fault(void **state)
         assert_string_equal(text, cases[i][1]);
     }
     assert_string_equal(rb_duration_text(INT64_MIN, text), "-2562047h47m16.854775808s");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(base64_goes_both_ways),
-        cmocka_unit_test(bad_base64_is_refused),
-        cmocka_unit_test(varints_end_at_64_bits),
-        cmocka_unit_test(every_code_point_goes_both_ways),
-        cmocka_unit_test(durations_name_their_fault),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

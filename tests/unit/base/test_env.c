@@ -1,14 +1,12 @@
 /* test_env.c - the system's clocks and entropy, and the seeded generator. */
 #include "ringbus/env.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <string.h>
 #include <time.h>
 
-#include <cmocka.h>
+#include "test.h"
 
-static void clocks_are_the_machines(void **state)
+TEST(clocks_are_the_machines)
 {
     struct rb_env env;
     rb_env_init_system(&env);
@@ -25,7 +23,7 @@ static void clocks_are_the_machines(void **state)
 }
 
 /* Requests above what one getrandom(2) promises must be filled to the end and not beyond. */
-static void entropy_fills_what_was_asked(void **state)
+TEST(entropy_fills_what_was_asked)
 {
     struct rb_env env;
     rb_env_init_system(&env);
@@ -43,7 +41,7 @@ static void entropy_fills_what_was_asked(void **state)
     env.entropy(env.ctx, NULL, 0);
 }
 
-static void system_envs_differ(void **state)
+TEST(system_envs_differ)
 {
     struct rb_env a, b;
     rb_env_init_system(&a);
@@ -52,7 +50,7 @@ static void system_envs_differ(void **state)
 }
 
 /* Published outputs for state { 1, 2, 3, 4 }: the generator must be the one it claims to be. */
-static void generator_is_xoshiro256starstar(void **state)
+TEST(generator_is_xoshiro256starstar)
 {
     static const uint64_t expected[] = { 11520,
                                          0,
@@ -66,7 +64,7 @@ static void generator_is_xoshiro256starstar(void **state)
     }
 }
 
-static void seeding_is_splitmix64(void **state)
+TEST(seeding_is_splitmix64)
 {
     struct rb_env env;
     rb_env_seed(&env, 0);
@@ -76,7 +74,7 @@ static void seeding_is_splitmix64(void **state)
     assert_true(env.random_state[3] == UINT64_C(0xf88bb8a8724c81ec));
 }
 
-static void equal_seeds_give_equal_sequences(void **state)
+TEST(equal_seeds_give_equal_sequences)
 {
     struct rb_env a, b, c;
     rb_env_seed(&a, 42);
@@ -91,7 +89,7 @@ static void equal_seeds_give_equal_sequences(void **state)
     assert_true(differing > 90);
 }
 
-static void below_is_uniform_within_its_bound(void **state)
+TEST(below_is_uniform_within_its_bound)
 {
     struct rb_env env;
     rb_env_seed(&env, 7);
@@ -112,18 +110,4 @@ static void below_is_uniform_within_its_bound(void **state)
         upper += value >= UINT32_C(0x40000000);
     }
     assert_in_range(upper, 4700, 5300);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(clocks_are_the_machines),
-        cmocka_unit_test(entropy_fills_what_was_asked),
-        cmocka_unit_test(system_envs_differ),
-        cmocka_unit_test(generator_is_xoshiro256starstar),
-        cmocka_unit_test(seeding_is_splitmix64),
-        cmocka_unit_test(equal_seeds_give_equal_sequences),
-        cmocka_unit_test(below_is_uniform_within_its_bound),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

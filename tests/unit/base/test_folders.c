@@ -3,8 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +10,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 static char root[64], synced[1024];
 
@@ -47,6 +45,8 @@ static int remove_root(void **state)
     return system(command); /* NOLINT */
 }
 
+TEST_FIXTURE(make_root, remove_root);
+
 static bool make(const char *name, size_t *ret_len)
 {
     char path[256];
@@ -56,7 +56,7 @@ static bool make(const char *name, size_t *ret_len)
     return made;
 }
 
-static void parents_are_synced(void **state)
+TEST(parents_are_synced)
 {
     size_t len;
     assert_true(make("/a/b/c", &len));
@@ -66,7 +66,7 @@ static void parents_are_synced(void **state)
     assert_string_equal(synced, ";/a;/a/b;/a/b;");
 }
 
-static void names_what_fails(void **state)
+TEST(names_what_fails)
 {
     char path[128];
     size_t len;
@@ -77,13 +77,4 @@ static void names_what_fails(void **state)
     assert_false(make("/file/a/b", &len));
     assert_int_equal(errno, ENOTDIR);
     assert_int_equal(len, strlen("/file/a"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(parents_are_synced, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(names_what_fails, make_root, remove_root),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,8 +5,6 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <regex.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 /* A log into a packet socket: each write(2) arrives as one packet, so lines and writes can be
  * counted. */
@@ -48,6 +46,8 @@ static int close_log(void **state)
     return 0;
 }
 
+TEST_FIXTURE(open_log, close_log);
+
 /* The next line, with its length; -1 when none was written. */
 static ssize_t next_line(struct fixture *f)
 {
@@ -65,7 +65,7 @@ static bool matches(const char *text, const char *pattern)
     return result;
 }
 
-static void defaults_are_a_servers(void **state)
+TEST_WITH(defaults_are_a_servers, NULL, NULL)
 {
     struct rb_log log;
     rb_log_init(&log);
@@ -77,7 +77,7 @@ static void defaults_are_a_servers(void **state)
     assert_null(log.sink);
 }
 
-static void line_has_pid_time_label_message(void **state)
+TEST(line_has_pid_time_label_message)
 {
     struct fixture *f = *state;
     rb_log_inf(&f->log, "Listening for client connections on %s:%d", "0.0.0.0", 4222);
@@ -89,7 +89,7 @@ static void line_has_pid_time_label_message(void **state)
     assert_true(next_line(f) < 0);
 }
 
-static void levels_have_labels(void **state)
+TEST(levels_have_labels)
 {
     struct fixture *f = *state;
     f->log.time = false;
@@ -110,7 +110,7 @@ static void levels_have_labels(void **state)
     }
 }
 
-static void labels_are_coloured_for_terminals(void **state)
+TEST(labels_are_coloured_for_terminals)
 {
     static const char *const colors[] = { "31mFTL", "31mERR", "0;93mWRN",
                                           "32mINF", "36mDBG", "33mTRC" };
@@ -128,7 +128,7 @@ static void labels_are_coloured_for_terminals(void **state)
     }
 }
 
-static void quiet_levels_print_nothing(void **state)
+TEST(quiet_levels_print_nothing)
 {
     struct fixture *f = *state;
     rb_log_dbg(&f->log, "hidden");
@@ -142,7 +142,7 @@ static void quiet_levels_print_nothing(void **state)
 }
 
 /* A zone 14 hours east shows the difference between local time and UTC at any moment. */
-static void time_is_local_or_utc(void **state)
+TEST(time_is_local_or_utc)
 {
     struct fixture *f = *state;
     setenv("TZ", "XXX-14", 1);
@@ -168,7 +168,7 @@ static void time_is_local_or_utc(void **state)
 
 /* Around the size of the stack buffer and far above it a message must arrive whole, in one write.
  * */
-static void long_lines_stay_whole(void **state)
+TEST(long_lines_stay_whole)
 {
     struct fixture *f = *state;
     f->log.time = false;
@@ -188,7 +188,7 @@ static void long_lines_stay_whole(void **state)
 }
 
 /* Beyond the limit a line ends in "...", and never in half a character, wherever the cut falls. */
-static void longest_lines_are_cut(void **state)
+TEST(longest_lines_are_cut)
 {
     struct fixture *f = *state;
     f->log.time = false;
@@ -211,7 +211,7 @@ static void longest_lines_are_cut(void **state)
     free(text);
 }
 
-static void exact_limit_is_not_cut(void **state)
+TEST(exact_limit_is_not_cut)
 {
     struct fixture *f = *state;
     f->log.time = false;
@@ -231,7 +231,7 @@ static void exact_limit_is_not_cut(void **state)
     free(text);
 }
 
-static void newline_is_not_doubled(void **state)
+TEST(newline_is_not_doubled)
 {
     struct fixture *f = *state;
     f->log.time = false;
@@ -241,7 +241,7 @@ static void newline_is_not_doubled(void **state)
 }
 
 /* Text of others cannot begin a line of its own, nor steer a terminal; what people write stays readable. */
-static void message_stays_on_its_line(void **state)
+TEST(message_stays_on_its_line)
 {
     static const char *const cases[][2] = {
         { "a\n[1] [INF] Server is ready\r\033[2J\n", "a\\n[1] [INF] Server is ready\\r\\x1b[2J" },
@@ -282,7 +282,7 @@ static void hear(void *ctx, enum rb_log_level level, const char *message)
     snprintf(heard->message, sizeof(heard->message), "%s", message);
 }
 
-static void sink_gets_the_message_only(void **state)
+TEST(sink_gets_the_message_only)
 {
     struct fixture *f = *state;
     struct heard heard = { .count = 0 };
@@ -305,7 +305,7 @@ static void sink_gets_the_message_only(void **state)
     f->log.fd = fd;
 }
 
-static void failing_writes_are_dropped(void **state)
+TEST(failing_writes_are_dropped)
 {
     struct fixture *f = *state;
     struct rb_log log = f->log;
@@ -333,7 +333,7 @@ static void *write_lines(void *arg)
 }
 
 /* Lines of several threads in one file must never mix. */
-static void threads_do_not_mix_lines(void **state)
+TEST(threads_do_not_mix_lines)
 {
     struct fixture *f = *state;
     struct rb_log log = f->log;
@@ -359,7 +359,7 @@ static void threads_do_not_mix_lines(void **state)
     fclose(file);
 }
 
-static void limit_counts_what_it_skips(void **state)
+TEST_WITH(limit_counts_what_it_skips, NULL, NULL)
 {
     struct rb_log_limit limit = { .interval_ns = 1000 };
     uint64_t skipped = 99;
@@ -383,28 +383,4 @@ static void limit_counts_what_it_skips(void **state)
     }
     assert_true(rb_log_limit_pass(&limit, 30000, &skipped));
     assert_int_equal(skipped, 2);
-}
-
-#define LOG_TEST(test) cmocka_unit_test_setup_teardown(test, open_log, close_log)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(defaults_are_a_servers),
-        LOG_TEST(line_has_pid_time_label_message),
-        LOG_TEST(levels_have_labels),
-        LOG_TEST(labels_are_coloured_for_terminals),
-        LOG_TEST(quiet_levels_print_nothing),
-        LOG_TEST(time_is_local_or_utc),
-        LOG_TEST(long_lines_stay_whole),
-        LOG_TEST(longest_lines_are_cut),
-        LOG_TEST(exact_limit_is_not_cut),
-        LOG_TEST(newline_is_not_doubled),
-        LOG_TEST(message_stays_on_its_line),
-        LOG_TEST(sink_gets_the_message_only),
-        LOG_TEST(failing_writes_are_dropped),
-        LOG_TEST(threads_do_not_mix_lines),
-        cmocka_unit_test(limit_counts_what_it_skips),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

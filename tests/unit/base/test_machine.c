@@ -1,15 +1,13 @@
 /* test_machine.c - limits of cgroups, read from a folder that stands for the machine's root. */
 #include "base/machine.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define MIB (UINT64_C(1) << 20)
 
@@ -43,17 +41,19 @@ static int remove_root(void **state)
     return system(command); /* NOLINT */
 }
 
+TEST_FIXTURE(make_root, remove_root);
+
 static uint64_t machine(void)
 {
     return (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
 
-static void no_cgroups(void **state)
+TEST(no_cgroups)
 {
     assert_int_equal(rb_machine_memory(root), machine());
 }
 
-static void version_2(void **state)
+TEST(version_2)
 {
     put("proc/self/cgroup", "0::/a.slice/b.service\n");
     put("sys/fs/cgroup/a.slice/b.service/memory.max", "max\n");
@@ -65,7 +65,7 @@ static void version_2(void **state)
 }
 
 /* Limits of others, and of other controllers, do not count. */
-static void version_1(void **state)
+TEST(version_1)
 {
     put("proc/self/cgroup", "9:cpu,cpuacct:/x\n4:memory:/a/b\n0::/\n");
     put("sys/fs/cgroup/memory/x/memory.limit_in_bytes", "1048576\n");
@@ -77,7 +77,7 @@ static void version_1(void **state)
 }
 
 /* The path is one of the host; the container sees its own cgroup where the hierarchy begins. */
-static void container(void **state)
+TEST(container)
 {
     put("proc/self/cgroup", "4:memory:/docker/0123\n");
     put("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
@@ -87,7 +87,7 @@ static void container(void **state)
     assert_int_equal(rb_machine_memory(root), 64 * MIB);
 }
 
-static void shards_follow_the_quota(void **state)
+TEST(shards_follow_the_quota)
 {
     const uint64_t plenty = 65536 * MIB;
     assert_int_equal(rb_machine_shards(root, 64, plenty), 64);
@@ -110,13 +110,13 @@ static void shards_follow_the_quota(void **state)
     assert_int_equal(rb_machine_shards(root, 64, plenty), 4);
 }
 
-static void shards_have_room(void **state)
+TEST(shards_have_room)
 {
     assert_int_equal(rb_machine_shards(root, 64, 1500 * MIB), 5);
     assert_int_equal(rb_machine_shards(root, 64, 60 * MIB), 1);
 }
 
-static void spare_memory(void **state)
+TEST(spare_memory)
 {
     assert_true(rb_machine_spare(root) > (int64_t)machine());
     put("proc/meminfo", "MemTotal:  10240000 kB\nMemFree: 1 kB\nMemAvailable:    2048000 kB\n");
@@ -133,18 +133,4 @@ static void spare_memory(void **state)
     put("sys/fs/cgroup/memory/memory.usage_in_bytes", "1900\n");
     put("sys/fs/cgroup/memory/memory.stat", "active_file 1\ntotal_active_file 50\n");
     assert_int_equal(rb_machine_spare(root), -50);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(no_cgroups, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(version_2, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(spare_memory, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(version_1, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(container, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(shards_follow_the_quota, make_root, remove_root),
-        cmocka_unit_test_setup_teardown(shards_have_room, make_root, remove_root),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

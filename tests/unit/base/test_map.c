@@ -1,13 +1,10 @@
 /* test_map.c - the hash map against a plain array, with good and with hostile hashes. */
 #include "base/map.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "ringbus/env.h"
+#include "test.h"
 
 struct item {
     uint32_t key;
@@ -33,7 +30,7 @@ static struct rb_slice key_of(const uint32_t *key)
     return rb_slice_of(key, sizeof(*key));
 }
 
-static void empty_map_has_nothing(void **state)
+TEST(empty_map_has_nothing)
 {
     struct rb_budget budget = { .limit_bytes = 0 };
     struct rb_map map;
@@ -47,7 +44,7 @@ static void empty_map_has_nothing(void **state)
     rb_map_deinit(&map);
 }
 
-static void keys_tell_equal_hashes_apart(void **state)
+TEST(keys_tell_equal_hashes_apart)
 {
     struct rb_map map;
     struct item items[20];
@@ -70,7 +67,7 @@ static void keys_tell_equal_hashes_apart(void **state)
 }
 
 /* Hash 0 and an all-ones tag are hashes like any other. */
-static void extreme_hashes_are_found(void **state)
+TEST(extreme_hashes_are_found)
 {
     struct rb_map map;
     struct item items[3] = { { 0, 0 }, { 1, UINT64_MAX }, { 2, UINT64_MAX << 48 } };
@@ -84,7 +81,7 @@ static void extreme_hashes_are_found(void **state)
     rb_map_deinit(&map);
 }
 
-static void limit_is_a_number_of_items(void **state)
+TEST(limit_is_a_number_of_items)
 {
     struct rb_map map;
     struct item items[11];
@@ -100,7 +97,7 @@ static void limit_is_a_number_of_items(void **state)
 }
 
 /* Without room to grow an insertion is refused, and what was there stays. */
-static void budget_refuses_growth(void **state)
+TEST(budget_refuses_growth)
 {
     struct rb_budget budget = { .limit_bytes = 8 * 8 + 16 * 8 - 1 };
     struct rb_map map;
@@ -122,7 +119,7 @@ static void budget_refuses_growth(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void table_grows_and_shrinks(void **state)
+TEST(table_grows_and_shrinks)
 {
     enum { COUNT = 10000 };
     struct rb_budget budget = { .limit_bytes = 0 };
@@ -148,7 +145,7 @@ static void table_grows_and_shrinks(void **state)
 }
 
 /* No single change pays for a resize, however many items there are. */
-static void resizing_is_spread_over_changes(void **state)
+TEST(resizing_is_spread_over_changes)
 {
     enum { COUNT = 100000 };
     struct rb_map map;
@@ -178,7 +175,7 @@ static void resizing_is_spread_over_changes(void **state)
 }
 
 /* A refused shrink is no error: removal works on. */
-static void shrinking_may_fail(void **state)
+TEST(shrinking_may_fail)
 {
     enum { COUNT = 250 }; /* the last growth is over */
     struct rb_budget budget = { .limit_bytes = 0 };
@@ -265,7 +262,7 @@ static void random_steps(uint64_t seed, uint64_t hash_mask, uint64_t hash_set)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void map_agrees_with_a_plain_array(void **state)
+TEST(map_agrees_with_a_plain_array)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
         random_steps(seed, UINT64_MAX, 0);
@@ -273,20 +270,4 @@ static void map_agrees_with_a_plain_array(void **state)
         random_steps(seed, UINT64_C(0xffff) << 48, 0x7fffffff); /* one home, the last slot */
         random_steps(seed, 0x7, 0xfffffff8); /* homes around the end of the table */
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(empty_map_has_nothing),
-        cmocka_unit_test(keys_tell_equal_hashes_apart),
-        cmocka_unit_test(extreme_hashes_are_found),
-        cmocka_unit_test(limit_is_a_number_of_items),
-        cmocka_unit_test(budget_refuses_growth),
-        cmocka_unit_test(table_grows_and_shrinks),
-        cmocka_unit_test(shrinking_may_fail),
-        cmocka_unit_test(map_agrees_with_a_plain_array),
-        cmocka_unit_test(resizing_is_spread_over_changes),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,13 @@
 /* test_mem.c - budgets, counted memory, arenas, pools and counted blocks. */
 #include "ringbus/mem.h"
 
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "ringbus/buf.h"
+#include "test.h"
 
 #ifdef RB_MEM_POISONS
 #define USABLE_WHEN_FREE false
@@ -34,7 +31,7 @@ static bool aborts(void (*act)(void *), void *arg)
     return WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT;
 }
 
-static void budget_refuses_at_its_limit(void **state)
+TEST(budget_refuses_at_its_limit)
 {
     struct rb_budget budget = { .limit_bytes = 100 };
     assert_true(rb_budget_take(&budget, 60));
@@ -54,7 +51,7 @@ static void budget_refuses_at_its_limit(void **state)
 }
 
 /* A limit may be lowered below what is used; then nothing more is given, and nothing wraps. */
-static void budget_survives_a_lower_limit(void **state)
+TEST(budget_survives_a_lower_limit)
 {
     struct rb_budget budget = { .limit_bytes = 100 };
     assert_true(rb_budget_take(&budget, 90));
@@ -69,13 +66,13 @@ static void give_too_much(void *arg)
     rb_budget_give(arg, 2);
 }
 
-static void budget_asserts_what_is_given_back(void **state)
+TEST(budget_asserts_what_is_given_back)
 {
     struct rb_budget budget = { .used_bytes = 1 };
     assert_true(aborts(give_too_much, &budget));
 }
 
-static void counted_memory_is_zeroed_and_counted(void **state)
+TEST(counted_memory_is_zeroed_and_counted)
 {
     struct rb_budget budget = { .limit_bytes = 1000 };
     uint8_t *ptr = rb_alloc(&budget, 400);
@@ -108,7 +105,7 @@ static void counted_memory_is_zeroed_and_counted(void **state)
 
 #ifndef RB_MEM_POISONS /* the sanitizer's allocator ends the program instead of refusing */
 /* What the allocator itself refuses must not stay counted. */
-static void counted_memory_survives_a_refusing_allocator(void **state)
+TEST(counted_memory_survives_a_refusing_allocator)
 {
     struct rb_budget budget = { .limit_bytes = 0 };
     volatile size_t absurd = SIZE_MAX / 2 + 1; /* hidden from the compiler, which would warn */
@@ -119,7 +116,7 @@ static void counted_memory_survives_a_refusing_allocator(void **state)
 }
 #endif
 
-static void arena_pieces_are_aligned_zeroed_and_apart(void **state)
+TEST(arena_pieces_are_aligned_zeroed_and_apart)
 {
     struct rb_arena *arena;
     assert_int_equal(rb_arena_create(256, &arena), RB_OK);
@@ -145,7 +142,7 @@ static void arena_pieces_are_aligned_zeroed_and_apart(void **state)
 }
 
 /* A large piece must not push out the block being filled. */
-static void arena_keeps_filling_behind_a_large_piece(void **state)
+TEST(arena_keeps_filling_behind_a_large_piece)
 {
     struct rb_arena *arena;
     assert_int_equal(rb_arena_create(4096, &arena), RB_OK);
@@ -160,7 +157,7 @@ static void arena_keeps_filling_behind_a_large_piece(void **state)
     rb_arena_destroy(arena);
 }
 
-static void pool_reuses_what_was_released(void **state)
+TEST(pool_reuses_what_was_released)
 {
     struct rb_budget budget = { .limit_bytes = 4096 };
     struct rb_pool pool;
@@ -194,7 +191,7 @@ static void pool_reuses_what_was_released(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void pool_stops_at_the_budget(void **state)
+TEST(pool_stops_at_the_budget)
 {
     struct rb_budget budget = { .limit_bytes = 16 + 4 * 64 };
     struct rb_pool pool;
@@ -220,7 +217,7 @@ static void deinit_pool(void *arg)
     rb_pool_deinit(arg);
 }
 
-static void pool_asserts_that_all_came_back(void **state)
+TEST(pool_asserts_that_all_came_back)
 {
     struct rb_pool pool;
     rb_pool_init(&pool, NULL, 8, 2);
@@ -232,7 +229,7 @@ static void pool_asserts_that_all_came_back(void **state)
     rb_pool_deinit(&pool);
 }
 
-static void bufs_come_in_classes(void **state)
+TEST(bufs_come_in_classes)
 {
     static const struct {
         uint32_t wanted, cap, class_index;
@@ -269,7 +266,7 @@ static void bufs_come_in_classes(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void buf_lives_until_its_last_count(void **state)
+TEST(buf_lives_until_its_last_count)
 {
     struct rb_bufpool pool;
     rb_bufpool_init(&pool, NULL);
@@ -291,7 +288,7 @@ static void buf_lives_until_its_last_count(void **state)
     rb_bufpool_deinit(&pool);
 }
 
-static void bufs_beyond_the_cache_are_freed(void **state)
+TEST(bufs_beyond_the_cache_are_freed)
 {
     struct rb_budget budget = { .limit_bytes = 0 };
     struct rb_bufpool pool;
@@ -317,7 +314,7 @@ static void bufs_beyond_the_cache_are_freed(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void trim_frees_the_largest_first(void **state)
+TEST(trim_frees_the_largest_first)
 {
     struct rb_bufpool pool;
     rb_bufpool_init(&pool, NULL);
@@ -333,7 +330,7 @@ static void trim_frees_the_largest_first(void **state)
 }
 
 /* Cached blocks of another size must not be the reason of a refusal. */
-static void budget_pressure_empties_the_cache(void **state)
+TEST(budget_pressure_empties_the_cache)
 {
     struct rb_budget budget = { .limit_bytes = 140000 };
     struct rb_bufpool pool;
@@ -355,7 +352,7 @@ static void budget_pressure_empties_the_cache(void **state)
 }
 
 /* Two pools refer to the same bytes; each counts them, and the last one frees them. */
-static void common_bytes_live_until_the_last_block(void **state)
+TEST(common_bytes_live_until_the_last_block)
 {
     struct rb_budget near_budget = { .limit_bytes = 100000 }, far_budget = { 0 };
     struct rb_bufpool near, far;
@@ -387,7 +384,7 @@ static void deinit_bufpool(void *arg)
     rb_bufpool_deinit(arg);
 }
 
-static void bufpool_asserts_that_all_came_back(void **state)
+TEST(bufpool_asserts_that_all_came_back)
 {
     struct rb_bufpool pool;
     rb_bufpool_init(&pool, NULL);
@@ -398,7 +395,7 @@ static void bufpool_asserts_that_all_came_back(void **state)
     rb_bufpool_deinit(&pool);
 }
 
-static void large_blocks_are_kept_for_a_second_or_two(void **state)
+TEST(large_blocks_are_kept_for_a_second_or_two)
 {
     const uint64_t second = 1000000000;
     rb_block_free_kept();
@@ -418,7 +415,7 @@ static void large_blocks_are_kept_for_a_second_or_two(void **state)
     assert_int_equal(rb_block_trim(12 * second), -1);
 }
 
-static void large_blocks_are_kept_within_a_limit(void **state)
+TEST(large_blocks_are_kept_within_a_limit)
 {
     void *blocks[80];
     for (int i = 0; i < 80; i++) {
@@ -432,7 +429,7 @@ static void large_blocks_are_kept_within_a_limit(void **state)
     assert_int_equal(rb_block_kept_bytes(), 0);
 }
 
-static void large_blocks_begin_on_a_cache_line(void **state)
+TEST(large_blocks_begin_on_a_cache_line)
 {
     struct rb_budget budget = { 0 };
     struct rb_bufpool pool;
@@ -445,33 +442,4 @@ static void large_blocks_begin_on_a_cache_line(void **state)
     rb_buf_release(buf);
     rb_bufpool_deinit(&pool);
     rb_block_free_kept();
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(budget_refuses_at_its_limit),
-        cmocka_unit_test(budget_survives_a_lower_limit),
-        cmocka_unit_test(budget_asserts_what_is_given_back),
-        cmocka_unit_test(counted_memory_is_zeroed_and_counted),
-#ifndef RB_MEM_POISONS
-        cmocka_unit_test(counted_memory_survives_a_refusing_allocator),
-#endif
-        cmocka_unit_test(arena_pieces_are_aligned_zeroed_and_apart),
-        cmocka_unit_test(arena_keeps_filling_behind_a_large_piece),
-        cmocka_unit_test(pool_reuses_what_was_released),
-        cmocka_unit_test(pool_stops_at_the_budget),
-        cmocka_unit_test(pool_asserts_that_all_came_back),
-        cmocka_unit_test(large_blocks_are_kept_for_a_second_or_two),
-        cmocka_unit_test(large_blocks_are_kept_within_a_limit),
-        cmocka_unit_test(bufs_come_in_classes),
-        cmocka_unit_test(buf_lives_until_its_last_count),
-        cmocka_unit_test(bufs_beyond_the_cache_are_freed),
-        cmocka_unit_test(trim_frees_the_largest_first),
-        cmocka_unit_test(budget_pressure_empties_the_cache),
-        cmocka_unit_test(common_bytes_live_until_the_last_block),
-        cmocka_unit_test(bufpool_asserts_that_all_came_back),
-        cmocka_unit_test(large_blocks_begin_on_a_cache_line),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

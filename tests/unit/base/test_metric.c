@@ -1,13 +1,8 @@
 /* test_metric.c - counters and log-linear histograms. */
 #include "ringbus/metric.h"
+#include "test.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
-static void counter_adds_and_subtracts(void **state)
+TEST(counter_adds_and_subtracts)
 {
     struct rb_counter counter = { 0 };
     rb_counter_add(&counter, 5);
@@ -17,7 +12,7 @@ static void counter_adds_and_subtracts(void **state)
 }
 
 /* Buckets must tile the range: each begins right above the bound of the one before. */
-static void buckets_tile_the_range(void **state)
+TEST(buckets_tile_the_range)
 {
     uint64_t first = 0;
     for (uint32_t i = 0; i < RB_HISTOGRAM_BUCKETS; i++) {
@@ -32,7 +27,7 @@ static void buckets_tile_the_range(void **state)
     assert_true(first == UINT64_C(1) << 40);
 }
 
-static void large_values_go_to_the_last_bucket(void **state)
+TEST(large_values_go_to_the_last_bucket)
 {
     assert_int_equal(rb_histogram_index(UINT64_C(1) << 40), RB_HISTOGRAM_BUCKETS - 1);
     assert_int_equal(rb_histogram_index(UINT64_MAX), RB_HISTOGRAM_BUCKETS - 1);
@@ -41,13 +36,13 @@ static void large_values_go_to_the_last_bucket(void **state)
     assert_true(rb_histogram_quantile(&histogram, 0.5) == (UINT64_C(1) << 40) - 1);
 }
 
-static void empty_histogram_has_no_quantile(void **state)
+TEST(empty_histogram_has_no_quantile)
 {
     struct rb_histogram histogram = { 0 };
     assert_int_equal(rb_histogram_quantile(&histogram, 0.99), 0);
 }
 
-static void quantiles_bound_the_ranked_value(void **state)
+TEST(quantiles_bound_the_ranked_value)
 {
     struct rb_histogram histogram = { 0 };
     for (uint64_t value = 1; value <= 1000; value++) {
@@ -64,16 +59,4 @@ static void quantiles_bound_the_ranked_value(void **state)
         uint64_t bound = rb_histogram_bound(rb_histogram_index(cases[i].value));
         assert_int_equal(rb_histogram_quantile(&histogram, cases[i].quantile), bound);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(counter_adds_and_subtracts),
-        cmocka_unit_test(buckets_tile_the_range),
-        cmocka_unit_test(large_values_go_to_the_last_bucket),
-        cmocka_unit_test(empty_histogram_has_no_quantile),
-        cmocka_unit_test(quantiles_bound_the_ranked_value),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,15 @@
 #include "ringbus/slice.h"
 
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
 #include <xxhash.h>
 
 #include "ringbus/errors.h"
+#include "test.h"
 
-static void slices_compare(void **state)
+TEST(slices_compare)
 {
     assert_true(rb_slice_equal(RB_S("abc"), rb_slice_text("abc")));
     assert_false(rb_slice_equal(RB_S("abc"), RB_S("abd")));
@@ -25,7 +23,7 @@ static void slices_compare(void **state)
 }
 
 /* Only ASCII letters fold: '@' and '`', '[' and '{' differ by the same bit and must stay apart. */
-static void fold_knows_letters_only(void **state)
+TEST(fold_knows_letters_only)
 {
     assert_true(rb_slice_equal_fold(RB_S("NATS/1.0 azAZ"), RB_S("nats/1.0 AZaz")));
     assert_false(rb_slice_equal_fold(RB_S("@"), RB_S("`")));
@@ -35,7 +33,7 @@ static void fold_knows_letters_only(void **state)
     assert_true(rb_slice_equal_fold(rb_slice_of(NULL, 0), RB_S("")));
 }
 
-static void decimals_are_digits_only(void **state)
+TEST(decimals_are_digits_only)
 {
     static const struct {
         const char *text;
@@ -66,7 +64,7 @@ static void decimals_are_digits_only(void **state)
     }
 }
 
-static void hash_is_xxh3(void **state)
+TEST(hash_is_xxh3)
 {
     uint8_t bytes[300];
     for (size_t i = 0; i < sizeof(bytes); i++) {
@@ -78,7 +76,7 @@ static void hash_is_xxh3(void **state)
     assert_true(rb_slice_hash(rb_slice_of(NULL, 0)) == UINT64_C(0x2d06800538d394c2));
 }
 
-static void what_is_written_is_read(void **state)
+TEST(what_is_written_is_read)
 {
     uint8_t bytes[64];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
@@ -106,7 +104,7 @@ static void what_is_written_is_read(void **state)
 }
 
 /* After one short read nothing may be read any more, though bytes are left. */
-static void short_reads_stick(void **state)
+TEST(short_reads_stick)
 {
     struct rb_reader reader = rb_reader_over(RB_S("\x01\x02\x03"));
     assert_int_equal(rb_read_u8(&reader), 1);
@@ -125,7 +123,7 @@ static void short_reads_stick(void **state)
     assert_false(rb_reader_ok(&empty));
 }
 
-static void overruns_stick(void **state)
+TEST(overruns_stick)
 {
     uint8_t bytes[4] = { 9, 9, 9, 9 };
     struct rb_writer writer = rb_writer_over(bytes, 3);
@@ -153,7 +151,7 @@ static void assert_decimal(uint64_t value)
     assert_memory_equal(out, expected, (size_t)len);
 }
 
-static void decimals_match_printf(void **state)
+TEST(decimals_match_printf)
 {
     for (uint64_t value = 0; value < 1200; value++) {
         assert_decimal(value);
@@ -174,7 +172,7 @@ static void assert_quoted(struct rb_slice s, const char *expected)
     assert_memory_equal(out, expected, len);
 }
 
-static void quoting_escapes_like_go(void **state)
+TEST(quoting_escapes_like_go)
 {
     assert_quoted(RB_S(""), "");
     assert_quoted(rb_slice_of(NULL, 0), "");
@@ -186,7 +184,7 @@ static void quoting_escapes_like_go(void **state)
     assert_quoted(RB_S("\xef\xbf\xbd"), "\xef\xbf\xbd"); /* U+FFFD itself is a character */
 }
 
-static void quoting_escapes_what_is_no_character(void **state)
+TEST(quoting_escapes_what_is_no_character)
 {
     assert_quoted(RB_S("\xff\x80"), "\\xff\\x80");
     assert_quoted(RB_S("\xc0\xaf"), "\\xc0\\xaf");                   /* overlong '/' */
@@ -197,7 +195,7 @@ static void quoting_escapes_what_is_no_character(void **state)
     assert_quoted(RB_S("\xe2\x82x"), "\\xe2\\x82x");
 }
 
-static void quoting_escapes_what_hides(void **state)
+TEST(quoting_escapes_what_hides)
 {
     assert_quoted(RB_S("\xc2\x85"), "\\u0085");
     assert_quoted(RB_S("a\xc2\xa0z"), "a\\u00a0z");
@@ -209,7 +207,7 @@ static void quoting_escapes_what_hides(void **state)
 }
 
 /* A text that does not fit ends before the unit that would be torn, wherever the cut falls. */
-static void quoting_cuts_between_units(void **state)
+TEST(quoting_cuts_between_units)
 {
     static const size_t expected[] = { 0, 1, 1, 3, 3, 5, 5, 5, 5, 9, 10, 10 };
     uint8_t out[16];
@@ -222,7 +220,7 @@ static void quoting_cuts_between_units(void **state)
     }
 }
 
-static void every_error_has_a_text(void **state)
+TEST(every_error_has_a_text)
 {
     for (int a = 0; a < RB_ERR_COUNT; a++) {
         const char *text = rb_err_text((enum rb_err)a);
@@ -232,24 +230,4 @@ static void every_error_has_a_text(void **state)
         }
     }
     assert_non_null(rb_err_text((enum rb_err)1000));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(slices_compare),
-        cmocka_unit_test(fold_knows_letters_only),
-        cmocka_unit_test(decimals_are_digits_only),
-        cmocka_unit_test(hash_is_xxh3),
-        cmocka_unit_test(what_is_written_is_read),
-        cmocka_unit_test(short_reads_stick),
-        cmocka_unit_test(overruns_stick),
-        cmocka_unit_test(decimals_match_printf),
-        cmocka_unit_test(quoting_escapes_like_go),
-        cmocka_unit_test(quoting_escapes_what_is_no_character),
-        cmocka_unit_test(quoting_escapes_what_hides),
-        cmocka_unit_test(quoting_cuts_between_units),
-        cmocka_unit_test(every_error_has_a_text),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,18 +2,15 @@
  * time. */
 #include "base/wheel.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "ringbus/env.h"
+#include "test.h"
 
 #define MS UINT64_C(1000000)
 #define DAY (UINT64_C(86400) * 1000 * MS)
 
-static void timers_fire_once_and_not_early(void **state)
+TEST(timers_fire_once_and_not_early)
 {
     struct rb_wheel wheel;
     struct rb_timer timer;
@@ -34,7 +31,7 @@ static void timers_fire_once_and_not_early(void **state)
     assert_null(rb_wheel_expire(&wheel, 900 * DAY));
 }
 
-static void exact_ticks_fire_exactly(void **state)
+TEST(exact_ticks_fire_exactly)
 {
     struct rb_wheel wheel;
     struct rb_timer timer;
@@ -46,7 +43,7 @@ static void exact_ticks_fire_exactly(void **state)
     assert_ptr_equal(rb_wheel_expire(&wheel, 3 * MS), &timer);
 }
 
-static void past_due_times_fire_at_the_next_expiry(void **state)
+TEST(past_due_times_fire_at_the_next_expiry)
 {
     static const uint64_t past_ns[] = { 0, 1, 100 * MS, 100 * MS + 499999, 100 * MS + 500000 };
     struct rb_wheel wheel;
@@ -63,7 +60,7 @@ static void past_due_times_fire_at_the_next_expiry(void **state)
     }
 }
 
-static void disarmed_timers_stay_silent(void **state)
+TEST(disarmed_timers_stay_silent)
 {
     struct rb_wheel wheel;
     struct rb_timer a, b;
@@ -85,7 +82,7 @@ static void disarmed_timers_stay_silent(void **state)
 
 /* Between two calls of rb_wheel_expire the due timers wait in the wheel: they may still be
  * withdrawn or put off, as the handler of the first one often does with its fellows. */
-static void due_timers_can_be_withdrawn(void **state)
+TEST(due_timers_can_be_withdrawn)
 {
     struct rb_wheel wheel;
     struct rb_timer timers[4];
@@ -106,7 +103,7 @@ static void due_timers_can_be_withdrawn(void **state)
     assert_int_equal(wheel.count, 0);
 }
 
-static void earlier_ticks_come_first(void **state)
+TEST(earlier_ticks_come_first)
 {
     static const uint64_t dues_ms[] = { 5, 64, 70, 4095, 4096, 300000, 20000000, 2000000000 };
     enum { COUNT = sizeof(dues_ms) / sizeof(dues_ms[0]) };
@@ -125,7 +122,7 @@ static void earlier_ticks_come_first(void **state)
 }
 
 /* A timer beyond every level's reach must wait apart, and still fire within its tick. */
-static void far_timers_cascade(void **state)
+TEST(far_timers_cascade)
 {
     static const uint64_t dues_ns[] = { 12 * DAY, 13 * DAY + 1, 40 * DAY, 400 * DAY - 1 };
     enum { COUNT = sizeof(dues_ns) / sizeof(dues_ns[0]) };
@@ -152,7 +149,7 @@ static void far_timers_cascade(void **state)
     assert_int_equal(fired, COUNT);
 }
 
-static void farthest_due_time_is_harmless(void **state)
+TEST(farthest_due_time_is_harmless)
 {
     struct rb_wheel wheel;
     struct rb_timer timer;
@@ -166,7 +163,7 @@ static void farthest_due_time_is_harmless(void **state)
     assert_int_equal(rb_wheel_wait_ns(&wheel, 365 * DAY), -1);
 }
 
-static void time_never_goes_back(void **state)
+TEST(time_never_goes_back)
 {
     struct rb_wheel wheel;
     struct rb_timer timer;
@@ -180,7 +177,7 @@ static void time_never_goes_back(void **state)
 
 /* An unchanged long timeout that is pushed on and on costs wake-ups only when a slot comes round.
  * */
-static void pushed_on_timers_fire_at_the_last_due_time(void **state)
+TEST(pushed_on_timers_fire_at_the_last_due_time)
 {
     struct rb_wheel wheel;
     struct rb_timer timer;
@@ -329,7 +326,7 @@ static void random_steps(uint64_t seed)
     check_model(m);
 }
 
-static void wheel_agrees_with_a_plain_array(void **state)
+TEST(wheel_agrees_with_a_plain_array)
 {
     for (uint64_t seed = 1; seed <= 12; seed++) {
         random_steps(seed);
@@ -337,7 +334,7 @@ static void wheel_agrees_with_a_plain_array(void **state)
 }
 
 /* A hundred thousand timers, each re-armed whenever it fires. */
-static void many_timers_keep_their_periods(void **state)
+TEST(many_timers_keep_their_periods)
 {
     enum { MANY = 100000 };
     struct rb_wheel wheel;
@@ -362,23 +359,4 @@ static void many_timers_keep_their_periods(void **state)
     }
     assert_true(now >= 240000 * MS && now <= 360000 * MS);
     free(timers);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(timers_fire_once_and_not_early),
-        cmocka_unit_test(exact_ticks_fire_exactly),
-        cmocka_unit_test(past_due_times_fire_at_the_next_expiry),
-        cmocka_unit_test(disarmed_timers_stay_silent),
-        cmocka_unit_test(due_timers_can_be_withdrawn),
-        cmocka_unit_test(earlier_ticks_come_first),
-        cmocka_unit_test(far_timers_cascade),
-        cmocka_unit_test(farthest_due_time_is_harmless),
-        cmocka_unit_test(time_never_goes_back),
-        cmocka_unit_test(pushed_on_timers_fire_at_the_last_due_time),
-        cmocka_unit_test(wheel_agrees_with_a_plain_array),
-        cmocka_unit_test(many_timers_keep_their_periods),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,16 +4,13 @@
 #include <dirent.h>
 #include <pthread.h>
 #include <sched.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <time.h>
 
-#include <cmocka.h>
-
 #include "limit.h"
 #include "ringbus/check.h"
+#include "test.h"
 
 enum { HOMES = 3, JOBS = 3000 };
 
@@ -66,7 +63,7 @@ static struct item *create_items(uint32_t count)
 }
 
 /* Without threads a job runs when its home asks, in order, and not before. */
-static void without_threads_the_home_runs_its_jobs(void **state)
+TEST(without_threads_the_home_runs_its_jobs)
 {
     _Atomic uint32_t wakes[HOMES] = { 0 };
     struct rb_work *work = create(0, wakes);
@@ -90,7 +87,7 @@ static void without_threads_the_home_runs_its_jobs(void **state)
 }
 
 /* What was finished elsewhere goes before what still has to run, and is not run. */
-static void finished_jobs_are_not_run(void **state)
+TEST(finished_jobs_are_not_run)
 {
     struct rb_work *work = create(0, NULL);
     struct item *items = create_items(1 + HOMES);
@@ -104,7 +101,7 @@ static void finished_jobs_are_not_run(void **state)
     free(items);
 }
 
-static void the_queue_is_bounded(void **state)
+TEST(the_queue_is_bounded)
 {
     struct rb_work *work = create(0, NULL);
     struct item *items = create_items(RB_WORK_QUEUE_MAX + 1);
@@ -152,7 +149,7 @@ static void *run_taker(void *arg)
     return NULL;
 }
 
-static void each_job_comes_home_once(void **state)
+TEST(each_job_comes_home_once)
 {
     _Atomic uint32_t wakes[HOMES] = { 0 };
     struct rb_work *work = create(4, wakes);
@@ -179,7 +176,7 @@ static void each_job_comes_home_once(void **state)
 }
 
 /* A stop runs what waits, refuses what comes, and leaves the results to be taken. */
-static void stop_runs_what_is_queued(void **state)
+TEST(stop_runs_what_is_queued)
 {
     struct rb_work *work = create(1, NULL);
     struct item *items = create_items(HOMES + 1);
@@ -218,7 +215,7 @@ static void wake_slowly(void *ctx, uint32_t home)
     atomic_fetch_add((_Atomic uint32_t *)ctx, 1);
 }
 
-static void destroy_waits_for_the_finisher(void **state)
+TEST(destroy_waits_for_the_finisher)
 {
     _Atomic uint32_t wakes = 0;
     const struct rb_work_options options = { .home_count = 1,
@@ -253,7 +250,7 @@ static uint32_t count_threads(void)
     return count;
 }
 
-static void idle_threads_end_and_jobs_start_new_ones(void **state)
+TEST(idle_threads_end_and_jobs_start_new_ones)
 {
     struct rb_work *work = NULL;
     const struct rb_work_options options = { .thread_count = 4,
@@ -274,18 +271,4 @@ static void idle_threads_end_and_jobs_start_new_ones(void **state)
         free(items);
     }
     rb_work_destroy(work);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(without_threads_the_home_runs_its_jobs),
-        cmocka_unit_test(finished_jobs_are_not_run),
-        cmocka_unit_test(the_queue_is_bounded),
-        cmocka_unit_test(each_job_comes_home_once),
-        cmocka_unit_test(stop_runs_what_is_queued),
-        cmocka_unit_test(destroy_waits_for_the_finisher),
-        cmocka_unit_test(idle_threads_end_and_jobs_start_new_ones),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,7 @@
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 
-#include <cmocka.h>
 
 #include "cluster/members/dedicated.h"
+#include "test.h"
 
 static struct rb_dedicated dedicated;
 
@@ -15,7 +12,9 @@ static int setup(void **state)
     return 0;
 }
 
-static void keeps_an_accounts_slot(void **state)
+TEST_FIXTURE(setup, NULL);
+
+TEST(keeps_an_accounts_slot)
 {
     const uint32_t first[] = { 5, 0 }, second[] = { 9, 0 };
     (void)state;
@@ -30,7 +29,7 @@ static void keeps_an_accounts_slot(void **state)
 }
 
 /* The slots of accounts that have no route any more go to others; those in use never do. */
-static void gives_unused_slots_away(void **state)
+TEST(gives_unused_slots_away)
 {
     uint32_t accounts[RB_ROUTE_PINNED_MAX];
     (void)state;
@@ -50,13 +49,4 @@ static void gives_unused_slots_away(void **state)
     (void)rb_dedicated_configure(&dedicated, others, 2);
     assert_int_not_equal(rb_dedicated_take(&dedicated, 101), 0);
     assert_int_equal(rb_dedicated_take(&dedicated, 59), UINT64_C(1) << 59);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(keeps_an_accounts_slot, setup),
-        cmocka_unit_test_setup(gives_unused_slots_away, setup),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

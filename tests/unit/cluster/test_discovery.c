@@ -1,12 +1,8 @@
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/discovery.h"
+#include "test.h"
 
 #define PORT 6222
 #define SELF "M" /* servers have a letter as id and name */
@@ -28,6 +24,8 @@ static int teardown(void **state)
     rb_members_destroy(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void set_routes(struct rb_members *members, const char *first, const char *second)
 {
@@ -104,7 +102,7 @@ static void expect_founders(struct rb_members *members, const char *others, cons
     assert_string_equal(text, missing);
 }
 
-static void waits_for_all_servers_of_a_name(void **state)
+TEST(waits_for_all_servers_of_a_name)
 {
     struct rb_members *members = *state;
     set_routes(members, "bus", NULL);
@@ -121,7 +119,7 @@ static void waits_for_all_servers_of_a_name(void **state)
     expect_founders(members, "AB", "");
 }
 
-static void one_server_need_not_answer_at_all_its_addresses(void **state)
+TEST(one_server_need_not_answer_at_all_its_addresses)
 {
     struct rb_members *members = *state;
     set_routes(members, "own", "other");
@@ -136,7 +134,7 @@ static void one_server_need_not_answer_at_all_its_addresses(void **state)
     expect_founders(members, "A", "");
 }
 
-static void a_seed_by_name_waits_for_another_server(void **state)
+TEST(a_seed_by_name_waits_for_another_server)
 {
     struct rb_members *members = *state;
     set_routes(members, "10.0.0.1", NULL);
@@ -151,7 +149,7 @@ static void a_seed_by_name_waits_for_another_server(void **state)
     expect_founders(members, "A", "");
 }
 
-static void searches_a_shared_address(void **state)
+TEST(searches_a_shared_address)
 {
     struct rb_members *members = *state;
     const struct rb_endpoint balancer = at("10.0.0.9", "10.0.0.9");
@@ -175,7 +173,7 @@ static void searches_a_shared_address(void **state)
 }
 
 /* Who founds a cluster has to know them, also after they are gone. */
-static void keeps_servers_until_others_take_their_place(void **state)
+TEST(keeps_servers_until_others_take_their_place)
 {
     struct rb_members *members = *state;
     const struct rb_endpoint one = at("10.0.0.2", "10.0.0.2");
@@ -190,18 +188,4 @@ static void keeps_servers_until_others_take_their_place(void **state)
     rb_discovery_found(members, &one, &end);
     rb_discovery_set_why(members, &one, "");
     expect_founders(members, "", "");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(waits_for_all_servers_of_a_name, setup, teardown),
-        cmocka_unit_test_setup_teardown(one_server_need_not_answer_at_all_its_addresses, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_seed_by_name_waits_for_another_server, setup, teardown),
-        cmocka_unit_test_setup_teardown(searches_a_shared_address, setup, teardown),
-        cmocka_unit_test_setup_teardown(keeps_servers_until_others_take_their_place, setup,
-                                        teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,7 @@
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/members.h"
+#include "test.h"
 
 static uint32_t woken;
 
@@ -32,6 +28,8 @@ static int teardown(void **state)
     rb_members_destroy(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static struct rb_join join_of(const char *id, int32_t slot, bool dialled)
 {
@@ -67,7 +65,7 @@ static void forget(struct rb_members *members, uint32_t peer)
 }
 
 /* Who dialled takes the lowest free slot; who accepts takes the one that he is told. */
-static void gives_slots(void **state)
+TEST(gives_slots)
 {
     struct rb_members *members = *state;
     struct rb_join dialled = join_of("Z", -1, true), accepted = join_of("Z", 1, false);
@@ -81,7 +79,7 @@ static void gives_slots(void **state)
 }
 
 /* Two servers dialled each other, and each has registered its own connection: both must keep the same one. */
-static void keeps_the_route_of_the_smaller_id(void **state)
+TEST(keeps_the_route_of_the_smaller_id)
 {
     struct rb_members *members = *state;
     struct rb_join mine = join_of("Z", -1, true), theirs = join_of("Z", 0, false);
@@ -102,7 +100,7 @@ static void keeps_the_route_of_the_smaller_id(void **state)
 }
 
 /* A nats-server refuses our route once it has registered its own, whatever the ids. */
-static void gives_way_to_nats_server(void **state)
+TEST(gives_way_to_nats_server)
 {
     struct rb_members *members = *state;
     struct rb_join mine = join_of("Z", -1, true), theirs = join_of("Z", 0, false);
@@ -112,7 +110,7 @@ static void gives_way_to_nats_server(void **state)
     assert_true(rb_members_holds(members, &kept));
 }
 
-static void leaves_with_any_route(void **state)
+TEST(leaves_with_any_route)
 {
     struct rb_members *members = *state;
     struct rb_join join = join_of("Z", -1, true);
@@ -130,7 +128,7 @@ static void leaves_with_any_route(void **state)
 }
 
 /* An account's own route: the account returns to the shared ones if the other side had dialled. */
-static void stays_without_the_route_of_an_account(void **state)
+TEST(stays_without_the_route_of_an_account)
 {
     struct rb_members *members = *state;
     struct rb_dedicated *dedicated = rb_members_dedicated(members);
@@ -155,7 +153,7 @@ static void stays_without_the_route_of_an_account(void **state)
 
 /* After a reload a server dials anew. Messages take the old routes until the new ones know everything,
  * and none until the last one on the old routes has arrived. */
-static void replaces_routes_without_a_gap(void **state)
+TEST(replaces_routes_without_a_gap)
 {
     struct rb_members *members = *state;
     struct rb_join join = join_of("Z", 0, false);
@@ -182,7 +180,7 @@ static void replaces_routes_without_a_gap(void **state)
 }
 
 /* The new routes are used as they are; or, if they are lost, the old ones again. */
-static void loses_routes_while_it_replaces_them(void **state)
+TEST(loses_routes_while_it_replaces_them)
 {
     struct rb_members *members = *state;
     struct rb_join join = join_of("Z", 0, false), again = join_of("Z", 0, false);
@@ -199,7 +197,7 @@ static void loses_routes_while_it_replaces_them(void **state)
 }
 
 /* A nats-server takes no new routes while it has the old ones. */
-static void ends_routes_to_nats_server_first(void **state)
+TEST(ends_routes_to_nats_server_first)
 {
     struct rb_members *members = *state;
     struct rb_join join = join_of("Z", -1, true);
@@ -220,7 +218,7 @@ static void ends_routes_to_nats_server_first(void **state)
 }
 
 /* Both servers were reloaded and dial each other at once: they keep one route, as always. */
-static void settles_renewals_of_both(void **state)
+TEST(settles_renewals_of_both)
 {
     struct rb_members *members = *state;
     struct rb_join mine = join_of("Z", -1, true), theirs = join_of("Z", 0, false);
@@ -231,7 +229,7 @@ static void settles_renewals_of_both(void **state)
 }
 
 /* It has no route of its own for an account that our configuration names: that must not cost the others. */
-static void stays_when_it_refuses_a_route(void **state)
+TEST(stays_when_it_refuses_a_route)
 {
     struct rb_members *members = *state;
     struct rb_join join = join_of("Z", -1, true);
@@ -244,7 +242,7 @@ static void stays_when_it_refuses_a_route(void **state)
 }
 
 /* The old route of a server that lost its power is open for a minute; the server must get in at once. */
-static void lets_a_restarted_server_in(void **state)
+TEST(lets_a_restarted_server_in)
 {
     struct rb_members *members = *state;
     struct rb_join before = join_of("Z", -1, true), after = join_of("Y", 0, false);
@@ -263,7 +261,7 @@ static void lets_a_restarted_server_in(void **state)
     refused(members, &after, RB_JOIN_NAME);
 }
 
-static void tells_of_those_that_came_later(void **state)
+TEST(tells_of_those_that_came_later)
 {
     struct rb_members *members = *state;
     struct rb_join first = join_of("A", -1, true), second = join_of("B", 0, false);
@@ -292,7 +290,7 @@ static bool describe(struct rb_members *members, uint32_t peer, struct rb_member
 }
 
 /* A server that was dialled may still refuse the login: frames are for those that have accepted it. */
-static void describes_those_that_are_sure(void **state)
+TEST(describes_those_that_are_sure)
 {
     struct rb_members *members = *state;
     struct rb_join dialled = join_of("Z", -1, true), accepted = join_of("Y", 0, false);
@@ -316,7 +314,7 @@ static void describes_those_that_are_sure(void **state)
 }
 
 /* Clients of a server that stops are about to need the others. */
-static void keeps_addresses_while_it_stops(void **state)
+TEST(keeps_addresses_while_it_stops)
 {
     struct rb_members *members = *state;
     struct rb_join first = join_of("A", -1, true), second = join_of("B", -1, true);
@@ -329,25 +327,4 @@ static void keeps_addresses_while_it_stops(void **state)
     rb_members_lose(members, &b);
     assert_int_equal(rb_members_urls(members, RB_URLS_CLIENT, text, sizeof(text)), sizeof("b:1"));
     assert_string_equal(text, "b:1");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(gives_slots, setup, teardown),
-        cmocka_unit_test_setup_teardown(keeps_addresses_while_it_stops, setup, teardown),
-        cmocka_unit_test_setup_teardown(keeps_the_route_of_the_smaller_id, setup, teardown),
-        cmocka_unit_test_setup_teardown(gives_way_to_nats_server, setup, teardown),
-        cmocka_unit_test_setup_teardown(leaves_with_any_route, setup, teardown),
-        cmocka_unit_test_setup_teardown(stays_without_the_route_of_an_account, setup, teardown),
-        cmocka_unit_test_setup_teardown(replaces_routes_without_a_gap, setup, teardown),
-        cmocka_unit_test_setup_teardown(loses_routes_while_it_replaces_them, setup, teardown),
-        cmocka_unit_test_setup_teardown(ends_routes_to_nats_server_first, setup, teardown),
-        cmocka_unit_test_setup_teardown(settles_renewals_of_both, setup, teardown),
-        cmocka_unit_test_setup_teardown(stays_when_it_refuses_a_route, setup, teardown),
-        cmocka_unit_test_setup_teardown(lets_a_restarted_server_in, setup, teardown),
-        cmocka_unit_test_setup_teardown(tells_of_those_that_came_later, setup, teardown),
-        cmocka_unit_test_setup_teardown(describes_those_that_are_sure, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Messages keep their order while a reload moves them to other routes, also to a subscriber whose shard stalls. Whole
  * servers over a simulated network, in virtual time. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "node.h"
+#include "test.h"
 
 #define STALL_MS 60u
 
@@ -134,21 +130,12 @@ static void reload_beside_stalls(const char *before, const char *after)
     }
 }
 
-static void renewed_routes_keep_the_order(void **state)
+TEST(renewed_routes_keep_the_order)
 {
     reload_beside_stalls("pool_size: -1", "pool_size: -1, compression: s2_fast");
 }
 
-static void a_route_for_the_account_keeps_the_order(void **state)
+TEST(a_route_for_the_account_keeps_the_order)
 {
     reload_beside_stalls("pool_size: 1", "pool_size: 1, accounts: [A]");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(renewed_routes_keep_the_order),
-        cmocka_unit_test(a_route_for_the_account_keeps_the_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,9 @@
 /* test_lane_frame.c - frames come back as they were sent, cut anywhere; anything else is refused. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "cluster/replication/frame.h"
 #include "core/replication.h"
+#include "test.h"
 
 #define HEAD RB_FRAME_HEAD_BYTES
 
@@ -38,6 +34,8 @@ static int teardown(void **state)
     free(f->bytes);
     return f->budget.used_bytes == 0 ? 0 : -1;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static uint8_t byte_of(size_t frame, size_t at)
 {
@@ -77,7 +75,7 @@ static void expect_frame(const struct rb_frame *frame, size_t number, uint32_t l
     }
 }
 
-static void every_cut(void **state)
+TEST(every_cut)
 {
     static const uint32_t lens[] = { 0, 1, 40, 3 };
     struct fixture *f = *state;
@@ -111,7 +109,7 @@ static void every_cut(void **state)
     }
 }
 
-static void longest(void **state)
+TEST(longest)
 {
     struct fixture *f = *state;
     struct rb_frame frame;
@@ -128,7 +126,7 @@ static void longest(void **state)
 }
 
 /* Any flipped bit: nothing is returned, now or later. */
-static void every_flipped_bit(void **state)
+TEST(every_flipped_bit)
 {
     struct fixture *f = *state;
     struct rb_frame frame;
@@ -163,7 +161,7 @@ static void expect_broken(struct fixture *f, size_t from, size_t len, const char
 }
 
 /* The head alone is enough: nothing is collected for it. */
-static void wrong_heads(void **state)
+TEST(wrong_heads)
 {
     struct fixture *f = *state;
     uint8_t *frame = put_frame(f, RB_FRAME_DATA, 0, 0);
@@ -178,7 +176,7 @@ static void wrong_heads(void **state)
     expect_broken(f, 0, HEAD, "unknown kind");
 }
 
-static void missing_and_repeated(void **state)
+TEST(missing_and_repeated)
 {
     struct fixture *f = *state;
     struct rb_frame frame;
@@ -192,7 +190,7 @@ static void missing_and_repeated(void **state)
     expect_broken(f, 0, each, "wrong checksum"); /* it comes again */
 }
 
-static void memory_refused(void **state)
+TEST(memory_refused)
 {
     struct fixture *f = *state;
     struct rb_frame frame;
@@ -201,17 +199,4 @@ static void memory_refused(void **state)
     struct rb_slice input = rb_slice_of(f->bytes, 100);
     assert_int_equal(rb_frame_read(&f->reader, &input, &frame), RB_FRAME_READ_MEMORY);
     assert_int_equal(f->pool.used_count, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_cut, setup, teardown),
-        cmocka_unit_test_setup_teardown(longest, setup, teardown),
-        cmocka_unit_test_setup_teardown(every_flipped_bit, setup, teardown),
-        cmocka_unit_test_setup_teardown(wrong_heads, setup, teardown),
-        cmocka_unit_test_setup_teardown(missing_and_repeated, setup, teardown),
-        cmocka_unit_test_setup_teardown(memory_refused, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

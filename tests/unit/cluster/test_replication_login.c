@@ -2,9 +2,6 @@
  * speaks as another server of the cluster. */
 #include <arpa/inet.h>
 #include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,12 +9,11 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "cluster/replication/frame.h"
 #include "cluster/members/members.h"
 #include "replication_rig.h"
 #include "limit.h"
+#include "test.h"
 
 #define LANE RB_CHANNEL_SNAPSHOTS /* the other server sends nothing on it */
 
@@ -90,6 +86,8 @@ static int teardown(void **state)
     lane_server_stop(&own);
     return 0;
 }
+
+TEST_GROUP(.setup = setup, .teardown = teardown);
 
 /* Connections */
 
@@ -193,7 +191,7 @@ static int accepted(uint64_t serial)
     "\"ringbus_lane\":{\"version\":" #version ",\"home\":" #home ",\"lane\":" #lane ",\"serial\":" \
     "1}"
 
-static void logins(void **state)
+TEST(logins)
 {
     const char *id = rb_node_id(other.node);
     (void)state;
@@ -240,7 +238,7 @@ static uint64_t broken_frames(void)
     return sum;
 }
 
-static void frames_reach_their_home(void **state)
+TEST(frames_reach_their_home)
 {
     uint8_t answer[RB_FRAME_HEAD_BYTES], wanted[RB_FRAME_HEAD_BYTES];
     (void)state;
@@ -266,7 +264,7 @@ static void frames_reach_their_home(void **state)
 }
 
 /* Each ends its connection, is counted, and nothing of it reaches the user. */
-static void bad_frames_end_the_connection(void **state)
+TEST(bad_frames_end_the_connection)
 {
     static const struct {
         uint32_t home, place, flipped_byte;
@@ -301,7 +299,7 @@ static void bad_frames_end_the_connection(void **state)
 }
 
 /* Neither this server's own connections nor those above count as routes. */
-static void lanes_are_no_routes(void **state)
+TEST(lanes_are_no_routes)
 {
     (void)state;
     struct rb_members_count count = rb_members_count(rb_node_shared(own.node)->members);
@@ -334,7 +332,7 @@ static void reaches(struct lane_server *from, const struct lane_server *to)
 
 /* A server that has only the hash of its password takes it from the URL of a route, for the peers
  * that dialled it. Run last: more servers come. */
-static void hashed_passwords(void **state)
+TEST(hashed_passwords)
 {
     static const char *const hash = "$2a$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW";
     static struct lane_server hashed, late;
@@ -354,16 +352,4 @@ static void hashed_passwords(void **state)
     reaches(&late, &hashed); /* a helper thread judges the password */
     lane_server_stop(&late);
     lane_server_stop(&hashed);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(logins),
-        cmocka_unit_test(frames_reach_their_home),
-        cmocka_unit_test(bad_frames_end_the_connection),
-        cmocka_unit_test(lanes_are_no_routes),
-        cmocka_unit_test(hashed_passwords),
-    };
-    return cmocka_run_group_tests(tests, setup, teardown);
 }

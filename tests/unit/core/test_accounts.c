@@ -3,6 +3,9 @@
 #include "shards_rig.h"
 
 #include "core/deliver/deliver.h"
+#include "test.h"
+
+TEST_FIXTURE(shards_rig_setup, shards_rig_teardown);
 
 static void note_done(void *ctx, enum rb_err err)
 {
@@ -61,7 +64,7 @@ static void join(struct fixture *f, uint32_t shard, const char *name)
     assert_true(rb_conn_answer_login(conn->core, conn->cid, &verdict));
 }
 
-static void one_account_comes_changes_and_goes(void **state)
+TEST(one_account_comes_changes_and_goes)
 {
     struct fixture *f = *state;
     uint32_t id = put(f, "A", "mappings { in: first }");
@@ -80,7 +83,7 @@ static void one_account_comes_changes_and_goes(void **state)
     assert_non_null(strstr(f->heard[0], "still"));
 }
 
-static void slots_are_used_again_under_new_ids(void **state)
+TEST(slots_are_used_again_under_new_ids)
 {
     struct fixture *f = *state;
     uint32_t first = put(f, "A0", ""), slot_count = f->accounts.slot_count;
@@ -99,7 +102,7 @@ static void slots_are_used_again_under_new_ids(void **state)
 }
 
 /* A removed account keeps its id while somebody holds it, or another server has interest in it. */
-static void an_account_in_use_keeps_its_id(void **state)
+TEST(an_account_in_use_keeps_its_id)
 {
     struct fixture *f = *state;
     struct rb_core *core = rb_shard_core(f->shards[1]);
@@ -127,7 +130,7 @@ static void an_account_in_use_keeps_its_id(void **state)
     assert_null(rb_account_get(core, wanted));
 }
 
-static void a_full_table_refuses_until_a_count_goes(void **state)
+TEST(a_full_table_refuses_until_a_count_goes)
 {
     struct fixture *f = *state;
     uint32_t id, other, slots_max = f->accounts.slot_count + 1;
@@ -137,19 +140,4 @@ static void a_full_table_refuses_until_a_count_goes(void **state)
     assert_int_equal(rb_account_table_add(&f->accounts, RB_S("B"), slots_max, &other), RB_OK);
     assert_int_not_equal(other, id);
     assert_null(rb_account_table_hold(&f->accounts, id));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(one_account_comes_changes_and_goes, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(slots_are_used_again_under_new_ids, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(an_account_in_use_keeps_its_id, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_full_table_refuses_until_a_count_goes, shards_rig_setup,
-                                        shards_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

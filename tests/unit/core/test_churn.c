@@ -5,21 +5,16 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 
 enum { PUBLISHERS = 4, CHURNERS = 4, RECEIVERS = 4, MESSAGES = 3000, BATCH = 100 };
 
@@ -187,7 +182,7 @@ static void *receive(void *arg)
     return NULL;
 }
 
-static void settled_receivers_hear_everything_in_order(void **state)
+TEST(settled_receivers_hear_everything_in_order)
 {
     struct rb_server_options options = {
         .struct_bytes = sizeof(options),
@@ -229,12 +224,4 @@ static void settled_receivers_hear_everything_in_order(void **state)
     assert_true(queued <= PUBLISHERS * MESSAGES);
     assert_true(queued >= PUBLISHERS * MESSAGES * 9 / 10);
     rb_server_stop(server);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(settled_receivers_hear_everything_in_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,8 @@
 /* Messages of the server that are routed by one subject and shown with another (rb_account_deliver), and the watch on interest:
  * a node with three shards, and clients on all of them. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/account/share.h"
 #include "core/deliver/deliver.h"
@@ -18,6 +13,7 @@
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
+#include "test.h"
 #include "transport/pipe/pipe.h"
 
 #define CLIENTS 6
@@ -143,6 +139,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 struct order {
     const char *to, *subject, *reply, *payload;
     uint32_t header_len;
@@ -166,7 +164,7 @@ static bool deliver(struct fixture *f, uint32_t shard, struct order order)
 }
 
 /* Plain subscribers on all shards see the other subject, whichever shard it comes from. */
-static void shown_on_every_shard(void **state)
+TEST(shown_on_every_shard)
 {
     struct fixture *f = *state;
     for (int i = 0; i < CLIENTS; i++) {
@@ -195,7 +193,7 @@ static void shown_on_every_shard(void **state)
 }
 
 /* A subject longer than the line that is kept on the stack, and a payload that is handed over between shards. */
-static void long_ones(void **state)
+TEST(long_ones)
 {
     struct fixture *f = *state;
     static char subject[2001], payload[20001], wanted[24000];
@@ -217,7 +215,7 @@ static void long_ones(void **state)
 }
 
 /* One member of the group, wherever it is. */
-static void queue_members(void **state)
+TEST(queue_members)
 {
     struct fixture *f = *state;
     int counts[CLIENTS] = { 0 }, sum = 0;
@@ -244,7 +242,7 @@ static void queue_members(void **state)
 }
 
 /* An importer is shown the same as everybody; so is one who asked through a service import. */
-static void across_imports(void **state)
+TEST(across_imports)
 {
     struct fixture *f = *state;
     struct rb_pipe *importer;
@@ -295,7 +293,7 @@ static int wanted_by(struct fixture *f, const char *reply)
 }
 
 /* Who asked through an import and does not listen any more: the shard that waits for the answer can tell. */
-static void answers_that_nobody_wants(void **state)
+TEST(answers_that_nobody_wants)
 {
     struct fixture *f = *state;
     struct rb_pipe *importer;
@@ -345,7 +343,7 @@ static void watch_here(void *shard, void *arg)
     }
 }
 
-static void interest_is_watched(void **state)
+TEST(interest_is_watched)
 {
     struct fixture *f = *state;
     bool on = true;
@@ -476,7 +474,7 @@ static void leave(struct fixture *f, struct rb_pipe *pipe)
     rb_pipe_close(pipe);
 }
 
-static void many_subscriptions_go_by_and_by(void **state)
+TEST(many_subscriptions_go_by_and_by)
 {
     watch_many_go(*state, leave);
 }
@@ -504,13 +502,13 @@ static void forbid(struct fixture *f, struct rb_pipe *pipe)
     rb_pipe_close(pipe);
 }
 
-static void forbidden_subscriptions_go_by_and_by(void **state)
+TEST(forbidden_subscriptions_go_by_and_by)
 {
     watch_many_go(*state, forbid);
 }
 
 /* A large message to many clients leaves over several turns, so that others are answered meanwhile. */
-static void much_output_takes_turns(void **state)
+TEST(much_output_takes_turns)
 {
     enum { RECEIVERS = 36, BYTES = 1000000 };
     struct fixture *f = *state;
@@ -562,7 +560,7 @@ static uint64_t end_watches(struct watch watches[3])
 }
 
 /* Many messages to many subscriptions, sent at once: the publisher is read over several turns. */
-static void many_deliveries_take_turns(void **state)
+TEST(many_deliveries_take_turns)
 {
     enum { SUBS = 1000, MESSAGES = 500 };
     struct fixture *f = *state;
@@ -592,7 +590,7 @@ static void many_deliveries_take_turns(void **state)
 }
 
 /* What the receivers of a fan-out share is sent while it is in the cache: the publisher waits before there is more. */
-static void fan_outs_take_turns(void **state)
+TEST(fan_outs_take_turns)
 {
     enum { SUBS = 4, MESSAGES = 8000, BYTES = 300 };
     struct fixture *f = *state;
@@ -663,7 +661,7 @@ static void deliver_far(void *shard, void *arg)
 
 /* Other servers get the same at once, but for the one that is to choose a member of a queue group. One that is gone gets nothing, and all refer
  * to one copy of a large payload. */
-static void peers_share(void **state)
+TEST(peers_share)
 {
     struct fixture *f = *state;
     struct far far = { 0 };
@@ -699,7 +697,7 @@ static void request_during_handover(void *shard, void *arg)
     core->cluster = (struct rb_core_cluster){ 0 };
 }
 
-static void refused_while_a_lead_moves(void **state)
+TEST(refused_while_a_lead_moves)
 {
     struct fixture *f = *state;
     struct far far[4] = { 0 };
@@ -746,7 +744,7 @@ static void pass_marked(struct rb_pipe *pipe, const char *reply, char body)
 }
 
 /* Only the repeat of a refused request is marked: behind a later one of its inbox, or with that one's body. */
-static void overtaken_repeat_is_marked(void **state)
+TEST(overtaken_repeat_is_marked)
 {
     struct rb_pipe *pipe = ((struct fixture *)*state)->pipes[0];
     say(pipe, "PUB s in.1 1\r\na\r\nPUB s in.2 1\r\nb\r\nPUB s in.3 1\r\nc\r\nPUB s in.4 1\r\nd\r\n"
@@ -774,7 +772,7 @@ static bool is_refused_aloud(struct rb_conn *link, const struct rb_account *acco
 }
 
 /* A link's publishers cannot disturb each other, and "no responders" needs a record of the request. */
-static void refusals_of_a_link_last(void **state)
+TEST_WITH(refusals_of_a_link_last, NULL, NULL)
 {
     static struct rb_core core;
     static struct rb_budget budget = { .limit_bytes = 1 };
@@ -802,7 +800,7 @@ static void refusals_of_a_link_last(void **state)
 }
 
 /* Neither a thin line nor other refusals make the server forget a chunk. */
-static void refused_chunks_last(void **state)
+TEST_WITH(refused_chunks_last, NULL, NULL)
 {
     static struct rb_budget budget = { .limit_bytes = 1u << 30 };
     static struct rb_core core = { .budget = &budget };
@@ -826,27 +824,4 @@ static void refused_chunks_last(void **state)
     assert_true(rb_refusals_is_overtaken(&conn, &account, &chunk));
     rb_refusals_drop(&conn);
     assert_int_equal(budget.used_bytes, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(shown_on_every_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(long_ones, setup, teardown),
-        cmocka_unit_test_setup_teardown(queue_members, setup, teardown),
-        cmocka_unit_test_setup_teardown(across_imports, setup, teardown),
-        cmocka_unit_test_setup_teardown(answers_that_nobody_wants, setup, teardown),
-        cmocka_unit_test_setup_teardown(interest_is_watched, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_subscriptions_go_by_and_by, setup, teardown),
-        cmocka_unit_test_setup_teardown(forbidden_subscriptions_go_by_and_by, setup, teardown),
-        cmocka_unit_test_setup_teardown(much_output_takes_turns, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_deliveries_take_turns, setup, teardown),
-        cmocka_unit_test_setup_teardown(fan_outs_take_turns, setup, teardown),
-        cmocka_unit_test_setup_teardown(peers_share, setup, teardown),
-        cmocka_unit_test_setup_teardown(refused_while_a_lead_moves, setup, teardown),
-        cmocka_unit_test_setup_teardown(overtaken_repeat_is_marked, setup, teardown),
-        cmocka_unit_test(refusals_of_a_link_last),
-        cmocka_unit_test(refused_chunks_last),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

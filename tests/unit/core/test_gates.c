@@ -3,6 +3,9 @@
 #include "shards_rig.h"
 
 #include "base/steps.h"
+#include "test.h"
+
+TEST_FIXTURE(shards_rig_setup, shards_rig_teardown);
 
 #define LINE "PUB in 100\r\n%0100d\r\n"
 #define LINE_BYTES 114u
@@ -48,18 +51,18 @@ static void wait_and_go_on(struct fixture *f, uint32_t shard)
     assert_false(rb_sim_peer_ended(f->peers[shard]));
 }
 
-static void held_on_the_same_shard(void **state)
+TEST(held_on_the_same_shard)
 {
     wait_and_go_on(*state, 0);
 }
 
-static void held_on_another_shard(void **state)
+TEST(held_on_another_shard)
 {
     wait_and_go_on(*state, 1);
 }
 
 /* The client goes, or the server ends it; the gate opens later. */
-static void ends_while_held(void **state)
+TEST(ends_while_held)
 {
     struct fixture *f = *state;
     uint64_t ticket = flood(f, 1);
@@ -73,7 +76,7 @@ static void ends_while_held(void **state)
 }
 
 /* What a client said before it closed in order is carried out, then its connection ends. */
-static void goes_in_order_while_held(void **state)
+TEST(goes_in_order_while_held)
 {
     struct fixture *f = *state;
     uint64_t ticket = rb_gates_close(f->shared.gates, 0);
@@ -94,12 +97,12 @@ static void goes_in_order_while_held(void **state)
 }
 
 /* The teardown stops the server with the gate closed. */
-static void server_stops_meanwhile(void **state)
+TEST(server_stops_meanwhile)
 {
     (void)flood(*state, 0);
 }
 
-static void little_is_never_held(void **state)
+TEST(little_is_never_held)
 {
     struct fixture *f = *state;
     uint64_t ticket = 0;
@@ -122,7 +125,7 @@ static void little_is_never_held(void **state)
 }
 
 /* A server with a hundred thousand clients stops, and goes on to serve other shards meanwhile. */
-static void many_end_in_slices(void **state)
+TEST(many_end_in_slices)
 {
     enum { CLIENTS = 2000 };
     struct fixture *f = *state;
@@ -144,7 +147,7 @@ static void many_end_in_slices(void **state)
     }
 }
 
-static void tickets(void **state)
+TEST_WITH(tickets, NULL, NULL)
 {
     struct rb_gates *gates;
     uint64_t all[RB_GATES_OF_SHARD];
@@ -174,7 +177,7 @@ static void tickets(void **state)
 }
 
 /* The node ends as soon as each shard has counted as stopped once. */
-static void a_stopped_shard_stays_stopped_when_a_client_arrives(void **state)
+TEST(a_stopped_shard_stays_stopped_when_a_client_arrives)
 {
     struct fixture *f = *state;
     struct rb_sim_peer *late[SHARDS];
@@ -196,26 +199,4 @@ static void a_stopped_shard_stays_stopped_when_a_client_arrives(void **state)
     for (uint32_t i = 0; i < SHARDS; i++) {
         rb_sim_peer_close(late[i], true);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_stopped_shard_stays_stopped_when_a_client_arrives,
-                                        shards_rig_setup, shards_rig_teardown),
-        cmocka_unit_test(tickets),
-        cmocka_unit_test_setup_teardown(held_on_the_same_shard, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(held_on_another_shard, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(ends_while_held, shards_rig_setup, shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(goes_in_order_while_held, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(server_stops_meanwhile, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(little_is_never_held, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(many_end_in_slices, shards_rig_setup, shards_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,12 @@
 /* The interest table: what shards set is what others match, ask and walk through, also while it
  * changes its size, when memory is refused, and between threads. */
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "core/sublist/sublist.h"
 #include "proto/subject.h"
+#include "test.h"
 
 enum { SHARDS = 3 };
 
@@ -50,6 +46,8 @@ static int tear_down(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(set_up, tear_down);
 
 static uint32_t below(struct fixture *f, uint32_t bound)
 {
@@ -116,7 +114,7 @@ static uint32_t weight_in(const struct rb_match *match, const char *queue, uint3
 }
 
 /* After each change, and each refused one, a shard's match has the weights of all others. */
-static void matches_follow_a_model(void **state)
+TEST(matches_follow_a_model)
 {
     struct fixture *f = *state;
     uint32_t model[COUNT(patterns)][COUNT(queues)][COUNT(dests)] = { 0 }, refused = 0;
@@ -156,7 +154,7 @@ static void matches_follow_a_model(void **state)
 }
 
 /* Subscriptions elsewhere leave nearly all matches of a hot subject in the cache. */
-static void churn_spares_the_cache(void **state)
+TEST(churn_spares_the_cache)
 {
     struct fixture *f = *state;
     struct rb_sublist_stats stats;
@@ -171,7 +169,7 @@ static void churn_spares_the_cache(void **state)
 }
 
 /* Leaf nodes of others stand among the shard's own, each with its origin. */
-static void leaf_nodes_keep_their_origins(void **state)
+TEST(leaf_nodes_keep_their_origins)
 {
     struct fixture *f = *state;
     struct rb_sub_ref own;
@@ -211,7 +209,7 @@ static void note_lasting(void *ctx, const struct rb_interest_key *key, struct rb
 
 /* A walk sees all that stays while the table grows or shrinks, and the memory goes with the keys,
  * whichever shard removes them. */
-static void walks_outlast_resizes(void **state)
+TEST(walks_outlast_resizes)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < LASTING; i++) {
@@ -250,7 +248,7 @@ static void *churn(void *arg)
 }
 
 /* A reader finds what stays, once, while another thread adds, removes and resizes. */
-static void readers_need_no_lock(void **state)
+TEST(readers_need_no_lock)
 {
     struct fixture *f = *state;
     pthread_t thread;
@@ -266,16 +264,4 @@ static void readers_need_no_lock(void **state)
         assert_int_equal(rb_interest_get(&f->users[0], &f->table, &key, 2).of_dest, 1);
     }
     assert_int_equal(pthread_join(thread, NULL), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(matches_follow_a_model, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(churn_spares_the_cache, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(leaf_nodes_keep_their_origins, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(walks_outlast_resizes, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(readers_need_no_lock, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

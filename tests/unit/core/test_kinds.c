@@ -3,6 +3,9 @@
 
 #include "core/deliver/deliver.h"
 #include "core/deliver/delivery.h"
+#include "test.h"
+
+TEST_FIXTURE(shards_rig_setup, shards_rig_teardown);
 
 static bool write_own_form(struct rb_delivery *delivery, struct rb_sub *sub)
 {
@@ -14,7 +17,7 @@ static bool write_own_form(struct rb_delivery *delivery, struct rb_sub *sub)
     return true;
 }
 
-static void a_kind_writes_its_messages_and_sees_their_origin(void **state)
+TEST(a_kind_writes_its_messages_and_sees_their_origin)
 {
     static struct rb_conn_kind kind;
     struct fixture *f = *state;
@@ -74,7 +77,7 @@ static struct rb_account *ask(struct fixture *f, struct callout *callout)
     return conn->account;
 }
 
-static void a_message_completes_a_login_that_then_expires(void **state)
+TEST(a_message_completes_a_login_that_then_expires)
 {
     struct fixture *f = *state;
     struct callout callout = { .lifetime_ns = 5 * SECOND_NS / 2 };
@@ -92,7 +95,7 @@ static void a_message_completes_a_login_that_then_expires(void **state)
     rb_account_unlisten(account, &callout.internal);
 }
 
-static void a_message_refuses_a_login(void **state)
+TEST(a_message_refuses_a_login)
 {
     struct fixture *f = *state;
     struct callout callout = { 0 };
@@ -104,7 +107,7 @@ static void a_message_refuses_a_login(void **state)
     rb_account_unlisten(account, &callout.internal);
 }
 
-static void an_answer_for_a_connection_that_has_gone_changes_nothing(void **state)
+TEST(an_answer_for_a_connection_that_has_gone_changes_nothing)
 {
     struct fixture *f = *state;
     struct callout callout = { 0 };
@@ -116,19 +119,4 @@ static void an_answer_for_a_connection_that_has_gone_changes_nothing(void **stat
     pass(f, 1000);
     assert_true(callout.answered == 0 && callout.late == 1);
     rb_account_unlisten(account, &callout.internal);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_kind_writes_its_messages_and_sees_their_origin,
-                                        shards_rig_setup, shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_message_completes_a_login_that_then_expires,
-                                        shards_rig_setup, shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_message_refuses_a_login, shards_rig_setup,
-                                        shards_rig_teardown),
-        cmocka_unit_test_setup_teardown(an_answer_for_a_connection_that_has_gone_changes_nothing,
-                                        shards_rig_setup, shards_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

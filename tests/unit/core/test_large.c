@@ -1,12 +1,7 @@
 /* Large payloads between the shards of a node: one copy for all of them. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/account/account.h"
 #include "core/deliver/deliver.h"
@@ -15,6 +10,7 @@
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
+#include "test.h"
 
 #define SHARDS 3
 #define PAYLOAD_BYTES 20000
@@ -74,7 +70,7 @@ static void settle(struct rb_node *node)
     }
 }
 
-static void shards_share_a_payload(void **state)
+TEST(shards_share_a_payload)
 {
     static struct listener listeners[SHARDS];
     struct rb_config config;
@@ -105,10 +101,4 @@ static void shards_share_a_payload(void **state)
     }
     rb_node_stop(node);
     rb_config_deinit(&config);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = { cmocka_unit_test(shards_share_a_payload) };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,20 +4,16 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 #include "tls_pair.h"
 
 #define PAUSE_NS 200000 /* between two pieces: the server has mostly taken the first */
@@ -61,6 +57,8 @@ static int remove_certs(void **state)
     certs_remove(certs);
     return 0;
 }
+
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
 
 /* `format` names the certificate and its key up to three times. */
 static struct rb_server *start(const char *format)
@@ -216,7 +214,7 @@ static void visit_all_ways(uint16_t port, const struct visit *how)
     }
 }
 
-static void plain(void **state)
+TEST(plain)
 {
     struct rb_server *server =
         start("listen: '127.0.0.1:-1', proxy_protocol: true\n"
@@ -234,7 +232,7 @@ static void plain(void **state)
     rb_server_stop(server);
 }
 
-static void tls_first(void **state)
+TEST(tls_first)
 {
     struct rb_server *server =
         start("listen: '127.0.0.1:-1', proxy_protocol: true, https: '127.0.0.1:-1'\n"
@@ -259,7 +257,7 @@ static void tls_first(void **state)
     rb_server_stop(server);
 }
 
-static void tls_after_info(void **state)
+TEST(tls_after_info)
 {
     struct rb_server *server = start("listen: '127.0.0.1:-1', allow_non_tls: true, tls { %s }\n");
     const struct visit client = {
@@ -295,7 +293,7 @@ static void visit_with(uint16_t port, struct visit visit_one, struct rb_slice re
 
 /* What nats-server reads of strangers is read here: a PROXY header of 64 KiB, an upgrade of 1 MiB, and a client that does not wait
  * for the end of its handshake before it publishes. */
-static void long_inputs(void **state)
+TEST(long_inputs)
 {
     static uint8_t header[16 + 65535] = "\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff\xc0\0\2\1\xc0\0\2\2";
     struct rb_server *server =
@@ -321,15 +319,4 @@ static void long_inputs(void **state)
     browser.answer = "431 ";
     visit_with(ws, browser, long_text("GET / HTTP/1.1\r\n", "A: b\r\n", 1200000, rest));
     rb_server_stop(server);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(plain),
-        cmocka_unit_test(tls_first),
-        cmocka_unit_test(tls_after_info),
-        cmocka_unit_test(long_inputs),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

@@ -1,12 +1,10 @@
 /* test_mapping.c - weights, clusters and order of an account's subject mappings. */
 #include "core/account/mapping.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define T(name, percent, of) { rb_slice_text(name), percent, rb_slice_text(of) }
 
@@ -55,7 +53,7 @@ static int share(const struct rb_mappings *mappings, const char *subject, const 
 }
 
 /* As nats-server 2.15.2 distributes. */
-static void weights_share_as_in_nats_server(void **state)
+TEST(weights_share_as_in_nats_server)
 {
     const struct rb_mapping_target half[] = { T("bar", 50, "") };
     const struct rb_mapping_target lossy[] = { T("bar", 20, ""), T("foo", 20, "") };
@@ -87,7 +85,7 @@ static void weights_share_as_in_nats_server(void **state)
     rb_mappings_destroy(m);
 }
 
-static void clusters_choose_their_targets(void **state)
+TEST(clusters_choose_their_targets)
 {
     const struct rb_mapping_target both[] = { T("bar", 30, "X"), T("baz", 100, "") };
     const struct rb_mapping_target listed[] = { T("bar", 30, "X"), T("foo", 20, "") };
@@ -111,7 +109,7 @@ static void clusters_choose_their_targets(void **state)
     rb_mappings_destroy(m);
 }
 
-static void wildcards_are_taken_over(void **state)
+TEST(wildcards_are_taken_over)
 {
     const struct rb_mapping_target half[] = { T("bar.$1", 50, ""), T("foo.$1", 20, "") };
     const struct rb_mapping_target rest[] = { T("bar.>", 50, "") };
@@ -131,7 +129,7 @@ static void wildcards_are_taken_over(void **state)
 }
 
 /* The first one that matches decides, once; equal sources later are never asked. */
-static void configuration_order_decides(void **state)
+TEST(configuration_order_decides)
 {
     const struct rb_mapping_target t[] = { T("one", 100, ""), T("two", 100, ""),
                                            T("three", 100, ""), T("a.b", 100, "") };
@@ -156,7 +154,7 @@ static void configuration_order_decides(void **state)
     rb_mappings_destroy(NULL);
 }
 
-static void thousands_of_literals_are_found(void **state)
+TEST(thousands_of_literals_are_found)
 {
     enum { COUNT = 5000 };
     static char names[COUNT][2][16];
@@ -180,7 +178,7 @@ static void thousands_of_literals_are_found(void **state)
     rb_mappings_destroy(m);
 }
 
-static void refusals_read_as_in_nats_server(void **state)
+TEST(refusals_read_as_in_nats_server)
 {
     const struct rb_mapping_target t[] = { T("bar", 60, ""), T("baz", 60, "") };
     const struct rb_mapping_target twice[] = { T("bar", 30, ""), T("bar", 30, "X") };
@@ -208,17 +206,4 @@ static void refusals_read_as_in_nats_server(void **state)
         assert_string_equal(error, rows[i].error);
         assert_null(m);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(weights_share_as_in_nats_server),
-        cmocka_unit_test(clusters_choose_their_targets),
-        cmocka_unit_test(wildcards_are_taken_over),
-        cmocka_unit_test(configuration_order_decides),
-        cmocka_unit_test(thousands_of_literals_are_found),
-        cmocka_unit_test(refusals_read_as_in_nats_server),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,10 @@
 /* test_perms.c - permission lists: what may be published, subscribed to and delivered. */
 #include "core/account/perms.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
 #define ENTRIES_MAX 8
@@ -53,7 +51,7 @@ static struct rb_perms *make(struct rb_budget *budget, const char *publish_allow
 }
 
 /* As nats-server 2.15.2 answers. Each is asked twice: of the lists, then of the cache. */
-static void publish_agrees_with_the_table(void **state)
+TEST(publish_agrees_with_the_table)
 {
     static const struct {
         const char *allow, *deny, *subject;
@@ -104,7 +102,7 @@ static void publish_agrees_with_the_table(void **state)
 }
 
 /* As nats-server 2.15.4 answers. */
-static void subscribe_agrees_with_the_table(void **state)
+TEST(subscribe_agrees_with_the_table)
 {
     enum { NO = RB_SUB_DENIED, YES = RB_SUB_ALLOWED, SOME = RB_SUB_FILTERED };
     static const struct {
@@ -193,7 +191,7 @@ static void subscribe_agrees_with_the_table(void **state)
     }
 }
 
-static void deliveries_heed_denies_and_queues(void **state)
+TEST(deliveries_heed_denies_and_queues)
 {
     struct rb_perms *perms = make(NULL, NULL, NULL, "foo.>", "foo.b q1,foo.c,foo.d.>");
     assert_true(rb_perms_deliver(perms, RB_S("foo.a"), RB_S("")));
@@ -207,7 +205,7 @@ static void deliveries_heed_denies_and_queues(void **state)
     rb_perms_release(perms);
 }
 
-static void nobody_means_everything(void **state)
+TEST(nobody_means_everything)
 {
     int64_t max = 5;
     int64_t ttl_ns = 6;
@@ -220,7 +218,7 @@ static void nobody_means_everything(void **state)
     rb_perms_release(NULL);
 }
 
-static void responses_and_source_come_back(void **state)
+TEST(responses_and_source_come_back)
 {
     struct rb_perm_entry entry = { .subject = RB_S("a.*"), .queue = RB_S("q") };
     struct rb_permissions permissions = {
@@ -242,7 +240,7 @@ static void responses_and_source_come_back(void **state)
     rb_perms_release(perms);
 }
 
-static void equality_sees_each_difference(void **state)
+TEST(equality_sees_each_difference)
 {
     struct rb_perm_entry one = { .subject = RB_S("a") };
     struct rb_perm_entry other = { .subject = RB_S("a"), .queue = RB_S("q") };
@@ -268,7 +266,7 @@ static void equality_sees_each_difference(void **state)
 }
 
 /* Thousands of subjects through a cache of hundreds: every answer stays right, and memory bounded. */
-static void answers_survive_replacement(void **state)
+TEST(answers_survive_replacement)
 {
     struct rb_budget budget = { 0 };
     struct rb_perms *perms = make(&budget, "a.*.x", "a.7.*", NULL, NULL);
@@ -291,7 +289,7 @@ static void answers_survive_replacement(void **state)
 }
 
 /* Subjects around the longest that is cached. */
-static void long_subjects_are_answered(void **state)
+TEST(long_subjects_are_answered)
 {
     struct rb_perms *perms = make(NULL, "a.>", NULL, NULL, NULL);
     char subject[400];
@@ -308,7 +306,7 @@ static void long_subjects_are_answered(void **state)
 }
 
 /* Without memory for a cache the lists answer; without memory for the lists there is an error. */
-static void a_spent_budget_costs_only_speed(void **state)
+TEST(a_spent_budget_costs_only_speed)
 {
     struct rb_budget budget = { .limit_bytes = 1 };
     struct rb_permissions none = { 0 };
@@ -335,7 +333,7 @@ static void a_spent_budget_costs_only_speed(void **state)
 }
 
 /* Long lists in which literals, patterns of several depths and equal beginnings are mixed. */
-static void long_lists_find_each_entry(void **state)
+TEST(long_lists_find_each_entry)
 {
     enum { ENTRIES = 6000 };
     static char texts[ENTRIES][40];
@@ -369,7 +367,7 @@ static void long_lists_find_each_entry(void **state)
 }
 
 /* More literal tokens before the wildcard than there are bits for depths. */
-static void deep_patterns_are_found(void **state)
+TEST(deep_patterns_are_found)
 {
     char pattern[300] = "";
     char subject[300] = "";
@@ -385,22 +383,4 @@ static void deep_patterns_are_found(void **state)
         rb_perms_release(perms);
         pattern[len] = '\0';
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(publish_agrees_with_the_table),
-        cmocka_unit_test(subscribe_agrees_with_the_table),
-        cmocka_unit_test(deliveries_heed_denies_and_queues),
-        cmocka_unit_test(nobody_means_everything),
-        cmocka_unit_test(responses_and_source_come_back),
-        cmocka_unit_test(equality_sees_each_difference),
-        cmocka_unit_test(answers_survive_replacement),
-        cmocka_unit_test(long_subjects_are_answered),
-        cmocka_unit_test(a_spent_budget_costs_only_speed),
-        cmocka_unit_test(long_lists_find_each_entry),
-        cmocka_unit_test(deep_patterns_are_found),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

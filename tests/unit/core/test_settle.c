@@ -1,21 +1,17 @@
 /* A reload that changes the imports of a large account: in slices, while messages and requests go on to pass them, each once. */
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <cmocka.h>
 
 #include "base/steps.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
+#include "test.h"
 #include "transport/pipe/pipe.h"
 
 #define SUBS 40000u
@@ -160,7 +156,7 @@ static void ask(struct fixture *f, const char *subject)
     rb_pipe_close(pipe);
 }
 
-static void large_account_changes_in_slices(void **state)
+TEST(large_account_changes_in_slices)
 {
     static struct fixture f = { .log = { .fd = -1 } };
     struct rb_config config, changed;
@@ -206,12 +202,4 @@ static void large_account_changes_in_slices(void **state)
     rb_pipe_close(f.exporter);
     rb_node_stop(f.node);
     rb_config_deinit(&config);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(large_account_changes_in_slices),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,11 @@
 /* test_sublist.c - lookups and changes compared with a naive model; deep subjects, many shards. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "core/sublist/sublist.h"
 #include "ringbus/bounds.h"
 #include "sublist_rig.h"
+#include "test.h"
 
 /* Random changes agree with the model, and the last removal leaves no node behind. */
-static void agrees_with_model(void **state)
+TEST(agrees_with_model)
 {
     static const struct {
         uint32_t steps, target, patterns;
@@ -36,7 +30,7 @@ static void agrees_with_model(void **state)
 }
 
 /* Destroying a list with everything in it gives every byte back. */
-static void destroy_frees_all(void **state)
+TEST(destroy_frees_all)
 {
     struct model *m = open_model(7);
     for (uint32_t p = 0; p < m->pattern_count; p++) {
@@ -53,7 +47,7 @@ static void destroy_frees_all(void **state)
 }
 
 /* Text of a removed subscription may be the argument of the next call. */
-static void removed_text_can_be_used(void **state)
+TEST(removed_text_can_be_used)
 {
     static const char *const subjects[] = { "only.one", "only.*" };
     for (uint32_t i = 0; i < 2; i++) {
@@ -77,7 +71,7 @@ static void removed_text_can_be_used(void **state)
 }
 
 /* Subjects far deeper than usual; every second token a wildcard. */
-static void deep_subjects_match(void **state)
+TEST(deep_subjects_match)
 {
     enum { TOKENS = 2000 };
     static char pattern[2 * TOKENS], literal[2 * TOKENS];
@@ -108,7 +102,7 @@ static void deep_subjects_match(void **state)
 }
 
 /* Queue names of several matching subjects meet in one group, with all 64 shards in play. */
-static void groups_merge_over_all_shards(void **state)
+TEST(groups_merge_over_all_shards)
 {
     struct rb_budget budget = { 0 };
     struct rb_sublist *list;
@@ -143,7 +137,7 @@ static bool has(struct rb_sublist *list, struct rb_slice subject, struct rb_slic
 }
 
 /* The very subject, not what a wildcard matches; plain and queue groups apart; here and elsewhere. */
-static void has_is_of_the_very_subject(void **state)
+TEST(has_is_of_the_very_subject)
 {
     struct rb_budget budget = { 0 };
     struct rb_sublist *list;
@@ -167,17 +161,4 @@ static void has_is_of_the_very_subject(void **state)
     assert_int_equal(rb_sublist_remote(list, RB_S("a.b"), RB_S("r"), 1, 0), RB_OK);
     assert_false(has(list, RB_S("a.b"), RB_S("r")));
     rb_sublist_destroy(list);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(agrees_with_model),
-        cmocka_unit_test(destroy_frees_all),
-        cmocka_unit_test(has_is_of_the_very_subject),
-        cmocka_unit_test(removed_text_can_be_used),
-        cmocka_unit_test(deep_subjects_match),
-        cmocka_unit_test(groups_merge_over_all_shards),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

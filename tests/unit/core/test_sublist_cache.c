@@ -1,15 +1,10 @@
 /* test_sublist_cache.c - cached results: when a change drops them, and how many there are. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "core/sublist/sublist.h"
 #include "sublist_rig.h"
+#include "test.h"
 
 /* Is the next lookup of `subject` answered by the cache? */
 static bool hits(struct small *s, const char *subject)
@@ -22,7 +17,7 @@ static bool hits(struct small *s, const char *subject)
 }
 
 /* Changes of other subjects leave a hot entry alone; those that could reach it do not. */
-static void cache_forgets_what_changed_only(void **state)
+TEST(cache_forgets_what_changed_only)
 {
     static const char *const near[] = { "orders.eu.new", "orders.eu.*", "orders.eu.>", "*.*.*",
                                         "orders.*.new",  "orders.>",    "*.eu.new",    ">" };
@@ -57,7 +52,7 @@ static void cache_forgets_what_changed_only(void **state)
 }
 
 /* A hint that is foreign, outdated or plain nonsense only costs time. */
-static void hints_are_harmless(void **state)
+TEST(hints_are_harmless)
 {
     struct small s;
     struct rb_sub_ref ref;
@@ -78,7 +73,7 @@ static void hints_are_harmless(void **state)
 }
 
 /* More subjects than entries: the cache stays bounded and right; subjects used once stay out. */
-static void cache_is_bounded(void **state)
+TEST(cache_is_bounded)
 {
     struct small s;
     struct rb_sub_ref ref;
@@ -105,7 +100,7 @@ static void cache_is_bounded(void **state)
 }
 
 /* What is used again and again outlives any number of subjects that come twice. */
-static void hot_entries_stay(void **state)
+TEST(hot_entries_stay)
 {
     struct small s;
     char text[TEXT_MAX];
@@ -122,7 +117,7 @@ static void hot_entries_stay(void **state)
 }
 
 /* Large merged results are bounded in bytes, and complete. */
-static void large_results_are_bounded(void **state)
+TEST(large_results_are_bounded)
 {
     enum { COUNT = 70000 };
     struct small s;
@@ -150,16 +145,4 @@ static void large_results_are_bounded(void **state)
     assert_int_equal(rb_sublist_match(s.list, RB_S("big.1"))->plain_count, 0);
     close_small(&s);
     free(refs);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(cache_forgets_what_changed_only),
-        cmocka_unit_test(hints_are_harmless),
-        cmocka_unit_test(cache_is_bounded),
-        cmocka_unit_test(hot_entries_stay),
-        cmocka_unit_test(large_results_are_bounded),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

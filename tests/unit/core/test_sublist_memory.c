@@ -1,19 +1,14 @@
 /* test_sublist_memory.c - budgets that refuse, and the size of lists. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "core/sublist/sublist.h"
 #include "sublist_rig.h"
+#include "test.h"
 
 /* ---- budgets that refuse ---- */
 
-static void create_fails_clean(void **state)
+TEST(create_fails_clean)
 {
     uint32_t refused = 0;
     for (uint64_t limit = 64;; limit += 32) {
@@ -63,7 +58,7 @@ static uint32_t squeeze(struct model *m, bool remote, uint32_t pattern, uint32_t
     return refused;
 }
 
-static void refusals_change_nothing(void **state)
+TEST(refusals_change_nothing)
 {
     uint32_t refused = 0;
     for (uint32_t first = 0; first < 168; first += 11) {
@@ -89,7 +84,7 @@ static void refusals_change_nothing(void **state)
 
 /* The levels made for a wildcard that is then refused are taken back: once the list is empty, its
  * memory is given back, which asserts that nothing is taken from it. */
-static void refused_wildcard_leaves_no_level(void **state)
+TEST(refused_wildcard_leaves_no_level)
 {
     static const char *const pattern = "a.*.a-token-of-thirty-bytes-in-all.a-token-longer-than-"
                                        "the-one-before-it-by-some-forty-bytes.*.x.>";
@@ -126,7 +121,7 @@ static void refused_wildcard_leaves_no_level(void **state)
 }
 
 /* A spent budget costs the cache, neither a result nor a subscription that could have its room. */
-static void spent_budget_matches_uncached(void **state)
+TEST(spent_budget_matches_uncached)
 {
     struct model *m = open_model(5);
     for (uint32_t i = 0; i < 300; i++) {
@@ -156,7 +151,7 @@ static void spent_budget_matches_uncached(void **state)
 /* ---- size ---- */
 
 /* A literal subject with one plain subscriber, and one with plain interest of one other shard. */
-static void literal_is_small(void **state)
+TEST(literal_is_small)
 {
     enum { COUNT = 200000 };
     struct small s;
@@ -200,7 +195,7 @@ static void literal_is_small(void **state)
 }
 
 /* Each account has such a list on each shard, used or not. */
-static void idle_list_is_small(void **state)
+TEST(idle_list_is_small)
 {
     static const char *const subjects[] = { "$SYS.REQ.USER.INFO", "$SYS.REQ.ACCOUNT.PING.CONNZ",
                                             "$SYS.REQ.SERVER.PING.CONNZ",
@@ -218,7 +213,7 @@ static void idle_list_is_small(void **state)
     close_small(&s);
 }
 
-static void many_wildcards_share_a_prefix(void **state)
+TEST(many_wildcards_share_a_prefix)
 {
     enum { COUNT = 100000 };
     struct small s;
@@ -244,18 +239,4 @@ static void many_wildcards_share_a_prefix(void **state)
     }
     close_small(&s);
     free(refs);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(create_fails_clean),
-        cmocka_unit_test(refusals_change_nothing),
-        cmocka_unit_test(refused_wildcard_leaves_no_level),
-        cmocka_unit_test(spent_budget_matches_uncached),
-        cmocka_unit_test(literal_is_small),
-        cmocka_unit_test(idle_list_is_small),
-        cmocka_unit_test(many_wildcards_share_a_prefix),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

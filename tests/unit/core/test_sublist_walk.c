@@ -1,14 +1,9 @@
 /* test_sublist_walk.c - a walk in slices sees whatever is in the list from its begin to its end, while the list changes. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "core/sublist/sublist.h"
+#include "test.h"
 
 #define SUBJECTS 6000
 #define STEPS 37
@@ -104,7 +99,7 @@ static void churn(struct fixture *f, bool grows)
     }
 }
 
-static void sees_what_stays(void **state)
+TEST(sees_what_stays)
 {
     for (uint64_t seed = 1; seed <= 40; seed++) {
         struct fixture f;
@@ -133,7 +128,7 @@ static void sees_what_stays(void **state)
 }
 
 /* A peer that is gone: the walk's own visitor takes its interest out of the list, and nothing else. */
-static void visitor_may_withdraw(void **state)
+TEST(visitor_may_withdraw)
 {
     struct fixture f;
     open_list(&f, 5);
@@ -161,7 +156,7 @@ static void visitor_may_withdraw(void **state)
 }
 
 /* The list may go, or the walk be given up, at any time. */
-static void ends_early(void **state)
+TEST(ends_early)
 {
     struct fixture f;
     struct rb_sublist_walk first, second;
@@ -180,14 +175,4 @@ static void ends_early(void **state)
     assert_false(rb_sublist_walk_on(&second, see, &f, &steps));
     assert_int_equal(f.budget.used_bytes, 0);
     free(f.subjects);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sees_what_stays),
-        cmocka_unit_test(visitor_may_withdraw),
-        cmocka_unit_test(ends_early),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* A trace on the publisher's shard and on others: whose reports are awaited, and what happens when they do not come. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "core/conn/conn.h"
 #include "core/deliver/trace.h"
+#include "test.h"
 
 #define HEADER "NATS/1.0\r\nNats-Trace-Dest: there\r\n\r\n"
 #define HEADER_ONLY "NATS/1.0\r\nNats-Trace-Dest: there\r\nNats-Trace-Only: 1\r\n\r\n"
@@ -109,6 +105,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static enum rb_trace_verdict begin_with(struct fixture *f, const char *header,
                                         struct rb_trace **ret_trace)
 {
@@ -137,7 +135,7 @@ static void report(struct fixture *f, const struct rb_trace_tag *tag, uint32_t s
                       rb_slice_text(events));
 }
 
-static void events_in_order(void **state)
+TEST(events_in_order)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = begin(f);
@@ -155,7 +153,7 @@ static void events_in_order(void **state)
                         "\"queue\":\"q\"}");
 }
 
-static void waits_for_every_shard(void **state)
+TEST(waits_for_every_shard)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = begin(f);
@@ -180,7 +178,7 @@ static void waits_for_every_shard(void **state)
 }
 
 /* 0 -> B -> C -> D: their reports come in the order B, D, C and in the order D, C, B. */
-static void reports_overtake(void **state)
+TEST(reports_overtake)
 {
     struct fixture *f = *state;
     static const int orders[2][3] = { { 0, 2, 1 }, { 2, 1, 0 } };
@@ -199,7 +197,7 @@ static void reports_overtake(void **state)
     }
 }
 
-static void lost_report(void **state)
+TEST(lost_report)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = begin(f);
@@ -218,7 +216,7 @@ static void lost_report(void **state)
     assert_int_equal(f->document_count, 1);
 }
 
-static void mail_that_was_not_sent(void **state)
+TEST(mail_that_was_not_sent)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = begin(f);
@@ -228,7 +226,7 @@ static void mail_that_was_not_sent(void **state)
     assert_int_equal(f->document_count, 1);
 }
 
-static void other_shard(void **state)
+TEST(other_shard)
 {
     struct fixture *f = *state;
     struct rb_trace_tag tag = { .id = 900, .account = 1, .shard = 2, .level = 1 };
@@ -260,7 +258,7 @@ static void other_shard(void **state)
 }
 
 /* With every slot taken a message is still delivered, but not when it is only to be traced. */
-static void too_many_wait(void **state)
+TEST(too_many_wait)
 {
     struct fixture *f = *state;
     for (int i = 0; i < 256; i++) {
@@ -287,7 +285,7 @@ static void too_many_wait(void **state)
     assert_int_equal(f->document_count, 3);
 }
 
-static void too_many_events(void **state)
+TEST(too_many_events)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = begin(f);
@@ -300,7 +298,7 @@ static void too_many_events(void **state)
 }
 
 /* Whatever step memory ends at, nothing stays behind. */
-static void no_memory(void **state)
+TEST(no_memory)
 {
     struct fixture *f = *state;
     struct rb_trace *trace = NULL;
@@ -320,20 +318,4 @@ static void no_memory(void **state)
     assert_true(refusal_count > 100);
     rb_trace_end(trace);
     assert_int_equal(f->document_count, 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(events_in_order, setup, teardown),
-        cmocka_unit_test_setup_teardown(waits_for_every_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(reports_overtake, setup, teardown),
-        cmocka_unit_test_setup_teardown(lost_report, setup, teardown),
-        cmocka_unit_test_setup_teardown(mail_that_was_not_sent, setup, teardown),
-        cmocka_unit_test_setup_teardown(other_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(too_many_wait, setup, teardown),
-        cmocka_unit_test_setup_teardown(too_many_events, setup, teardown),
-        cmocka_unit_test_setup_teardown(no_memory, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

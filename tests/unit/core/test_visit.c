@@ -1,12 +1,7 @@
 /* Visits in slices see what stays exactly once, whatever comes and goes between two slices. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/conn/visit.h"
 #include "limit.h"
@@ -14,6 +9,7 @@
 #include "server/shard/shard.h"
 #include "server/collect/report.h"
 #include "server/system/events.h"
+#include "test.h"
 #include "transport/pipe/pipe.h"
 
 #define CLIENTS 8
@@ -92,6 +88,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static void begin(void *shard, void *arg)
 {
     struct fixture *f = arg;
@@ -138,7 +136,7 @@ static void ask(struct fixture *f, rb_ask what, void *arg)
 }
 
 /* Each client drops the odd ones and takes new ones, a few per slice; the third leaves, others come. */
-static void what_stays_is_seen_once(void **state)
+TEST(what_stays_is_seen_once)
 {
     struct fixture *f = *state;
     char text[64];
@@ -176,7 +174,7 @@ static void what_stays_is_seen_once(void **state)
     assert_int_equal(kept, 0);
 }
 
-static void snapshots_are_whole(void **state)
+TEST(snapshots_are_whole)
 {
     struct fixture *f = *state;
     struct rb_report_request request = { .conns = RB_CONNS_OPEN,
@@ -192,13 +190,4 @@ static void snapshots_are_whole(void **state)
     assert_int_equal(report.conns[2].sub_count, SUBS);
     assert_int_equal(report.sub_count, 4 * SUBS);
     rb_report_deinit(&report);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(what_stays_is_seen_once, setup, teardown),
-        cmocka_unit_test_setup_teardown(snapshots_are_whole, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

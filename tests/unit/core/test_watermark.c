@@ -1,13 +1,10 @@
 /* The watermark passes no copy that a shard or link may still hold. */
 #include "core/conn/watermark.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "core/account/records.h"
+#include "test.h"
 
 #define S RB_SECOND_NS
 
@@ -25,6 +22,8 @@ static int setup(void **state)
     mark = (struct rb_watermark){ 0 };
     return 0;
 }
+
+TEST_FIXTURE(setup, NULL);
 
 static void begin(struct rb_core *core, uint64_t second)
 {
@@ -60,7 +59,7 @@ static void pong(const char *lag_ms)
     (void)rb_watermark_end_turn(&other);
 }
 
-static void shard_stalls_in_a_turn(void **state)
+TEST(shard_stalls_in_a_turn)
 {
     begin(&other, 10);
     assert_int_equal(read_at(1000), 10);
@@ -70,7 +69,7 @@ static void shard_stalls_in_a_turn(void **state)
     assert_int_equal(read_at(1000), 1000);
 }
 
-static void pongs_advance_a_link(void **state)
+TEST(pongs_advance_a_link)
 {
     ping_at(100);
     ping_at(110);
@@ -101,7 +100,7 @@ static uint64_t hurry_at(uint64_t second, uint64_t wanted)
     return rb_watermark_end_turn(&reader);
 }
 
-static void only_late_links_hurry(void **state)
+TEST(only_late_links_hurry)
 {
     ping_at(100);
     pong("0");
@@ -110,14 +109,4 @@ static void only_late_links_hurry(void **state)
     assert_int_equal(hurry_at(200, 102), 0);
     (void)hurry_at(201, 102);
     assert_int_equal(mark.pings, 2);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(shard_stalls_in_a_turn, setup),
-        cmocka_unit_test_setup(pongs_advance_a_link, setup),
-        cmocka_unit_test_setup(only_late_links_hurry, setup),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

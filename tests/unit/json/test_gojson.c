@@ -1,13 +1,9 @@
 /* Texts that are JSON, and what is said of those that are not: compared with what nats-server answers. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "json/syntax.h"
+#include "test.h"
 
 static void accept(const char *text)
 {
@@ -24,7 +20,7 @@ static void refuse(const char *text, const char *why)
     assert_string_equal(error, why);
 }
 
-static void json_is_accepted(void **state)
+TEST(json_is_accepted)
 {
     (void)state;
     accept("{}");
@@ -37,7 +33,7 @@ static void json_is_accepted(void **state)
     accept("[[],{},[{}]]");
 }
 
-static void errors_are_those_of_go(void **state)
+TEST(errors_are_those_of_go)
 {
     (void)state;
     refuse("", "unexpected end of JSON input");
@@ -68,7 +64,7 @@ static void errors_are_those_of_go(void **state)
     refuse("\xc3\xa9", "invalid character '\xc3\x83' looking for beginning of value");
 }
 
-static void depth_is_bounded(void **state)
+TEST(depth_is_bounded)
 {
     (void)state;
     char error[RB_GOJSON_ERROR_MAX] = "";
@@ -81,14 +77,4 @@ static void depth_is_bounded(void **state)
     assert_false(rb_gojson_valid(rb_slice_of(text, 2 * len), error));
     assert_string_equal(error, "exceeded max depth");
     free(text);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(json_is_accepted),
-        cmocka_unit_test(errors_are_those_of_go),
-        cmocka_unit_test(depth_is_bounded),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,20 +1,16 @@
 /* test_json_write.c - JSON, times and floats as Go writes them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include <cmocka.h>
-
 #include "base/duration.h"
 #include "base/time_text.h"
 #include "json/write.h"
 #include "server/text/text.h"
+#include "test.h"
 
-static void indents_as_go(void **state)
+TEST(indents_as_go)
 {
     struct rb_out out = { .indent = 2 };
     rb_json_object(&out);
@@ -41,7 +37,7 @@ static void indents_as_go(void **state)
 }
 
 /* JSON of others is laid out as our own, members can be left out. */
-static void takes_in_what_is_there(void **state)
+TEST(takes_in_what_is_there)
 {
     static const char raw[] = "{\"a\":[1,{\"b\":\"x,\\\"}\"}],\"e\":{},\"n\":[]}";
     struct rb_out out = { .indent = 2 };
@@ -64,7 +60,7 @@ static void takes_in_what_is_there(void **state)
     rb_out_deinit(&flat);
 }
 
-static void stays_on_one_line(void **state)
+TEST(stays_on_one_line)
 {
     struct rb_out out = { .indent = 0 };
     rb_json_object(&out);
@@ -75,7 +71,7 @@ static void stays_on_one_line(void **state)
     rb_out_deinit(&out);
 }
 
-static void leaves_out_what_is_empty(void **state)
+TEST(leaves_out_what_is_empty)
 {
     struct rb_out out = { .indent = 0 };
     rb_json_object(&out);
@@ -91,7 +87,7 @@ static void leaves_out_what_is_empty(void **state)
     rb_out_deinit(&out);
 }
 
-static void escapes_as_go(void **state)
+TEST(escapes_as_go)
 {
     static const struct {
         struct rb_slice in;
@@ -118,7 +114,7 @@ static void escapes_as_go(void **state)
     }
 }
 
-static void floats_are_shortest(void **state)
+TEST(floats_are_shortest)
 {
     static const struct {
         double in;
@@ -155,7 +151,7 @@ static void expect_local(uint64_t wall_ns, const char *wanted)
     assert_string_equal(rb_out_text(&out), member);
 }
 
-static void times_are_rfc3339(void **state)
+TEST(times_are_rfc3339)
 {
     char text[RB_TIME_TEXT_MAX];
     uint64_t at = UINT64_C(1764038539) * 1000000000;
@@ -175,7 +171,7 @@ static void times_are_rfc3339(void **state)
     expect_local(at, "2025-11-25T02:42:19Z");
 }
 
-static void uptimes_name_every_smaller_unit(void **state)
+TEST(uptimes_name_every_smaller_unit)
 {
     static const struct {
         uint64_t seconds;
@@ -197,7 +193,7 @@ static void uptimes_name_every_smaller_unit(void **state)
     }
 }
 
-static void durations_are_gos(void **state)
+TEST(durations_are_gos)
 {
     static const struct {
         uint64_t ns;
@@ -222,7 +218,7 @@ static void durations_are_gos(void **state)
 }
 
 /* A text that is full takes nothing more, and says so; what was written stays whole. */
-static void refuses_beyond_its_limit(void **state)
+TEST(refuses_beyond_its_limit)
 {
     struct rb_out text = { .max = 4 };
     rb_out_puts(&text, "1234");
@@ -237,7 +233,7 @@ static void refuses_beyond_its_limit(void **state)
     assert_null(text.bytes);
 }
 
-static void grows_by_printf(void **state)
+TEST(grows_by_printf)
 {
     struct rb_out text = { .max = 1 << 20 };
     for (int i = 0; i < 10000; i++) {
@@ -248,7 +244,7 @@ static void grows_by_printf(void **state)
     rb_out_deinit(&text);
 }
 
-static void stays_in_borrowed_memory(void **state)
+TEST(stays_in_borrowed_memory)
 {
     for (size_t cap = 0; cap <= 12; cap++) {
         uint8_t *bytes = malloc(cap + (cap == 0));
@@ -259,7 +255,7 @@ static void stays_in_borrowed_memory(void **state)
     }
 }
 
-static void commas_follow_the_text(void **state)
+TEST(commas_follow_the_text)
 {
     struct rb_out members = { 0 }, out = { 0 };
     rb_json_set_uint(&members, "a\"", 1);
@@ -276,18 +272,4 @@ static void commas_follow_the_text(void **state)
     assert_string_equal(rb_out_text(&out), "LINE\r\n[]{\"a\\\"\":1,\"b\":\"{: \",\"c\":\"eA==\"}");
     rb_out_deinit(&members);
     rb_out_deinit(&out);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(indents_as_go),          cmocka_unit_test(takes_in_what_is_there),
-        cmocka_unit_test(stays_on_one_line),      cmocka_unit_test(leaves_out_what_is_empty),
-        cmocka_unit_test(escapes_as_go),          cmocka_unit_test(floats_are_shortest),
-        cmocka_unit_test(times_are_rfc3339),      cmocka_unit_test(uptimes_name_every_smaller_unit),
-        cmocka_unit_test(durations_are_gos),      cmocka_unit_test(refuses_beyond_its_limit),
-        cmocka_unit_test(grows_by_printf),        cmocka_unit_test(stays_in_borrowed_memory),
-        cmocka_unit_test(commas_follow_the_text),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

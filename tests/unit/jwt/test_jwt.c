@@ -1,16 +1,11 @@
 /* The edges of JWTs that a running server cannot be brought to: exact times, other networks, each damaged byte. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "jwt/account.h"
 #include "jwt/user.h"
 #include "jwt_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define HOUR_S 3600
@@ -53,7 +48,7 @@ static int64_t lasts(const char *top, const char *nats, int64_t now_s, const cha
     return seconds;
 }
 
-static void no_damaged_token_is_read(void **state)
+TEST(no_damaged_token_is_read)
 {
     struct rb_slice token = jwt_user(&rig, false, "", "");
     uint8_t *bytes = (uint8_t *)(uintptr_t)token.ptr;
@@ -68,20 +63,20 @@ static void no_damaged_token_is_read(void **state)
     rb_jwt_user_release(user);
 }
 
-static void an_oversized_token_is_not_looked_at(void **state)
+TEST(an_oversized_token_is_not_looked_at)
 {
     assert_null(rb_jwt_account_read(rb_slice_of("x", RB_JWT_BYTES_MAX + 1), &rig.trust, why));
     assert_string_equal(why, "token size 1048577 exceeds maximum of 1048576 bytes");
 }
 
 /* With such a key one signature would be right for every text. */
-static void a_key_of_small_order_signs_nothing(void **state)
+TEST(a_key_of_small_order_signs_nothing)
 {
     const uint8_t identity[RB_NKEY_SIGNATURE_BYTES] = { 1 };
     assert_false(rb_nkey_verify(identity, RB_S("any text"), identity));
 }
 
-static void a_token_holds_from_nbf_until_before_exp(void **state)
+TEST(a_token_holds_from_nbf_until_before_exp)
 {
     const char *times = "\"nbf\":1000,\"exp\":2000,";
     assert_int_equal(lasts(times, BEARER, 999, NULL), REFUSED);
@@ -91,7 +86,7 @@ static void a_token_holds_from_nbf_until_before_exp(void **state)
     assert_int_equal(lasts("\"exp\":9223372036854775807,", BEARER, 2000, NULL), 0);
 }
 
-static void hours_cross_midnight_and_summer_time(void **state)
+TEST(hours_cross_midnight_and_summer_time)
 {
     const char *night = BEARER
         "\"times\":[{\"start\":\"22:00:00\",\"end\":\"06:00:00\"}],\"times_location\":\"UTC\",";
@@ -106,7 +101,7 @@ static void hours_cross_midnight_and_summer_time(void **state)
     assert_int_equal(lasts("", berlin, MIDNIGHT_S + 4 * HOUR_S, NULL), REFUSED);
 }
 
-static void networks_of_both_families(void **state)
+TEST(networks_of_both_families)
 {
     const char *networks = BEARER "\"src\":[\"192.0.2.64/26\",\"2001:db8:80::/41\"],";
     static const char *const inside[] = { "192.0.2.64", "192.0.2.127", "::ffff:192.0.2.65",
@@ -145,7 +140,7 @@ static void expect_filled(const char *template, const char *tags, const char *wa
     rb_jwt_user_release(user);
 }
 
-static void a_mistake_in_a_template_widens_nothing(void **state)
+TEST(a_mistake_in_a_template_widens_nothing)
 {
     const char *tags = "\"tags\":[\"x:1\",\"x:2\",\"y:3\",\"e:\",\"loop:{{tag(x)}}\"],";
     expect_filled("{\"allow\":[\"{{tag(x)}}.{{ tag(Y) }}.{{tag(x)}}\"]}", tags, "+1.3.1 +2.3.2 ");
@@ -170,16 +165,4 @@ static int teardown(void **state)
     return 0;
 }
 
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(no_damaged_token_is_read),
-        cmocka_unit_test(an_oversized_token_is_not_looked_at),
-        cmocka_unit_test(a_key_of_small_order_signs_nothing),
-        cmocka_unit_test(a_token_holds_from_nbf_until_before_exp),
-        cmocka_unit_test(hours_cross_midnight_and_summer_time),
-        cmocka_unit_test(networks_of_both_families),
-        cmocka_unit_test(a_mistake_in_a_template_widens_nothing),
-    };
-    return cmocka_run_group_tests(tests, setup, teardown);
-}
+TEST_GROUP(.setup = setup, .teardown = teardown);

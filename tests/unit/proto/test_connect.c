@@ -1,14 +1,11 @@
 /* test_connect.c - what CONNECT documents mean, and the bytes of INFO. */
 #include "proto/connect.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "json/syntax.h"
-
-#include <cmocka.h>
+#include "test.h"
 
 /* Parses a heap copy of exactly the text's size, over the defaults. */
 static enum rb_err parse_slice(struct rb_slice json, struct rb_connect *connect,
@@ -35,7 +32,7 @@ static void assert_text(struct rb_slice s, const char *wanted)
     assert_memory_equal(s.ptr, wanted, s.len);
 }
 
-static void defaults_stay_without_fields(void **state)
+TEST(defaults_stay_without_fields)
 {
     static const char *const empty[] = { "{}", "  {} ", "null", "{\"unknown\":[1,{\"a\":null}]}",
                                          "{\"verbose\":null,\"protocol\":null,\"name\":null}" };
@@ -52,7 +49,7 @@ static void defaults_stay_without_fields(void **state)
     rb_arena_destroy(NULL);
 }
 
-static void all_fields(void **state)
+TEST(all_fields)
 {
     struct rb_connect c;
     struct rb_arena *doc;
@@ -78,7 +75,7 @@ static void all_fields(void **state)
 }
 
 /* A later CONNECT is laid over what an earlier one said. */
-static void fields_are_laid_over(void **state)
+TEST(fields_are_laid_over)
 {
     struct rb_connect c;
     struct rb_arena *first, *second;
@@ -90,7 +87,7 @@ static void fields_are_laid_over(void **state)
     rb_arena_destroy(second);
 }
 
-static void keys_ignore_case_and_the_last_wins(void **state)
+TEST(keys_ignore_case_and_the_last_wins)
 {
     static const char *const quiet[] = {
         "{\"VERBOSE\":false}",
@@ -109,7 +106,7 @@ static void keys_ignore_case_and_the_last_wins(void **state)
     }
 }
 
-static void wrong_documents_are_refused(void **state)
+TEST(wrong_documents_are_refused)
 {
     static const char *const wrong[] = {
         "",
@@ -167,7 +164,7 @@ static void wrong_documents_are_refused(void **state)
 }
 
 /* A refused document changes nothing, also when its first fields were right. */
-static void refusal_changes_nothing(void **state)
+TEST(refusal_changes_nothing)
 {
     struct rb_connect c;
     struct rb_arena *doc;
@@ -178,7 +175,7 @@ static void refusal_changes_nothing(void **state)
 }
 
 /* What clients may send though it is not quite JSON: see invariant 1 of connect.c. */
-static void text_is_read_as_clients_expect(void **state)
+TEST(text_is_read_as_clients_expect)
 {
     static const struct {
         const char *json, *name;
@@ -209,7 +206,7 @@ static void text_is_read_as_clients_expect(void **state)
     }
 }
 
-static void zero_bytes_are_kept(void **state)
+TEST(zero_bytes_are_kept)
 {
     struct rb_connect c;
     struct rb_arena *doc;
@@ -221,7 +218,7 @@ static void zero_bytes_are_kept(void **state)
     assert_int_equal(parse_slice(RB_S("{}\0"), &c, &doc), RB_ERR_INVALID);
 }
 
-static void obsolete_accounts(void **state)
+TEST(obsolete_accounts)
 {
     static const struct {
         const char *json;
@@ -242,7 +239,7 @@ static void obsolete_accounts(void **state)
 }
 
 /* Names are cut to whole characters; credentials are not cut. */
-static void long_names_are_cut(void **state)
+TEST(long_names_are_cut)
 {
     char json[2048];
     struct rb_connect c;
@@ -259,7 +256,7 @@ static void long_names_are_cut(void **state)
     rb_arena_destroy(doc);
 }
 
-static void depth_is_bounded(void **state)
+TEST(depth_is_bounded)
 {
     char json[4 * RB_GOJSON_DEPTH_MAX + 64];
     for (int over = 0; over <= 1; over++) {
@@ -289,7 +286,7 @@ static void assert_info(const struct rb_info *info, const char *wanted)
     free(out);
 }
 
-static void info_leaves_out_what_is_empty(void **state)
+TEST(info_leaves_out_what_is_empty)
 {
     const struct rb_info info = { .proto = 1, .port = 4222 };
     assert_info(&info, "INFO {\"server_id\":\"\",\"server_name\":\"\",\"version\":\"\",\"proto\":1,"
@@ -297,7 +294,7 @@ static void info_leaves_out_what_is_empty(void **state)
                        "\"max_payload\":0} \r\n");
 }
 
-static void info_has_all_fields_in_order(void **state)
+TEST(info_has_all_fields_in_order)
 {
     const struct rb_slice urls[] = { RB_S("10.0.0.1:4222"), RB_S("[::1]:4222") };
     const struct rb_info info = {
@@ -343,7 +340,7 @@ static void info_has_all_fields_in_order(void **state)
                 "\"acc_is_sys\":true,\"api_lvl\":5,\"xkey\":\"XK\",\"ringbus\":\"0.1.0\"} \r\n");
 }
 
-static void info_escapes_text(void **state)
+TEST(info_escapes_text)
 {
     const struct rb_info info = {
         .proto = 1,
@@ -358,7 +355,7 @@ static void info_escapes_text(void **state)
                 "\"go\":\"\",\"host\":\"\",\"port\":0,\"headers\":false,\"max_payload\":0} \r\n");
 }
 
-static void secrets_are_hidden(void **state)
+TEST(secrets_are_hidden)
 {
     static const char *const cases[][2] = {
         { "{\"user\":\"u\",\"pass\":\"x\",\"name\":\"n\"}",
@@ -383,27 +380,4 @@ static void secrets_are_hidden(void **state)
         assert_string_equal(out, cases[i][1]);
     }
     assert_int_equal(rb_connect_redact(RB_S("{\"a\":1}"), (uint8_t[4]){ 0 }, 4), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(defaults_stay_without_fields),
-        cmocka_unit_test(all_fields),
-        cmocka_unit_test(fields_are_laid_over),
-        cmocka_unit_test(keys_ignore_case_and_the_last_wins),
-        cmocka_unit_test(wrong_documents_are_refused),
-        cmocka_unit_test(refusal_changes_nothing),
-        cmocka_unit_test(text_is_read_as_clients_expect),
-        cmocka_unit_test(zero_bytes_are_kept),
-        cmocka_unit_test(obsolete_accounts),
-        cmocka_unit_test(long_names_are_cut),
-        cmocka_unit_test(depth_is_bounded),
-        cmocka_unit_test(secrets_are_hidden),
-        cmocka_unit_test(info_leaves_out_what_is_empty),
-        cmocka_unit_test(info_has_all_fields_in_order),
-
-        cmocka_unit_test(info_escapes_text),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,10 @@
 /* test_encode.c - MSG and HMSG lines, errors, the 503 reply. */
 #include "proto/encode.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 /* Encodes into a heap block of exactly the needed size and compares with what printf makes. */
 static void assert_msg(struct rb_slice subject, struct rb_slice sid, struct rb_slice reply,
@@ -28,7 +26,7 @@ static void assert_msg(struct rb_slice subject, struct rb_slice sid, struct rb_s
     free(out);
 }
 
-static void lines_are_exact(void **state)
+TEST(lines_are_exact)
 {
     uint8_t out[64];
     assert_int_equal(rb_encode_msg(out, RB_S("a"), RB_S("1"), RB_S(""), 0, 5), 11);
@@ -38,7 +36,7 @@ static void lines_are_exact(void **state)
 }
 
 /* Every length at which the short copies change their way, each from a block of its own. */
-static void all_text_lengths(void **state)
+TEST(all_text_lengths)
 {
     for (size_t len = 0; len <= 100; len++) {
         uint8_t *ptr = malloc(len + (len == 0));
@@ -53,7 +51,7 @@ static void all_text_lengths(void **state)
     }
 }
 
-static void all_number_lengths(void **state)
+TEST(all_number_lengths)
 {
     static const uint32_t edges[] = { 0,       1,       9,        10,        11,         99,
                                       100,     101,     999,      1000,      65535,      99999,
@@ -67,7 +65,7 @@ static void all_number_lengths(void **state)
     }
 }
 
-static void errors_fit_or_are_refused(void **state)
+TEST(errors_fit_or_are_refused)
 {
     const char wanted[] = "-ERR 'Stale Connection'\r\n";
     size_t len = sizeof(wanted) - 1;
@@ -78,7 +76,7 @@ static void errors_fit_or_are_refused(void **state)
     assert_int_equal(rb_encode_err(out, 0, ""), 0);
 }
 
-static void no_responders_reply(void **state)
+TEST(no_responders_reply)
 {
     const char wanted[] = "HMSG in 9 33 33\r\nNATS/1.0 503\r\nNats-Subject: a\r\n\r\n\r\n";
     size_t len = sizeof(wanted) - 1;
@@ -93,14 +91,4 @@ static void no_responders_reply(void **state)
     len = rb_encode_no_responders(out, sizeof(out), RB_S("r"), RB_S("1"), subject);
     assert_memory_equal(out, "HMSG r 1 100 100\r\n", 18);
     assert_int_equal(len, 18 + 100 + 2);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lines_are_exact),     cmocka_unit_test(all_text_lengths),
-        cmocka_unit_test(all_number_lengths),  cmocka_unit_test(errors_fit_or_are_refused),
-        cmocka_unit_test(no_responders_reply),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

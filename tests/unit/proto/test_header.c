@@ -1,11 +1,9 @@
 /* test_header.c - reading and changing NATS/1.0 header blocks. */
 #include "proto/header.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define BLOCK RB_S("NATS/1.0\r\nA: 1\r\nAb:2\r\nEmpty:\r\nBlank: \t x y \r\nA: again\r\n\r\n")
 
@@ -21,7 +19,7 @@ static void assert_value(struct rb_slice block, const char *key, const char *wan
     assert_memory_equal(value.ptr, wanted, value.len);
 }
 
-static void values_are_found(void **state)
+TEST(values_are_found)
 {
     assert_value(BLOCK, "A", "1");
     assert_value(BLOCK, "Ab", "2");
@@ -34,7 +32,7 @@ static void values_are_found(void **state)
     assert_value(BLOCK, "NATS/1.0", NULL);
 }
 
-static void status_line_is_not_searched(void **state)
+TEST(status_line_is_not_searched)
 {
     assert_value(RB_S("NATS/1.0 503\r\n\r\n"), "NATS/1.0 503", NULL);
     assert_value(RB_S("A: 1\r\nB: 2\r\n\r\n"), "A", NULL);
@@ -43,7 +41,7 @@ static void status_line_is_not_searched(void **state)
 }
 
 /* Whatever a client sends: no search leaves the slice (each cut is a block of its own size). */
-static void cut_blocks_are_harmless(void **state)
+TEST(cut_blocks_are_harmless)
 {
     struct rb_slice block = BLOCK;
     for (size_t len = 0; len < block.len; len++) {
@@ -59,7 +57,7 @@ static void cut_blocks_are_harmless(void **state)
     assert_true(rb_header_valid(block));
 }
 
-static void validity(void **state)
+TEST(validity)
 {
     static const struct {
         const char *block;
@@ -90,7 +88,7 @@ static void validity(void **state)
     }
 }
 
-static void status(void **state)
+TEST(status)
 {
     assert_int_equal(rb_header_status(RB_S("NATS/1.0 503\r\n\r\n")), 503);
     assert_int_equal(rb_header_status(RB_S("NATS/1.0 100 Idle Heartbeat\r\nA: 7\r\n\r\n")), 100);
@@ -116,7 +114,7 @@ static void assert_set(struct rb_slice block, const char *key, const char *value
     free(out);
 }
 
-static void setting_replaces_or_appends(void **state)
+TEST(setting_replaces_or_appends)
 {
     assert_set(rb_slice_of(NULL, 0), "K", "v", "NATS/1.0\r\nK: v\r\n\r\n");
     assert_set(RB_S("NATS/1.0 503\r\n\r\n"), "K", "v", "NATS/1.0 503\r\nK: v\r\n\r\n");
@@ -128,7 +126,7 @@ static void setting_replaces_or_appends(void **state)
     assert_set(RB_S("NATS/1.0\r\nA:\r\n\r\n"), "A", "x", "NATS/1.0\r\nA:x\r\n\r\n");
 }
 
-static void nothing_breaks_a_line(void **state)
+TEST(nothing_breaks_a_line)
 {
     uint8_t out[256];
     struct rb_slice block = RB_S("NATS/1.0\r\nA: 1\r\n\r\n");
@@ -141,26 +139,11 @@ static void nothing_breaks_a_line(void **state)
     assert_int_equal(rb_header_set(out, 256, bad_block, RB_S("K"), RB_S("a")), 0);
 }
 
-static void encodings(void **state)
+TEST(encodings)
 {
     assert_int_equal(rb_header_encoding(RB_S("")), RB_ENCODING_NONE);
     assert_int_equal(rb_header_encoding(RB_S("deflate, GZip;q=1")), RB_ENCODING_GZIP);
     assert_int_equal(rb_header_encoding(RB_S("gzip, snappy")), RB_ENCODING_IDENTITY);
     assert_int_equal(rb_header_encoding(RB_S("S2")), RB_ENCODING_IDENTITY);
     assert_int_equal(rb_header_encoding(RB_S("gzi")), RB_ENCODING_IDENTITY);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(values_are_found),
-        cmocka_unit_test(status_line_is_not_searched),
-        cmocka_unit_test(cut_blocks_are_harmless),
-        cmocka_unit_test(validity),
-        cmocka_unit_test(status),
-        cmocka_unit_test(setting_replaces_or_appends),
-        cmocka_unit_test(nothing_breaks_a_line),
-        cmocka_unit_test(encodings),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,10 @@
 /* test_http.c - request heads: what is read, what is refused, at every split. */
 #include "proto/http.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 static struct rb_http_request request;
 
@@ -44,7 +42,7 @@ static void assert_verdict(struct rb_slice text, enum rb_http_result wanted, siz
     }
 }
 
-static void a_request_is_read(void **state)
+TEST(a_request_is_read)
 {
     struct rb_slice text = RB_S("GET /connz?limit=1&a=%20 HTTP/1.1\r\nHost: x:1\r\nA:b\r\n"
                                 "Blank: \t y z \t\r\nEmpty:\r\n\r\nGET ");
@@ -66,7 +64,7 @@ static void a_request_is_read(void **state)
     assert_verdict(text, RB_HTTP_DONE, text.len - 4);
 }
 
-static void lines_may_end_with_lf(void **state)
+TEST(lines_may_end_with_lf)
 {
     struct rb_slice text = RB_S("GET / HTTP/1.0\nA: b\n\n");
     assert_verdict(text, RB_HTTP_DONE, text.len);
@@ -76,7 +74,7 @@ static void lines_may_end_with_lf(void **state)
     assert_null(request.query.ptr);
 }
 
-static void keep_alive_follows_version_and_header(void **state)
+TEST(keep_alive_follows_version_and_header)
 {
     static const struct {
         const char *text;
@@ -96,7 +94,7 @@ static void keep_alive_follows_version_and_header(void **state)
     }
 }
 
-static void bad_heads_are_refused(void **state)
+TEST(bad_heads_are_refused)
 {
     static const char *const heads[] = {
         "\r\n\r\n",
@@ -156,7 +154,7 @@ static void bad_heads_are_refused(void **state)
 }
 
 /* Bodies are not read, so nobody may believe that there is one. */
-static void bodies_are_refused(void **state)
+TEST(bodies_are_refused)
 {
     static const char *const headers[] = {
         "Content-Length: 1",
@@ -191,7 +189,7 @@ static void bodies_are_refused(void **state)
     assert_false(request.chunked);
 }
 
-static void long_heads_are_refused(void **state)
+TEST(long_heads_are_refused)
 {
     static char text[RB_HTTP_HEAD_MAX + 64];
     size_t len = 0;
@@ -209,7 +207,7 @@ static void long_heads_are_refused(void **state)
                      RB_HTTP_TOO_LONG);
 }
 
-static void headers_are_counted(void **state)
+TEST(headers_are_counted)
 {
     char text[4096];
     for (int count = RB_HTTP_HEADERS_MAX - 1; count <= RB_HTTP_HEADERS_MAX + 1; count++) {
@@ -223,7 +221,7 @@ static void headers_are_counted(void **state)
     }
 }
 
-static void an_absolute_target_names_the_host(void **state)
+TEST(an_absolute_target_names_the_host)
 {
     struct rb_slice authority = RB_S("untouched");
     assert_int_equal(parse("GET HTTP://h:1/p?q HTTP/1.1\r\nHost: other\r\n\r\n"), RB_HTTP_DONE);
@@ -239,7 +237,7 @@ static void an_absolute_target_names_the_host(void **state)
     assert_false(rb_http_authority(&request, &authority));
 }
 
-static void tokens_are_found_in_lists(void **state)
+TEST(tokens_are_found_in_lists)
 {
     assert_int_equal(parse("GET / HTTP/1.1\r\nA: x y,\tFoo ,,z\r\nB: q\r\na: last\r\n\r\n"),
                      RB_HTTP_DONE);
@@ -252,7 +250,7 @@ static void tokens_are_found_in_lists(void **state)
     assert_false(rb_http_has_token(&request, "C", "q"));
 }
 
-static void cookies_are_found(void **state)
+TEST(cookies_are_found)
 {
     assert_int_equal(parse("GET / HTTP/1.1\r\nCookie: a=1; b=\"two\"; c; d=x\\y; =z; e= f ;g=\r\n"
                            "Cookie: jwt=eyJ.a-b=;a=2;a=\"bad\"er; e2=x, y\r\nX: k=v\r\n\r\n"),
@@ -277,7 +275,7 @@ static void assert_query(const char *query, const char *name, size_t cap, const 
     assert_string_equal(out, wanted == NULL ? "untouched" : wanted);
 }
 
-static void query_parameters_are_decoded(void **state)
+TEST(query_parameters_are_decoded)
 {
     assert_query("limit=10&sort=a+b%2bc", "sort", 32, "a b+c");
     assert_query("limit=10&sort=x", "limit", 32, "10");
@@ -298,7 +296,7 @@ static void query_parameters_are_decoded(void **state)
     assert_false(rb_http_query(rb_slice_of(NULL, 0), "a", NULL, 0));
 }
 
-static void paths_are_decoded(void **state)
+TEST(paths_are_decoded)
 {
     char out[8];
     assert_true(rb_http_unescape(RB_S("/a%2Fb+c"), out, sizeof(out)));
@@ -316,7 +314,7 @@ static void paths_are_decoded(void **state)
     assert_false(rb_http_unescape(RB_S(""), out, 0));
 }
 
-static void statuses_have_texts(void **state)
+TEST(statuses_have_texts)
 {
     for (int status = 100; status < 600; status++) {
         const char *text = rb_http_status_text(status);
@@ -324,24 +322,4 @@ static void statuses_have_texts(void **state)
         assert_true(strlen(text) > 4 && text[3] == ' ');
     }
     assert_string_equal(rb_http_status_text(405), "405 Method Not Allowed");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_request_is_read),
-        cmocka_unit_test(lines_may_end_with_lf),
-        cmocka_unit_test(keep_alive_follows_version_and_header),
-        cmocka_unit_test(bad_heads_are_refused),
-        cmocka_unit_test(bodies_are_refused),
-        cmocka_unit_test(long_heads_are_refused),
-        cmocka_unit_test(headers_are_counted),
-        cmocka_unit_test(an_absolute_target_names_the_host),
-        cmocka_unit_test(tokens_are_found_in_lists),
-        cmocka_unit_test(cookies_are_found),
-        cmocka_unit_test(query_parameters_are_decoded),
-        cmocka_unit_test(paths_are_decoded),
-        cmocka_unit_test(statuses_have_texts),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,17 +6,14 @@
 #include "proto/parse.h"
 
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "ringbus/buf.h"
 #include "ringbus/mem.h"
 
 #include "notes.h"
+#include "test.h"
 
 struct fixture {
     struct rb_budget budget;
@@ -58,6 +55,8 @@ static int teardown(void **state)
     free(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void note_op(struct fixture *f, const struct rb_op *op)
 {
@@ -261,14 +260,14 @@ static void parse_cut(struct fixture *f, const struct script *script, size_t fir
     end(f);
 }
 
-static void whole_scripts(void **state)
+TEST(whole_scripts)
 {
     for (size_t i = 0; i < SCRIPT_COUNT; i++) {
         parse_cut(*state, &scripts[i], 0, 0);
     }
 }
 
-static void cut_anywhere_twice(void **state)
+TEST(cut_anywhere_twice)
 {
     for (size_t i = 0; i < SCRIPT_COUNT; i++) {
         size_t len = strlen(scripts[i].bytes);
@@ -280,7 +279,7 @@ static void cut_anywhere_twice(void **state)
     }
 }
 
-static void byte_at_a_time(void **state)
+TEST(byte_at_a_time)
 {
     struct fixture *f = *state;
     for (size_t i = 0; i < SCRIPT_COUNT; i++) {
@@ -295,7 +294,7 @@ static void byte_at_a_time(void **state)
 }
 
 /* An error is seen with the byte that makes it, not with the end of its line. */
-static void errors_do_not_wait(void **state)
+TEST(errors_do_not_wait)
 {
     static const char *const wrong[] = { "F", "PX", "PUBx", "SUBS", "R", "+N", "PUB a 1\r\nxy" };
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {
@@ -330,7 +329,7 @@ static void feed_sub(struct fixture *f, size_t len, const char *line_end, size_t
 }
 
 /* The limit counts the arguments: not the verb, not the CR before the LF. */
-static void control_line_limit(void **state)
+TEST(control_line_limit)
 {
     static const size_t pieces[] = { SIZE_MAX / 2, 4096, 1000, 100, 1 };
     static const char *const ends[] = { "\r\n", "\n" };
@@ -350,7 +349,7 @@ static void control_line_limit(void **state)
     }
 }
 
-static void unterminated_line_has_the_same_limit(void **state)
+TEST(unterminated_line_has_the_same_limit)
 {
     struct fixture *f = *state;
     feed_sub(f, 4096, "\r", 700);
@@ -368,7 +367,7 @@ static void unterminated_line_has_the_same_limit(void **state)
 }
 
 /* The same for PUB, whose complete lines take the short way. */
-static void control_line_limit_of_pub(void **state)
+TEST(control_line_limit_of_pub)
 {
     struct fixture *f = *state;
     f->parser.max_control_line = 8;
@@ -382,7 +381,7 @@ static void control_line_limit_of_pub(void **state)
 }
 
 /* The text of an over-long CONNECT may hold a password and must not reach the log. */
-static void long_connect_is_not_quoted(void **state)
+TEST(long_connect_is_not_quoted)
 {
     struct fixture *f = *state;
     f->parser.max_control_line = 20;
@@ -397,7 +396,7 @@ static void long_connect_is_not_quoted(void **state)
 }
 
 /* Text after PING and blanks before arguments are without limit, and kept nowhere. */
-static void endless_blanks_cost_nothing(void **state)
+TEST(endless_blanks_cost_nothing)
 {
     struct fixture *f = *state;
     uint8_t blanks[1000];
@@ -417,7 +416,7 @@ static void endless_blanks_cost_nothing(void **state)
 }
 
 /* Known from the size: no byte of the body is needed, the limit itself is allowed. */
-static void payload_limit(void **state)
+TEST(payload_limit)
 {
     struct fixture *f = *state;
     f->parser.max_payload = 4;
@@ -432,7 +431,7 @@ static void payload_limit(void **state)
 
 /* ---- gates ---------------------------------------------------------------------------------- */
 
-static void connect_must_come_first(void **state)
+TEST(connect_must_come_first)
 {
     static const char *const others[] = { "P",      "PUB a 1\r\nx\r\n", "FOO",   "+OK\r\n", "\r\n",
                                           "PING\n", "HPUB a 1 1\r\n",   "-ERR ", "\x03" };
@@ -459,7 +458,7 @@ static void connect_must_come_first(void **state)
 }
 
 /* Headers are refused before anything else about the line, but not before its length. */
-static void headers_must_be_negotiated(void **state)
+TEST(headers_must_be_negotiated)
 {
     static const char *const lines[] = { "HPUB a 12 12\r\nNATS/1.0\r\n\r\n\r\n", "HPUB a\r\n",
                                          "HPUB a 1 999999999\r\n" };
@@ -481,7 +480,7 @@ static void headers_must_be_negotiated(void **state)
 /* ---- memory --------------------------------------------------------------------------------- */
 
 /* A whole operation is borrowed from the input, a finished one leaves nothing behind. */
-static void whole_operations_are_borrowed(void **state)
+TEST(whole_operations_are_borrowed)
 {
     struct fixture *f = *state;
     struct rb_op op;
@@ -497,7 +496,7 @@ static void whole_operations_are_borrowed(void **state)
     assert_int_equal(f->pool.used_count, 0);
 }
 
-static void held_payload_may_be_kept(void **state)
+TEST(held_payload_may_be_kept)
 {
     struct fixture *f = *state;
     struct rb_op op;
@@ -522,7 +521,7 @@ static void held_payload_may_be_kept(void **state)
 }
 
 /* The line was cut, the payload was not: that is borrowed, the line stays valid in the block. */
-static void cut_line_with_whole_payload(void **state)
+TEST(cut_line_with_whole_payload)
 {
     struct fixture *f = *state;
     struct rb_op op;
@@ -539,7 +538,7 @@ static void cut_line_with_whole_payload(void **state)
 }
 
 /* A million bytes announced and a few sent: what is held follows what came. */
-static void announcing_costs_little(void **state)
+TEST(announcing_costs_little)
 {
     struct fixture *f = *state;
     const size_t size = 1000000;
@@ -566,7 +565,7 @@ static void announcing_costs_little(void **state)
     free(bytes);
 }
 
-static void spent_budget_ends_the_connection(void **state)
+TEST(spent_budget_ends_the_connection)
 {
     static const char *const cut[] = { "SUB foo", "PUB foo 5\r\nab", "PUB foo 5\r\n" };
     struct fixture *f = *state;
@@ -588,7 +587,7 @@ static void spent_budget_ends_the_connection(void **state)
     assert_string_equal(f->notes.text, "fail memory\n");
 }
 
-static void limits_may_change_between_calls(void **state)
+TEST(limits_may_change_between_calls)
 {
     struct fixture *f = *state;
     f->parser.max_payload = 1;
@@ -603,7 +602,7 @@ static void limits_may_change_between_calls(void **state)
 }
 
 /* What the log gets: the reason and at most 32 bytes, quoted. */
-static void failures_are_explained(void **state)
+TEST(failures_are_explained)
 {
     static const struct {
         const char *bytes, *text;
@@ -630,32 +629,4 @@ static void failures_are_explained(void **state)
     parse(f, "CONN");
     parse(f, "EXT\r\n");
     assert_string_equal(f->parser.fail_text, "unknown operation: \"CONNEXT\\r\\n\"");
-}
-
-#define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        CASE(whole_scripts),
-        CASE(cut_anywhere_twice),
-        CASE(byte_at_a_time),
-        CASE(errors_do_not_wait),
-        CASE(control_line_limit),
-        CASE(unterminated_line_has_the_same_limit),
-        CASE(control_line_limit_of_pub),
-        CASE(long_connect_is_not_quoted),
-        CASE(endless_blanks_cost_nothing),
-        CASE(payload_limit),
-        CASE(connect_must_come_first),
-        CASE(headers_must_be_negotiated),
-        CASE(whole_operations_are_borrowed),
-        CASE(held_payload_may_be_kept),
-        CASE(cut_line_with_whole_payload),
-        CASE(announcing_costs_little),
-        CASE(spent_budget_ends_the_connection),
-        CASE(limits_may_change_between_calls),
-        CASE(failures_are_explained),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

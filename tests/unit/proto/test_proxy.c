@@ -1,11 +1,9 @@
 /* test_proxy.c - the PROXY protocol header, versions 1 and 2. */
 #include "proto/proxy.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define SIGNATURE "\r\n\r\n\0\r\nQUIT\n"
 #define INET_BODY "\x0a\x01\x02\x03\x0a\x00\x00\x01\xd4\x31\x10\x7e"
@@ -68,7 +66,7 @@ static void assert_bad(struct rb_slice in, const char *why)
     assert_int_equal(v.len, SIZE_MAX); /* outputs of success stay as they were */
 }
 
-static void version_1_gives_the_source(void **state)
+TEST(version_1_gives_the_source)
 {
     assert_header(RB_S("PROXY TCP4 10.1.2.3 10.0.0.1 54321 4222\r\n"), "10.1.2.3:54321");
     assert_header(RB_S("PROXY TCP4 255.255.255.255 0.0.0.0 65535 0\r\n"), "255.255.255.255:65535");
@@ -77,14 +75,14 @@ static void version_1_gives_the_source(void **state)
     assert_header(RB_S("PROXY  TCP4\t10.1.2.3  10.0.0.1 0054321 4222 \r\n"), "10.1.2.3:54321");
 }
 
-static void version_1_unknown_keeps_the_socket(void **state)
+TEST(version_1_unknown_keeps_the_socket)
 {
     assert_header(RB_S("PROXY UNKNOWN\r\n"), NULL);
     assert_header(RB_S("PROXY UNKNOWN ::1 whatever stands here, also too many words\r\n"), NULL);
 }
 
 /* The longest line the protocol knows, and one byte more. */
-static void version_1_has_a_longest_line(void **state)
+TEST(version_1_has_a_longest_line)
 {
     uint8_t line[108];
     memset(line, 'x', sizeof(line));
@@ -97,7 +95,7 @@ static void version_1_has_a_longest_line(void **state)
     assert_bad(rb_slice_of(line, 108), "version 1 line is too long");
 }
 
-static void version_1_refuses(void **state)
+TEST(version_1_refuses)
 {
     static const char fields[] = "version 1 line does not have five fields";
     static const char four[] = "not an IPv4 address", six[] = "not an IPv6 address";
@@ -127,14 +125,14 @@ static void version_1_refuses(void **state)
 }
 
 /* A bare LF does not end the line; it is a blank like any other. */
-static void version_1_needs_cr_and_lf(void **state)
+TEST(version_1_needs_cr_and_lf)
 {
     assert_int_equal(parse(RB_S("PROXY TCP4 1.2.3.4 1.2.3.4 1 2\n")).result, RB_PROXY_MORE);
     assert_int_equal(parse(RB_S("PROXY TCP4 1.2.3.4 1.2.3.4 1 2\r")).result, RB_PROXY_MORE);
     assert_header(RB_S("PROXY TCP4 1.2.3.4 1.2.3.4 1\n2\r\n"), "1.2.3.4:1");
 }
 
-static void version_2_gives_the_source(void **state)
+TEST(version_2_gives_the_source)
 {
     assert_header(RB_S(SIGNATURE "\x21\x11\0\x0c" INET_BODY), "10.1.2.3:54321");
     assert_header(RB_S(SIGNATURE "\x21\x21\0\x24" INET6_BODY), "[2001:db8::7]:54321");
@@ -146,7 +144,7 @@ static void version_2_gives_the_source(void **state)
                   "10.1.2.3:7");
 }
 
-static void version_2_local_keeps_the_socket(void **state)
+TEST(version_2_local_keeps_the_socket)
 {
     assert_header(RB_S(SIGNATURE "\x20\0\0\0"), NULL);
     assert_header(RB_S(SIGNATURE "\x20\x11\0\x0c" INET_BODY), NULL);
@@ -156,7 +154,7 @@ static void version_2_local_keeps_the_socket(void **state)
     assert_header(RB_S(SIGNATURE "\x21\x01\0\x03xyz"), NULL);
 }
 
-static void version_2_refuses(void **state)
+TEST(version_2_refuses)
 {
     assert_bad(RB_S(SIGNATURE "\x11\x11\0\x0c" INET_BODY), "unknown version");
     assert_bad(RB_S(SIGNATURE "\x31\x11\0\x0c"), "unknown version");
@@ -171,7 +169,7 @@ static void version_2_refuses(void **state)
 }
 
 /* A wrong byte of the signature behind the first six is known at once; before, it is no header. */
-static void version_2_signature(void **state)
+TEST(version_2_signature)
 {
     const struct rb_slice whole = RB_S(SIGNATURE "\x20\0\0\0");
     for (size_t i = 0; i < 12; i++) {
@@ -186,7 +184,7 @@ static void version_2_signature(void **state)
 }
 
 /* The source is known before the extensions behind it have come: nobody makes us keep 64 KiB. */
-static void version_2_does_not_wait_for_extensions(void **state)
+TEST(version_2_does_not_wait_for_extensions)
 {
     struct verdict v = parse(RB_S(SIGNATURE "\x21\x11\xff\xff" INET_BODY));
     assert_int_equal(v.result, RB_PROXY_DONE);
@@ -197,7 +195,7 @@ static void version_2_does_not_wait_for_extensions(void **state)
     assert_int_equal(v.len, 16 + 65535);
 }
 
-static void other_bytes_are_the_clients(void **state)
+TEST(other_bytes_are_the_clients)
 {
     static const char *const rows[] = {
         "CONNECT {}\r\n", "PING\r\n",  "PUB a 1\r\n", "\x16\x03\x01",
@@ -212,22 +210,4 @@ static void other_bytes_are_the_clients(void **state)
     assert_int_equal(parse(rb_slice_of(NULL, 0)).result, RB_PROXY_MORE);
     assert_int_equal(parse(RB_S("P")).result, RB_PROXY_MORE);
     assert_int_equal(parse(RB_S("\r\n\r\n")).result, RB_PROXY_MORE);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(version_1_gives_the_source),
-        cmocka_unit_test(version_1_unknown_keeps_the_socket),
-        cmocka_unit_test(version_1_has_a_longest_line),
-        cmocka_unit_test(version_1_refuses),
-        cmocka_unit_test(version_1_needs_cr_and_lf),
-        cmocka_unit_test(version_2_gives_the_source),
-        cmocka_unit_test(version_2_local_keeps_the_socket),
-        cmocka_unit_test(version_2_refuses),
-        cmocka_unit_test(version_2_signature),
-        cmocka_unit_test(version_2_does_not_wait_for_extensions),
-        cmocka_unit_test(other_bytes_are_the_clients),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,8 @@
 /* test_route_encode.c - the lines of routes: their bytes, and that the parser reads them as they were meant. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "ringbus/buf.h"
 #include "ringbus/mem.h"
 #include "proto/route.h"
+#include "test.h"
 
 static const struct rb_slice none;
 
@@ -18,7 +12,7 @@ static void expect(const uint8_t *line, size_t len, const char *text)
     assert_memory_equal(line, text, len);
 }
 
-static void interest_has_the_bytes_of_nats_server(void **state)
+TEST(interest_has_the_bytes_of_nats_server)
 {
     (void)state;
     uint8_t out[256];
@@ -37,7 +31,7 @@ static void interest_has_the_bytes_of_nats_server(void **state)
            "LS- edge $G orders.*\r\n");
 }
 
-static void messages_have_the_bytes_of_nats_server(void **state)
+TEST(messages_have_the_bytes_of_nats_server)
 {
     (void)state;
     uint8_t out[256];
@@ -87,7 +81,7 @@ static void check_message(struct rb_route_parser *parser, const struct message *
     assert_int_equal(input.len, 0);
 }
 
-static void the_parser_reads_every_form(void **state)
+TEST(the_parser_reads_every_form)
 {
     (void)state;
     struct rb_budget budget = { 0 };
@@ -103,14 +97,4 @@ static void the_parser_reads_every_form(void **state)
     }
     rb_route_parser_deinit(&parser);
     rb_bufpool_deinit(&pool);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(interest_has_the_bytes_of_nats_server),
-        cmocka_unit_test(messages_have_the_bytes_of_nats_server),
-        cmocka_unit_test(the_parser_reads_every_form),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* test_route_info.c - INFO and CONNECT of routes: nats-server's bytes are read, and written again as they were. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "proto/connect.h"
 #include "proto/info.h"
 #include "proto/connect.h"
+#include "test.h"
 
 /* As nats-server 2.15.3 sends them; the last two with every field that a route has. */
 static const char *const infos[] = {
@@ -43,7 +38,7 @@ static const char *const infos[] = {
     "\"ringbus_homes\":64,\"ringbus_renews\":true}",
 };
 
-static void info_comes_back_as_it_was(void **state)
+TEST(info_comes_back_as_it_was)
 {
     (void)state;
     for (size_t i = 0; i < sizeof(infos) / sizeof(infos[0]); i++) {
@@ -62,7 +57,7 @@ static void info_comes_back_as_it_was(void **state)
     }
 }
 
-static void info_gives_the_fields(void **state)
+TEST(info_gives_the_fields)
 {
     (void)state;
     struct rb_info info;
@@ -80,7 +75,7 @@ static void info_gives_the_fields(void **state)
     rb_arena_destroy(doc);
 }
 
-static void gateway_fields_come_back_as_they_were(void **state)
+TEST(gateway_fields_come_back_as_they_were)
 {
 #define FIELDS                                                                                     \
     "\"gateway\":\"east\",\"gateway_urls\":[\"a:1\",\"b:2\"],\"gateway_url\":\"a:1\",\"gateway_"   \
@@ -96,7 +91,7 @@ static void gateway_fields_come_back_as_they_were(void **state)
     rb_arena_destroy(doc);
 }
 
-static void connect_comes_back_as_it_was(void **state)
+TEST(connect_comes_back_as_it_was)
 {
     static const char *const texts[] = {
         "{\"echo\":true,\"verbose\":false,\"pedantic\":false,\"user\":\"u\",\"pass\":\"p\","
@@ -127,7 +122,7 @@ static void connect_comes_back_as_it_was(void **state)
 }
 
 /* Each number of a connection for frames must be there, and in its range. */
-static void malformed_lanes_are_refused(void **state)
+TEST(malformed_lanes_are_refused)
 {
     static const char *const texts[] = {
         "{\"ringbus_lane\":1}",
@@ -148,7 +143,7 @@ static void malformed_lanes_are_refused(void **state)
 }
 
 /* A client library on the wrong port says its language. */
-static void connect_of_a_client_is_known_by_its_language(void **state)
+TEST(connect_of_a_client_is_known_by_its_language)
 {
     (void)state;
     struct rb_route_connect connect;
@@ -160,7 +155,7 @@ static void connect_of_a_client_is_known_by_its_language(void **state)
     rb_arena_destroy(doc);
 }
 
-static void bad_documents_are_refused(void **state)
+TEST(bad_documents_are_refused)
 {
     static const char *const texts[] = {
         "",
@@ -191,18 +186,4 @@ static void bad_documents_are_refused(void **state)
     memset(deep, '[', sizeof(deep));
     memcpy(deep, "{\"x\":", 5);
     assert_null(rb_info_parse(rb_slice_of(deep, sizeof(deep)), &info));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(info_comes_back_as_it_was),
-        cmocka_unit_test(info_gives_the_fields),
-        cmocka_unit_test(gateway_fields_come_back_as_they_were),
-        cmocka_unit_test(connect_comes_back_as_it_was),
-        cmocka_unit_test(malformed_lanes_are_refused),
-        cmocka_unit_test(connect_of_a_client_is_known_by_its_language),
-        cmocka_unit_test(bad_documents_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

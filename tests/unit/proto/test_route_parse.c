@@ -5,17 +5,14 @@
 #include "proto/route.h"
 
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "ringbus/buf.h"
 #include "ringbus/mem.h"
 
 #include "notes.h"
+#include "test.h"
 
 struct fixture {
     struct rb_budget budget;
@@ -56,6 +53,8 @@ static int teardown(void **state)
     free(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void note_op(struct fixture *f, const struct rb_route_op *op)
 {
@@ -158,7 +157,7 @@ static void check_scripts(struct fixture *f, const struct script *scripts, size_
 
 /* ---- the grammar ---- */
 
-static void every_verb_is_read(void **state)
+TEST(every_verb_is_read)
 {
     static const struct script scripts[] = {
         { "PING\r\nPONG\r\n+OK\r\n", "PING\nPONG\nOK\n" },
@@ -194,7 +193,7 @@ static void every_verb_is_read(void **state)
 }
 
 /* A weight that is missing, malformed or below 1 counts as 1. */
-static void odd_weights_count_as_one(void **state)
+TEST(odd_weights_count_as_one)
 {
     static const struct script scripts[] = {
         { "RS+ $G foo q 0\r\n", "SUB acc=$G subj=foo queue=q weight=1\n" },
@@ -216,7 +215,7 @@ static void be_leaf(struct rb_route_parser *parser)
     parser->leaf = parser->dedicated = true;
 }
 
-static void a_leaf_node_names_neither_account_nor_origin(void **state)
+TEST(a_leaf_node_names_neither_account_nor_origin)
 {
     static const struct script scripts[] = {
         { "LS+ foo\r\nLS+ foo q 2\r\nLS- foo q\r\n",
@@ -229,7 +228,7 @@ static void a_leaf_node_names_neither_account_nor_origin(void **state)
     CHECK_SCRIPTS(*state, scripts, be_leaf);
 }
 
-static void a_dedicated_connection_names_no_account(void **state)
+TEST(a_dedicated_connection_names_no_account)
 {
     static const struct script scripts[] = {
         { "RS+ foo\r\nRS- foo q\r\n", "SUB subj=foo\nUNSUB subj=foo queue=q\n" },
@@ -248,7 +247,7 @@ static void be_old(struct rb_route_parser *parser)
     parser->unsub_no_origin = true;
 }
 
-static void an_old_peer_names_no_origin_to_unsubscribe(void **state)
+TEST(an_old_peer_names_no_origin_to_unsubscribe)
 {
     static const struct script scripts[] = {
         { "LS+ hub $G foo\r\nLS- $G foo\r\n",
@@ -259,7 +258,7 @@ static void an_old_peer_names_no_origin_to_unsubscribe(void **state)
 
 /* ---- what is refused ---- */
 
-static void bad_input_ends_the_connection(void **state)
+TEST(bad_input_ends_the_connection)
 {
     static const struct script scripts[] = {
         { "PING\r\nPUB foo 1\r\nx\r\n", "PING\nfail verb unknown operation\n" },
@@ -294,7 +293,7 @@ static void be_small(struct rb_route_parser *parser)
     parser->max_payload = 3;
 }
 
-static void limits_are_kept_to_the_byte(void **state)
+TEST(limits_are_kept_to_the_byte)
 {
     static const struct script scripts[] = {
         { "RS+ $G 34567\r\nRS+ $G 34567\n", "SUB acc=$G subj=34567\nSUB acc=$G subj=34567\n" },
@@ -311,7 +310,7 @@ static void be_strict(struct rb_route_parser *parser)
     parser->require_connect = true;
 }
 
-static void nothing_is_read_before_connect(void **state)
+TEST(nothing_is_read_before_connect)
 {
     static const struct script scripts[] = {
         { "CONNECT {}\r\n", "CONNECT text={}\n" },
@@ -323,7 +322,7 @@ static void nothing_is_read_before_connect(void **state)
 }
 
 /* Neither a mistyped CONNECT nor one that is too long may bring its password to the log. */
-static void passwords_stay_out_of_errors(void **state)
+TEST(passwords_stay_out_of_errors)
 {
     struct fixture *f = *state;
     feed(f, RB_S("CONNEC {\"pass\":\"secret\"}\r\n"));
@@ -339,7 +338,7 @@ static void passwords_stay_out_of_errors(void **state)
 
 /* ---- memory ---- */
 
-static void what_lies_whole_in_the_input_is_not_copied(void **state)
+TEST(what_lies_whole_in_the_input_is_not_copied)
 {
     struct fixture *f = *state;
     struct rb_route_op op;
@@ -361,7 +360,7 @@ static void what_lies_whole_in_the_input_is_not_copied(void **state)
     rb_buf_release(op.buf);
 }
 
-static void a_message_may_name_any_number_of_queue_groups(void **state)
+TEST(a_message_may_name_any_number_of_queue_groups)
 {
     struct fixture *f = *state;
     char text[8192];
@@ -389,7 +388,7 @@ static void a_message_may_name_any_number_of_queue_groups(void **state)
     }
 }
 
-static void memory_follows_what_came(void **state)
+TEST(memory_follows_what_came)
 {
     struct fixture *f = *state;
     struct rb_route_op op;
@@ -408,34 +407,10 @@ static void memory_follows_what_came(void **state)
     assert_int_equal(op.payload.len, 60000000);
 }
 
-static void a_spent_budget_is_an_error(void **state)
+TEST(a_spent_budget_is_an_error)
 {
     struct fixture *f = *state;
     f->budget.limit_bytes = 100;
     feed(f, RB_S("RMSG $G foo 5\r\nhel"));
     assert_string_equal(f->notes.text, "fail no memory for an operation\n");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_verb_is_read, setup, teardown),
-        cmocka_unit_test_setup_teardown(odd_weights_count_as_one, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_leaf_node_names_neither_account_nor_origin, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_dedicated_connection_names_no_account, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_old_peer_names_no_origin_to_unsubscribe, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(bad_input_ends_the_connection, setup, teardown),
-        cmocka_unit_test_setup_teardown(limits_are_kept_to_the_byte, setup, teardown),
-        cmocka_unit_test_setup_teardown(nothing_is_read_before_connect, setup, teardown),
-        cmocka_unit_test_setup_teardown(passwords_stay_out_of_errors, setup, teardown),
-        cmocka_unit_test_setup_teardown(what_lies_whole_in_the_input_is_not_copied, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(a_message_may_name_any_number_of_queue_groups, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(memory_follows_what_came, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_spent_budget_is_an_error, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* test_s2_pack.c - what is compressed comes back, messages get clearly smaller, and streams of other writers are read. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "base/crc32c.h"
 #include "proto/s2.h"
+#include "test.h"
 
 struct fixture {
     struct rb_budget budget;
@@ -37,6 +32,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static uint32_t draw(struct fixture *f, uint32_t below)
 {
@@ -89,7 +86,7 @@ static void fill(struct fixture *f, uint8_t *data, size_t len, uint32_t literal_
     }
 }
 
-static void every_length_comes_back(void **state)
+TEST(every_length_comes_back)
 {
     struct fixture *f = *state;
     static uint8_t data[RB_S2_WRITE_MAX];
@@ -104,7 +101,7 @@ static void every_length_comes_back(void **state)
     }
 }
 
-static void every_kind_of_repeat_comes_back(void **state)
+TEST(every_kind_of_repeat_comes_back)
 {
     static const uint32_t literals[] = { 2, 20, 100, 1000 };
     static const uint32_t repeats[] = { 6, 40, 400, 30000 };
@@ -118,7 +115,7 @@ static void every_kind_of_repeat_comes_back(void **state)
 }
 
 /* Random bytes are stored: not one byte more than the chunk's head is added. */
-static void random_bytes_do_not_grow(void **state)
+TEST(random_bytes_do_not_grow)
 {
     struct fixture *f = *state;
     static uint8_t data[30000];
@@ -147,7 +144,7 @@ static size_t fill_messages(struct fixture *f, char *out, size_t cap)
     return len;
 }
 
-static void messages_get_clearly_smaller(void **state)
+TEST(messages_get_clearly_smaller)
 {
     struct fixture *f = *state;
     static char text[RB_S2_WRITE_MAX];
@@ -162,7 +159,7 @@ static void messages_get_clearly_smaller(void **state)
     assert_true(check_pack(f, RB_S2_FAST, &data, 1, data) < 650);
 }
 
-static void slices_make_one_block(void **state)
+TEST(slices_make_one_block)
 {
     struct fixture *f = *state;
     const struct rb_slice slices[] = { RB_S("RMSG $G a.b 12\r\n"),
@@ -176,7 +173,7 @@ static void slices_make_one_block(void **state)
 }
 
 /* Places in the tables count on from block to block, and begin anew after 4 GiB. */
-static void tables_last_for_more_than_four_gib(void **state)
+TEST(tables_last_for_more_than_four_gib)
 {
     struct fixture *f = *state;
     static uint8_t data[RB_S2_WRITE_MAX], out[RB_S2_WRITE_MAX + RB_S2_WRITE_EXTRA];
@@ -210,7 +207,7 @@ static void expect_block(struct fixture *f, size_t len, uint8_t byte)
 }
 
 /* nats-server begins a new stream with each flush; Snappy's writers have another identifier. */
-static void streams_follow_each_other(void **state)
+TEST(streams_follow_each_other)
 {
     struct fixture *f = *state;
     struct rb_slice text = RB_S("aaaaaaaa");
@@ -227,7 +224,7 @@ static void streams_follow_each_other(void **state)
     }
 }
 
-static void blocks_of_four_mib_are_read(void **state)
+TEST(blocks_of_four_mib_are_read)
 {
     struct fixture *f = *state;
     uint8_t *chunk = malloc(RB_S2_BLOCK_MAX + 8);
@@ -251,7 +248,7 @@ static void blocks_of_four_mib_are_read(void **state)
     free(chunk);
 }
 
-static void an_idle_reader_holds_no_memory(void **state)
+TEST(an_idle_reader_holds_no_memory)
 {
     static uint8_t data[5000], chunk[sizeof(data) + RB_S2_WRITE_EXTRA], scratch[100];
     struct fixture *f = *state;
@@ -269,20 +266,4 @@ static void an_idle_reader_holds_no_memory(void **state)
     assert_int_equal(rb_s2_take(&f->reader, &piece, scratch, sizeof(scratch), &block), RB_S2_BLOCK);
     assert_true(rb_slice_equal(block, RB_S("PING\r\n")));
     assert_int_equal(f->budget.used_bytes, used - held);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_length_comes_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(every_kind_of_repeat_comes_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(random_bytes_do_not_grow, setup, teardown),
-        cmocka_unit_test_setup_teardown(messages_get_clearly_smaller, setup, teardown),
-        cmocka_unit_test_setup_teardown(slices_make_one_block, setup, teardown),
-        cmocka_unit_test_setup_teardown(tables_last_for_more_than_four_gib, setup, teardown),
-        cmocka_unit_test_setup_teardown(streams_follow_each_other, setup, teardown),
-        cmocka_unit_test_setup_teardown(blocks_of_four_mib_are_read, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_idle_reader_holds_no_memory, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

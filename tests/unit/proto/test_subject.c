@@ -2,11 +2,9 @@
 #include "proto/reserved.h"
 #include "proto/subject.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 static struct rb_slice text(const char *s)
 {
@@ -14,7 +12,7 @@ static struct rb_slice text(const char *s)
 }
 
 /* What each check says about one subject, written as the letters of those that say yes. */
-static void checks_agree_with_the_table(void **state)
+TEST(checks_agree_with_the_table)
 {
     static const struct {
         const char *subject;
@@ -46,7 +44,7 @@ static void checks_agree_with_the_table(void **state)
     assert_int_equal(rb_subject_token_count(rb_slice_of(NULL, 0)), 0);
 }
 
-static void tokens_are_walked(void **state)
+TEST(tokens_are_walked)
 {
     static const char *const wanted[] = { "", "a", "", "bc", "" };
     struct rb_tokens tokens = rb_tokens_over(RB_S(".a..bc."));
@@ -61,7 +59,7 @@ static void tokens_are_walked(void **state)
     assert_false(rb_tokens_next(&tokens, &token));
 }
 
-static void patterns_match(void **state)
+TEST(patterns_match)
 {
     static const struct {
         const char *pattern, *subject;
@@ -109,7 +107,7 @@ static void patterns_match(void **state)
     }
 }
 
-static void patterns_overlap(void **state)
+TEST(patterns_overlap)
 {
     static const struct {
         const char *a, *b;
@@ -130,7 +128,7 @@ static void patterns_overlap(void **state)
 }
 
 /* All patterns over a small alphabet: two overlap exactly when some literal matches both. */
-static void overlap_is_a_common_match(void **state)
+TEST(overlap_is_a_common_match)
 {
     static const char *const tokens[] = { "a", "b", "*", ">" };
     enum { PATTERNS = 4 + 16 + 64, LITERALS = 2 + 4 + 8 + 16 };
@@ -170,7 +168,7 @@ static void overlap_is_a_common_match(void **state)
 }
 
 /* Every literal of the first is one of the second; the odd ones are no subjects at all. */
-static void subset_agrees_with_the_table(void **state)
+TEST(subset_agrees_with_the_table)
 {
     static const struct {
         const char *pattern, *of;
@@ -197,7 +195,7 @@ static void subset_agrees_with_the_table(void **state)
 }
 
 /* nats-server 2.15.3: as reply subjects, as places to send to, with an effect in JetStream, requests to it. */
-static void reserved_subjects_are_known(void **state)
+TEST(reserved_subjects_are_known)
 {
     static const struct {
         const char *subject;
@@ -233,18 +231,4 @@ static void reserved_subjects_are_known(void **state)
             fail_msg("%s", rows[i].subject);
         }
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(checks_agree_with_the_table),
-        cmocka_unit_test(tokens_are_walked),
-        cmocka_unit_test(patterns_match),
-        cmocka_unit_test(patterns_overlap),
-        cmocka_unit_test(subset_agrees_with_the_table),
-        cmocka_unit_test(overlap_is_a_common_match),
-        cmocka_unit_test(reserved_subjects_are_known),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Sets of subjects answer as comparing with each member does. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "proto/subject.h"
 #include "base/subject_set.h"
+#include "test.h"
 
 #define SUBJECTS 60u
 
@@ -33,7 +28,7 @@ static void make_subject(char out[32])
     }
 }
 
-static void answers_are_those_of_each_member(void **state)
+TEST(answers_are_those_of_each_member)
 {
     struct rb_budget budget = { 0 };
     for (uint32_t round = 0; round < 3000; round++) {
@@ -57,7 +52,7 @@ static void answers_are_those_of_each_member(void **state)
 }
 
 /* Comparing each with each other would take minutes. */
-static void long_lists_take_no_longer(void **state)
+TEST(long_lists_take_no_longer)
 {
     static char subjects[100000][24];
     struct rb_budget budget = { 0 };
@@ -75,7 +70,7 @@ static void long_lists_take_no_longer(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void refused_memory_is_no_harm(void **state)
+TEST(refused_memory_is_no_harm)
 {
     struct rb_budget budget = { .limit_bytes = 20000 };
     char subjects[3000][16];
@@ -91,14 +86,4 @@ static void refused_memory_is_no_harm(void **state)
     assert_in_range(added, 10, 2999);
     rb_subject_set_deinit(&set);
     assert_int_equal(budget.used_bytes, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(answers_are_those_of_each_member),
-        cmocka_unit_test(long_lists_take_no_longer),
-        cmocka_unit_test(refused_memory_is_no_harm),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,9 @@
 /* Header blocks that ask for a trace, and those that do not. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "proto/trace_header.h"
+#include "test.h"
 
 #define BLOCK(lines) "NATS/1.0\r\n" lines "\r\n"
 #define PARENT "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-"
@@ -32,7 +28,7 @@ static struct rb_trace_wish wish_of(const char *text)
     return wish;
 }
 
-static void destinations(void **state)
+TEST(destinations)
 {
     (void)state;
     is(wish_of(BLOCK("Nats-Trace-Dest:x\r\n")).destination, "x");
@@ -51,7 +47,7 @@ static void destinations(void **state)
     assert_false(wish.external);
 }
 
-static void none(void **state)
+TEST(none)
 {
     (void)state;
     static const char *const blocks[] = {
@@ -78,7 +74,7 @@ static void none(void **state)
     assert_true(wish_of(BLOCK("Nats-Trace-Dest: x\r\nNats-Trace-Dest: trace disabled\r\n")).asked);
 }
 
-static void parents(void **state)
+TEST(parents)
 {
     (void)state;
     static const struct {
@@ -118,22 +114,11 @@ static void written(const char *block, const char *want)
     free(fields);
 }
 
-static void documents(void **state)
+TEST(documents)
 {
     (void)state;
     written(BLOCK("Nats-Trace-Dest: x\r\n"), "{\"Nats-Trace-Dest\":[\"x\"]}");
     written(BLOCK("b: 2\r\nNats-Trace-Dest: x\r\na: 1\r\nb:\r\nb: 1\r\nab: <\r\n: z\r\nB: 3\r\n"),
             "{\"B\":[\"3\"],\"Nats-Trace-Dest\":[\"x\"],\"a\":[\"1\"],\"ab\":[\"\\u003c\"],"
             "\"b\":[\"2\",\"1\"]}");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(destinations),
-        cmocka_unit_test(none),
-        cmocka_unit_test(parents),
-        cmocka_unit_test(documents),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,11 @@
 /* test_transform.c - subject mappings: what is accepted, the words of refusal, and what comes out. */
 #include "proto/transform.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "proto/subject.h"
+#include "test.h"
 
 #define BAD "invalid mapping destination: "
 #define COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
@@ -37,7 +34,7 @@ static void expect(struct rb_slice got, const char *want, const char *source,
 }
 
 /* Results that nats-server 2.15.2 gave. */
-static void subjects_come_out_as_in_nats_server(void **state)
+TEST(subjects_come_out_as_in_nats_server)
 {
     static const struct {
         const char *source, *destination, *subject, *want;
@@ -154,7 +151,7 @@ static void subjects_come_out_as_in_nats_server(void **state)
 }
 
 /* Numbers from nats-server 2.15.2, which published to these very subjects. */
-static void partitions_hash_as_in_nats_server(void **state)
+TEST(partitions_hash_as_in_nats_server)
 {
     static const struct {
         const char *source, *destination, *subject, *want;
@@ -216,7 +213,7 @@ static void expect_refusals(enum rb_transform_rules rules, const struct refusal 
 #define UNKNOWN BAD "unknown function in "
 
 /* The words of `nats-server -t`. */
-static void refusals_read_as_in_nats_server(void **state)
+TEST(refusals_read_as_in_nats_server)
 {
     static const struct refusal rows[] = {
         { "foo.*", "$2", RANGE "$2: [2]" },
@@ -312,7 +309,7 @@ static void refusals_read_as_in_nats_server(void **state)
 }
 
 /* A token longer than the error text is cut, not written past it. */
-static void long_tokens_are_cut_in_errors(void **state)
+TEST(long_tokens_are_cut_in_errors)
 {
     char destination[2000];
     struct rb_transform *transform = NULL;
@@ -335,7 +332,7 @@ static void long_tokens_are_cut_in_errors(void **state)
 }
 
 /* 256 tokens on either side are taken, 257 are not. */
-static void token_count_is_bounded(void **state)
+TEST(token_count_is_bounded)
 {
     char subject[600] = "a";
     for (int i = 1; i < 257; i++) {
@@ -358,7 +355,7 @@ static void token_count_is_bounded(void **state)
     rb_transform_destroy(transform);
 }
 
-static void results_never_pass_cap(void **state)
+TEST(results_never_pass_cap)
 {
     static const char *const destinations[] = { "bar.$1.$2", "{{slicefromleft(1,1)}}.$2.b",
                                                 "x.{{split(1,-)}}.$2" };
@@ -378,7 +375,7 @@ static void results_never_pass_cap(void **state)
     }
 }
 
-static void patterns_keep_their_wildcards(void **state)
+TEST(patterns_keep_their_wildcards)
 {
     static const struct {
         const char *source, *destination, *subject, *want;
@@ -417,7 +414,7 @@ static void patterns_keep_their_wildcards(void **state)
     }
 }
 
-static void reverses_lead_back(void **state)
+TEST(reverses_lead_back)
 {
     static const struct {
         const char *source, *destination, *back_source, *back_destination, *subject;
@@ -455,7 +452,7 @@ static void reverses_lead_back(void **state)
     }
 }
 
-static void lossy_transforms_have_no_reverse(void **state)
+TEST(lossy_transforms_have_no_reverse)
 {
     static const char *const destinations[] = { "bar", "{{left(1,1)}}", "{{partition(3,1)}}",
                                                 "{{random(2)}}.$1", "{{split(1,-)}}" };
@@ -475,7 +472,7 @@ static void lossy_transforms_have_no_reverse(void **state)
 }
 
 /* Hashes of accounts take the place of their functions once; no transform knows them. */
-static void functions_of_accounts_are_expanded(void **state)
+TEST(functions_of_accounts_are_expanded)
 {
     static const struct {
         const char *subject, *imported, *want;
@@ -510,7 +507,7 @@ static void functions_of_accounts_are_expanded(void **state)
     expect_refusals(RB_TRANSFORM_ANY, refusals, COUNT(refusals));
 }
 
-static void preimages_cover_the_sources(void **state)
+TEST(preimages_cover_the_sources)
 {
     static const char *const rows[][4] = {
         { "a", "b", "b", "a" },
@@ -537,22 +534,4 @@ static void preimages_cover_the_sources(void **state)
                rows[i][3], rows[i][0], rows[i][1], rows[i][2]);
         rb_transform_destroy(transform);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(subjects_come_out_as_in_nats_server),
-        cmocka_unit_test(partitions_hash_as_in_nats_server),
-        cmocka_unit_test(refusals_read_as_in_nats_server),
-        cmocka_unit_test(long_tokens_are_cut_in_errors),
-        cmocka_unit_test(token_count_is_bounded),
-        cmocka_unit_test(results_never_pass_cap),
-        cmocka_unit_test(patterns_keep_their_wildcards),
-        cmocka_unit_test(reverses_lead_back),
-        cmocka_unit_test(lossy_transforms_have_no_reverse),
-        cmocka_unit_test(preimages_cover_the_sources),
-        cmocka_unit_test(functions_of_accounts_are_expanded),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

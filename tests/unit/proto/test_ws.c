@@ -1,17 +1,16 @@
 /* test_ws.c - WebSocket frames: the rules, at every split, and frames that are written. */
 #include "proto/ws.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
+#include "test.h"
 #include "ws_rig.h"
+
+TEST_FIXTURE(ws_rig_setup, ws_rig_teardown);
 
 /* ---------------------------------------------------------------- plain frames */
 
-static void messages_are_read(void **state)
+TEST(messages_are_read)
 {
     struct fixture *f = *state;
     add_text(f, 0x82, "PING\r\n");
@@ -25,7 +24,7 @@ static void messages_are_read(void **state)
     assert_read(f, "", "");
 }
 
-static void fragments_and_controls_between(void **state)
+TEST(fragments_and_controls_between)
 {
     struct fixture *f = *state;
     add_text(f, 0x02, "ab");
@@ -38,7 +37,7 @@ static void fragments_and_controls_between(void **state)
     assert_read(f, "DPheyOD", "abcdefghijklmnopqr");
 }
 
-static void lengths_at_the_borders(void **state)
+TEST(lengths_at_the_borders)
 {
     static const size_t lens[] = { 0, 1, 7, 8, 9, 125, 126, 127, 65535, 65536, 70000 };
     struct fixture *f = *state;
@@ -63,7 +62,7 @@ static void lengths_at_the_borders(void **state)
 }
 
 /* Data of plain messages is never copied, and a message of any length holds nothing. */
-static void data_lies_in_the_input(void **state)
+TEST(data_lies_in_the_input)
 {
     struct fixture *f = *state;
     struct rb_ws_reader reader;
@@ -84,7 +83,7 @@ static void data_lies_in_the_input(void **state)
     rb_ws_reader_deinit(&reader);
 }
 
-static void unmasked_frames_where_agreed(void **state)
+TEST(unmasked_frames_where_agreed)
 {
     struct fixture *f = *state;
     add_frame_of(f, 0x82, "abc", 3, 0, false);
@@ -96,7 +95,7 @@ static void unmasked_frames_where_agreed(void **state)
     assert_read(f, "DPxD", "abcmasked all the same");
 }
 
-static void every_broken_rule_has_its_code(void **state)
+TEST(every_broken_rule_has_its_code)
 {
     struct fixture *f = *state;
     static const struct {
@@ -142,7 +141,7 @@ static void every_broken_rule_has_its_code(void **state)
 
 /* ---------------------------------------------------------------- control frames */
 
-static void control_frames_have_125_bytes(void **state)
+TEST(control_frames_have_125_bytes)
 {
     struct fixture *f = *state;
     char body[127] = "P", long_body[127];
@@ -159,7 +158,7 @@ static void control_frames_have_125_bytes(void **state)
                   "control frame length bigger than maximum allowed of 125 bytes");
 }
 
-static void close_codes_are_checked(void **state)
+TEST(close_codes_are_checked)
 {
     struct fixture *f = *state;
     char text[64];
@@ -180,7 +179,7 @@ static void close_codes_are_checked(void **state)
     }
 }
 
-static void close_frames_are_read(void **state)
+TEST(close_frames_are_read)
 {
     struct fixture *f = *state;
     add_text(f, 0x88, "");
@@ -223,7 +222,7 @@ static void close_frames_are_read(void **state)
 
 /* ---------------------------------------------------------------- writing */
 
-static void headers_are_written(void **state)
+TEST(headers_are_written)
 {
     struct fixture *f = *state;
     uint8_t out[RB_WS_HEADER_MAX];
@@ -249,7 +248,7 @@ static void headers_are_written(void **state)
     }
 }
 
-static void control_frames_are_written(void **state)
+TEST_WITH(control_frames_are_written, NULL, NULL)
 {
     uint8_t out[RB_WS_HEADER_MAX + 125];
     char body[200];
@@ -274,22 +273,4 @@ static void control_frames_are_written(void **state)
     memcpy(body + 118, "\xe2\x82\xac", 3); /* not inside a character */
     assert_int_equal(rb_ws_control(out, RB_WS_OP_CLOSE, 1000, rb_slice_of(body, 200)), 125);
     assert_memory_equal(out + 120, "xx...", 5);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        FIXED(messages_are_read),
-        FIXED(fragments_and_controls_between),
-        FIXED(lengths_at_the_borders),
-        FIXED(data_lies_in_the_input),
-        FIXED(unmasked_frames_where_agreed),
-        FIXED(every_broken_rule_has_its_code),
-        FIXED(control_frames_have_125_bytes),
-        FIXED(close_codes_are_checked),
-        FIXED(close_frames_are_read),
-        FIXED(headers_are_written),
-        cmocka_unit_test(control_frames_are_written),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

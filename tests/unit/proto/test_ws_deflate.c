@@ -1,12 +1,10 @@
 /* test_ws_deflate.c - compressed WebSocket messages: read at every split, bounded, and written. */
 #include "proto/ws.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
-
+#include "test.h"
 #include "ws_rig.h"
+
+TEST_FIXTURE(ws_rig_setup, ws_rig_teardown);
 
 /* `text` deflated, as one message would carry it. */
 static struct rb_buf *deflated(struct fixture *f, struct rb_slice text)
@@ -16,7 +14,7 @@ static struct rb_buf *deflated(struct fixture *f, struct rb_slice text)
     return buf;
 }
 
-static void compressed_messages_are_read(void **state)
+TEST(compressed_messages_are_read)
 {
     struct fixture *f = *state;
     struct rb_slice text = RB_S("CONNECT {}\r\nPING\r\nPING\r\nPING\r\nPING\r\nPING\r\n");
@@ -48,7 +46,7 @@ static void compressed_messages_are_read(void **state)
 }
 
 /* RFC 7692 7.2.3: the examples. */
-static void examples_of_the_rfc(void **state)
+TEST(examples_of_the_rfc)
 {
     struct fixture *f = *state;
     add_text(f, 0xc1, "\xf2\x48\xcd\xc9\xc9\x07");
@@ -71,7 +69,7 @@ static void examples_of_the_rfc(void **state)
     assert_read(f, "D", "x");
 }
 
-static void broken_compression_is_refused(void **state)
+TEST(broken_compression_is_refused)
 {
     struct fixture *f = *state;
     struct rb_slice text = RB_S("abcdefghijklmnopqrstuvwxyz abcdefghijklmnopqrstuvwxyz");
@@ -110,7 +108,7 @@ static struct rb_buf *repeated(struct fixture *f, size_t len)
     return buf;
 }
 
-static void inflated_messages_are_bounded(void **state)
+TEST(inflated_messages_are_bounded)
 {
     struct fixture *f = *state;
     for (size_t len = LIMIT - 1; len <= LIMIT + 2; len++) {
@@ -127,7 +125,7 @@ static void inflated_messages_are_bounded(void **state)
 }
 
 /* 4 MiB from 4 KiB: refused at the limit, in two blocks. */
-static void bombs_cost_two_blocks(void **state)
+TEST(bombs_cost_two_blocks)
 {
     struct fixture *f = *state;
     struct rb_buf *buf = repeated(f, 4 << 20);
@@ -143,7 +141,7 @@ static void bombs_cost_two_blocks(void **state)
     assert_true(f->budget.used_bytes < 70000);
 }
 
-static void compressed_bytes_are_bounded(void **state)
+TEST(compressed_bytes_are_bounded)
 {
     struct fixture *f = *state;
     f->options.message_max = 100;
@@ -177,7 +175,7 @@ static void compressed_bytes_are_bounded(void **state)
     assert_broken(f, "B", RB_WS_TOO_BIG, "maximum payload exceeded");
 }
 
-static void refused_memory_ends_the_connection(void **state)
+TEST(refused_memory_ends_the_connection)
 {
     struct fixture *f = *state;
     struct rb_buf *buf = deflated(f, RB_S("abcdefghijklmnopqrstuvwxyz"));
@@ -196,7 +194,7 @@ static void refused_memory_ends_the_connection(void **state)
     f->budget.limit_bytes = 0;
 }
 
-static void what_was_deflated_is_read(void **state)
+TEST(what_was_deflated_is_read)
 {
     struct fixture *f = *state;
     static uint8_t bytes[300000];
@@ -225,26 +223,10 @@ static void what_was_deflated_is_read(void **state)
     assert_null(rb_ws_deflate(f->deflater, &f->pool, &(struct rb_slice){ bytes, 1ull << 40 }, 1));
 }
 
-static void small_results_lie_in_small_blocks(void **state)
+TEST(small_results_lie_in_small_blocks)
 {
     struct fixture *f = *state;
     struct rb_buf *buf = repeated(f, 100000);
     assert_true(buf->len < 1024 && buf->cap == 1024);
     rb_buf_release(buf);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        FIXED(compressed_messages_are_read),
-        FIXED(examples_of_the_rfc),
-        FIXED(broken_compression_is_refused),
-        FIXED(inflated_messages_are_bounded),
-        FIXED(bombs_cost_two_blocks),
-        FIXED(compressed_bytes_are_bounded),
-        FIXED(refused_memory_ends_the_connection),
-        FIXED(what_was_deflated_is_read),
-        FIXED(small_results_lie_in_small_blocks),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,9 @@
 /* test_ws_dial.c - the HTTP of a leaf node that dials: CONNECT, the upgrade, and their answers. */
 #include "proto/ws.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 /* The example of RFC 6455 1.3. */
 #define NONCE { 't', 'h', 'e', ' ', 's', 'a', 'm', 'p', 'l', 'e', ' ', 'n', 'o', 'n', 'c', 'e' }
@@ -38,7 +36,7 @@ static const char *connect_text(const char *authority, const char *user, const c
     return out.ok ? (const char *)text : NULL;
 }
 
-static void connect_has_basic_credentials(void **state)
+TEST(connect_has_basic_credentials)
 {
     assert_string_equal(connect_text("[::1]:7", NULL, NULL),
                         "CONNECT [::1]:7 HTTP/1.1\r\nHost: [::1]:7\r\n\r\n");
@@ -48,7 +46,7 @@ static void connect_has_basic_credentials(void **state)
     assert_null(connect_text("h\r\nX: y:7", NULL, NULL));
 }
 
-static void a_response_ends_with_its_head(void **state)
+TEST(a_response_ends_with_its_head)
 {
     size_t len = 0;
     assert_int_equal(parse("HTTP/1.0 200\r\n\r\nINFO {}", &len), RB_HTTP_DONE);
@@ -76,7 +74,7 @@ static int serve(const char *path, bool leafs, struct rb_ws_accept *ret_accept)
     return ret_accept->status;
 }
 
-static void the_request_is_served_as_a_leaf_node(void **state)
+TEST(the_request_is_served_as_a_leaf_node)
 {
     struct rb_ws_accept accept;
     assert_int_equal(serve("", false, &accept), 404);
@@ -86,7 +84,7 @@ static void the_request_is_served_as_a_leaf_node(void **state)
     assert_true(accept.leaf && accept.deflate && accept.no_masking);
 }
 
-static void the_response_must_prove_the_key(void **state)
+TEST(the_response_must_prove_the_key)
 {
     assert_null(judge(ACCEPTED "\r\n", &plain).error);
     assert_non_null(judge(SWITCHING "\r\n", &plain).error);
@@ -94,7 +92,7 @@ static void the_response_must_prove_the_key(void **state)
     assert_non_null(judge("HTTP/1.1 404 Not Found\r\n\r\n", &plain).error);
 }
 
-static void only_what_both_want_is_used(void **state)
+TEST(only_what_both_want_is_used)
 {
     static const char both[] =
         ACCEPTED DEFLATE "; server_no_context_takeover\r\nNats-No-Masking: true\r\n\r\n";
@@ -109,16 +107,4 @@ static void only_what_both_want_is_used(void **state)
                           "; server_no_context_takeover; client_max_window_bits=9\r\n\r\n",
                           &all)
                         .error);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(connect_has_basic_credentials),
-        cmocka_unit_test(a_response_ends_with_its_head),
-        cmocka_unit_test(the_request_is_served_as_a_leaf_node),
-        cmocka_unit_test(the_response_must_prove_the_key),
-        cmocka_unit_test(only_what_both_want_is_used),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,10 @@
 /* test_ws_upgrade.c - which requests become a WebSocket, and what the others are told. */
 #include "proto/ws.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define KEY "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
 #define VERSION "Sec-WebSocket-Version: 13\r\n"
@@ -57,7 +55,7 @@ static void assert_refused(const char *line, const char *headers, int status, co
 }
 
 /* RFC 6455 1.3 has the key and its answer. */
-static void a_request_is_accepted(void **state)
+TEST(a_request_is_accepted)
 {
     assert_int_equal(ask("GET /", ALL, NULL), 101);
     assert_string_equal(response, ACCEPTED "\r\n");
@@ -69,7 +67,7 @@ static void a_request_is_accepted(void **state)
     assert_int_equal(ask("GET /mqtt/", ALL, NULL), 101);
 }
 
-static void refusals_come_in_order(void **state)
+TEST(refusals_come_in_order)
 {
     static const char *const get = "GET /", *const post = "POST /";
     assert_refused("POST /mqtt", "", 404, "mqtt websocket endpoint not enabled");
@@ -95,7 +93,7 @@ static void refusals_come_in_order(void **state)
                    "invalid version");
 }
 
-static void keys_are_16_bytes(void **state)
+TEST(keys_are_16_bytes)
 {
     static const char *const bad[] = {
         "abc",
@@ -119,7 +117,7 @@ static void keys_are_16_bytes(void **state)
     assert_non_null(strstr(response, "Sec-WebSocket-Accept: NRJrplgTSmBqvVaQhF+6peBS1S8=\r\n"));
 }
 
-static void lists_and_case_are_understood(void **state)
+TEST(lists_and_case_are_understood)
 {
     assert_int_equal(ask("GET /",
                          "Host: h\r\nupgrade: foo\r\nUPGRADE: h2c, WebSocket\r\n"
@@ -129,7 +127,7 @@ static void lists_and_case_are_understood(void **state)
                      101);
 }
 
-static void bytes_behind_the_request_are_refused(void **state)
+TEST(bytes_behind_the_request_are_refused)
 {
     struct rb_ws_options options = { .compression = true };
     ask("GET /", ALL, &options);
@@ -154,7 +152,7 @@ static void assert_deflate(const char *extensions, bool compression, bool wanted
 }
 
 #define EXT "Sec-WebSocket-Extensions: "
-static void compression_is_negotiated(void **state)
+TEST(compression_is_negotiated)
 {
     assert_deflate(EXT "permessage-deflate\r\n", true, true);
     assert_deflate(EXT "permessage-deflate\r\n", false, false);
@@ -171,7 +169,7 @@ static void compression_is_negotiated(void **state)
                    true, true);
 }
 
-static void masking_can_be_waived(void **state)
+TEST(masking_can_be_waived)
 {
     assert_int_equal(ask("GET /", ALL "Nats-No-Masking: true\r\n", NULL), 101);
     assert_true(accept_info.no_masking);
@@ -181,7 +179,7 @@ static void masking_can_be_waived(void **state)
     assert_string_equal(response, ACCEPTED "\r\n");
 }
 
-static void configured_headers_come_last(void **state)
+TEST(configured_headers_come_last)
 {
     struct rb_ws_options options = { .compression = true, .headers = RB_S("A: b\r\nC: d\r\n") };
     assert_int_equal(
@@ -190,7 +188,7 @@ static void configured_headers_come_last(void **state)
 }
 
 #define AGENT "User-Agent: "
-static void browsers_are_known(void **state)
+TEST(browsers_are_known)
 {
     ask("GET /", ALL AGENT "Mozilla/5.0 (X11) Gecko/20100101 Firefox/115.0\r\n", NULL);
     assert_true(accept_info.browser && !accept_info.safari);
@@ -214,7 +212,7 @@ static void assert_forwarded(const char *header, const char *wanted)
 }
 
 #define FORWARDED "X-Forwarded-For:"
-static void forwarded_addresses_are_read(void **state)
+TEST(forwarded_addresses_are_read)
 {
     assert_forwarded("", "");
     assert_forwarded(FORWARDED "1.2.3.4\r\n", "1.2.3.4");
@@ -237,7 +235,7 @@ static int ask_origin(const char *host, const char *origin, const struct rb_ws_o
 }
 
 /* The outcomes of nats-server 2.15.2, but for a user in the origin, which it lets pass. */
-static void same_origin_compares_scheme_host_port(void **state)
+TEST(same_origin_compares_scheme_host_port)
 {
     static const struct {
         const char *host, *origin;
@@ -297,7 +295,7 @@ static void same_origin_compares_scheme_host_port(void **state)
     assert_int_equal(ask_origin(":9", "http://own:9", &options), 403);
 }
 
-static void other_places_of_an_origin(void **state)
+TEST(other_places_of_an_origin)
 {
     struct rb_ws_options options = { .same_origin = true };
     assert_int_equal(ask("GET /", ALL, &options), 101); /* no browser */
@@ -308,7 +306,7 @@ static void other_places_of_an_origin(void **state)
     assert_int_equal(ask("GET http://zed:9/", ALL "Origin: http://h\r\n", &options), 403);
 }
 
-static void allowed_origins_are_a_list(void **state)
+TEST(allowed_origins_are_a_list)
 {
     const struct rb_slice list[] = { RB_S("not an origin"), RB_S("http://a.example.com"),
                                      RB_S("https://b.example.com:8443"),
@@ -334,7 +332,7 @@ static void allowed_origins_are_a_list(void **state)
 }
 
 /* The longest response there is fits what the header promises. */
-static void responses_fit_2048_bytes(void **state)
+TEST(responses_fit_2048_bytes)
 {
     static char extra[9000];
     static uint8_t out[2048 + sizeof(extra)];
@@ -348,25 +346,4 @@ static void responses_fit_2048_bytes(void **state)
     for (int status = 400; status < 600; status++) {
         assert_in_range(rb_ws_refuse(status, out, 2048), 1, 2048);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_request_is_accepted),
-        cmocka_unit_test(refusals_come_in_order),
-        cmocka_unit_test(keys_are_16_bytes),
-        cmocka_unit_test(lists_and_case_are_understood),
-        cmocka_unit_test(bytes_behind_the_request_are_refused),
-        cmocka_unit_test(compression_is_negotiated),
-        cmocka_unit_test(masking_can_be_waived),
-        cmocka_unit_test(configured_headers_come_last),
-        cmocka_unit_test(browsers_are_known),
-        cmocka_unit_test(forwarded_addresses_are_read),
-        cmocka_unit_test(same_origin_compares_scheme_host_port),
-        cmocka_unit_test(other_places_of_an_origin),
-        cmocka_unit_test(allowed_origins_are_a_list),
-        cmocka_unit_test(responses_fit_2048_bytes),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

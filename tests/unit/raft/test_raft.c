@@ -1,10 +1,7 @@
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 
-#include <cmocka.h>
 
 #include "raft_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -18,8 +15,10 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 /* Thesis 3.8: the leader may not count an entry that a follower could still lose. */
-static void follower_confirms_what_is_durable(void **state)
+TEST(follower_confirms_what_is_durable)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -35,7 +34,7 @@ static void follower_confirms_what_is_durable(void **state)
 }
 
 /* Thesis 10.2.1: a majority of the others is one, too. */
-static void leader_counts_its_disk_like_others(void **state)
+TEST(leader_counts_its_disk_like_others)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -53,7 +52,7 @@ static void leader_counts_its_disk_like_others(void **state)
 
 /* Thesis 3.4: the first one who asks in a term gets the vote, once it is durable, and after a
  * restart as well. */
-static void one_vote_per_term(void **state)
+TEST(one_vote_per_term)
 {
     struct rig *rig = *state;
     const struct rb_raft_message first = {
@@ -80,7 +79,7 @@ static void one_vote_per_term(void **state)
 }
 
 /* Thesis 3.6.1: who lacks committed entries cannot win. */
-static void shorter_log_loses(void **state)
+TEST(shorter_log_loses)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -97,7 +96,7 @@ static void shorter_log_loses(void **state)
 
 /* Thesis 3.6.2, figure 3.7: an entry of an earlier term on a majority is not committed until one of
  * the leader's own term is. */
-static void earlier_terms_are_not_counted(void **state)
+TEST(earlier_terms_are_not_counted)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -146,7 +145,7 @@ static void earlier_terms_are_not_counted(void **state)
 }
 
 /* Thesis 9.6: a member that was cut off returns without a higher term. */
-static void cut_off_member_disturbs_nobody(void **state)
+TEST(cut_off_member_disturbs_nobody)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -163,7 +162,7 @@ static void cut_off_member_disturbs_nobody(void **state)
 }
 
 /* Thesis 6.2: clients of a leader without followers must not wait for ever. */
-static void leader_without_majority_gives_up(void **state)
+TEST(leader_without_majority_gives_up)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -177,7 +176,7 @@ static void leader_without_majority_gives_up(void **state)
 }
 
 /* Thesis 3.10. */
-static void transfer_moves_the_lead(void **state)
+TEST(transfer_moves_the_lead)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -198,7 +197,7 @@ static void transfer_moves_the_lead(void **state)
     assert_int_equal(rig_propose(rig, 2, 8), RB_OK);
 }
 
-static void silent_member_is_not_told_to_campaign(void **state)
+TEST(silent_member_is_not_told_to_campaign)
 {
     struct rig *rig = *state;
     const struct rb_raft_event transfer = { .kind = RB_RAFT_TRANSFER,
@@ -210,7 +209,7 @@ static void silent_member_is_not_told_to_campaign(void **state)
     assert_int_equal(rig->sent_count[RB_RAFT_CAMPAIGN_NOW], 0);
 }
 
-static void canvass_deposes_nobody(void **state)
+TEST(canvass_deposes_nobody)
 {
     struct rig *rig = *state;
     const struct rb_raft_event canvass = { .kind = RB_RAFT_CANVASS };
@@ -224,7 +223,7 @@ static void canvass_deposes_nobody(void **state)
     assert_int_equal(rig_status(rig, 2).term, 1);
 }
 
-static void candidate_asks_again_in_its_term(void **state)
+TEST(candidate_asks_again_in_its_term)
 {
     struct rig *rig = *state;
     rig->away[2] = rig->away[3] = true;
@@ -238,7 +237,7 @@ static void candidate_asks_again_in_its_term(void **state)
 }
 
 /* Thesis 6.4: a leader that was replaced without noticing must not answer. */
-static void reads_need_a_majority(void **state)
+TEST(reads_need_a_majority)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -256,7 +255,7 @@ static void reads_need_a_majority(void **state)
 }
 
 /* The same for a follower, which may still hear a leader that has lost its majority. */
-static void reads_of_followers_need_a_majority(void **state)
+TEST_WITH(reads_of_followers_need_a_majority, NULL, NULL)
 {
     struct rig *rig = rig_create(5);
     struct rb_raft_event read = { .kind = RB_RAFT_FOLLOWER_READ, .index = 7 };
@@ -276,7 +275,7 @@ static void reads_of_followers_need_a_majority(void **state)
 }
 
 /* A follower that does not answer costs a bounded number of messages and bytes. */
-static void silent_follower_gets_a_window(void **state)
+TEST(silent_follower_gets_a_window)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -295,7 +294,7 @@ static void silent_follower_gets_a_window(void **state)
 }
 
 /* Heartbeats overtake entries on a slow link. Only a refusal shows that entries are lost. */
-static void late_entries_are_not_repeated(void **state)
+TEST(late_entries_are_not_repeated)
 {
     struct rig *rig = *state;
     rig->no_appends[2] = true; /* while the leader probes */
@@ -319,7 +318,7 @@ static void late_entries_are_not_repeated(void **state)
     assert_int_equal(rig->commit[3], rig->commit[1]);
 }
 
-static void trimmed_entries_need_a_snapshot(void **state)
+TEST(trimmed_entries_need_a_snapshot)
 {
     struct rig *rig = *state;
     struct rb_raft_members members;
@@ -350,7 +349,7 @@ static void trimmed_entries_need_a_snapshot(void **state)
 
 /* An idle group costs nothing; its leader's death is told by the node's heartbeats. */
 /* The last entry before a pause is committed on all members at once, not with the next heartbeat. */
-static void followers_hear_of_the_last_commit(void **state)
+TEST(followers_hear_of_the_last_commit)
 {
     struct rig *rig = rig_create(3);
     rig_elect(rig, 1);
@@ -363,7 +362,7 @@ static void followers_hear_of_the_last_commit(void **state)
     rig_destroy(rig);
 }
 
-static void idle_group_goes_quiet(void **state)
+TEST(idle_group_goes_quiet)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -386,7 +385,7 @@ static void idle_group_goes_quiet(void **state)
 }
 
 /* The owners wake both followers, but not the leader. */
-static void woken_followers_keep_a_quiet_leader(void **state)
+TEST(woken_followers_keep_a_quiet_leader)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -406,7 +405,7 @@ static void woken_followers_keep_a_quiet_leader(void **state)
 
 /* Two members whose connections to the leader end elect another one within half an election's time. A
  * member that is alone with that changes nothing. */
-static void lost_leader_is_replaced_at_once(void **state)
+TEST(lost_leader_is_replaced_at_once)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -425,7 +424,7 @@ static void lost_leader_is_replaced_at_once(void **state)
     assert_true(rig_status(rig, 2).term > term);
 }
 
-static void group_of_one_needs_its_disk_only(void **state)
+TEST(group_of_one_needs_its_disk_only)
 {
     struct rig *rig = rig_create(1);
     (void)state;
@@ -441,7 +440,7 @@ static void group_of_one_needs_its_disk_only(void **state)
 
 /* (index, term) would be confirmed by the first write, although the removal of the entry is still
  * to reach the disk. */
-static void write_before_a_cut_confirms_nothing(void **state)
+TEST(write_before_a_cut_confirms_nothing)
 {
     struct rig *rig = *state;
     const struct rb_raft_entry old = { .term = 1 };
@@ -466,7 +465,7 @@ static void write_before_a_cut_confirms_nothing(void **state)
 }
 
 /* Bytes of a peer are input. */
-static void impossible_messages_are_refused(void **state)
+TEST(impossible_messages_are_refused)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -499,7 +498,7 @@ static void impossible_messages_are_refused(void **state)
 }
 
 /* A member that starts on an old copy of its store lacks entries and is behind in terms, too. */
-static void contradiction_leaves_the_term(void **state)
+TEST(contradiction_leaves_the_term)
 {
     struct rig *rig = *state;
     rig_elect(rig, 1);
@@ -513,36 +512,4 @@ static void contradiction_leaves_the_term(void **state)
         assert_int_equal(rig_status(rig, node).term, term);
         assert_int_equal(rig_status(rig, node).leader.node, 1);
     }
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(follower_confirms_what_is_durable),
-        TEST(leader_counts_its_disk_like_others),
-        TEST(one_vote_per_term),
-        TEST(shorter_log_loses),
-        TEST(earlier_terms_are_not_counted),
-        TEST(cut_off_member_disturbs_nobody),
-        TEST(leader_without_majority_gives_up),
-        TEST(transfer_moves_the_lead),
-        TEST(silent_member_is_not_told_to_campaign),
-        TEST(canvass_deposes_nobody),
-        TEST(candidate_asks_again_in_its_term),
-        TEST(reads_need_a_majority),
-        cmocka_unit_test(reads_of_followers_need_a_majority),
-        TEST(silent_follower_gets_a_window),
-        TEST(late_entries_are_not_repeated),
-        TEST(trimmed_entries_need_a_snapshot),
-        TEST(followers_hear_of_the_last_commit),
-        TEST(idle_group_goes_quiet),
-        TEST(woken_followers_keep_a_quiet_leader),
-        TEST(lost_leader_is_replaced_at_once),
-        TEST(group_of_one_needs_its_disk_only),
-        TEST(write_before_a_cut_confirms_nothing),
-        TEST(impossible_messages_are_refused),
-        TEST(contradiction_leaves_the_term),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

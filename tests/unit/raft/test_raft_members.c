@@ -1,10 +1,7 @@
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 
-#include <cmocka.h>
 
 #include "raft_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -19,6 +16,8 @@ static int teardown(void **state)
     rig_destroy(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static enum rb_err change(struct rig *rig, uint32_t leader, uint64_t node, uint64_t incarnation,
                           bool voter)
@@ -47,7 +46,7 @@ static uint32_t voters_of(struct rig *rig, uint32_t node)
 }
 
 /* Thesis 4.2.1: a new member gets the log first, and counts afterwards. */
-static void learner_becomes_voter(void **state)
+TEST(learner_becomes_voter)
 {
     struct rig *rig = *state;
     assert_int_equal(change(rig, 1, 4, 1, true), RB_ERR_INVALID);
@@ -67,7 +66,7 @@ static void learner_becomes_voter(void **state)
 }
 
 /* Its answer to the entries was lost. The leader has nothing left to send, and so gets no other such answer. */
-static void learner_that_confirms_by_heartbeat_becomes_voter(void **state)
+TEST(learner_that_confirms_by_heartbeat_becomes_voter)
 {
     struct rig *rig = *state;
     rig->away[4] = true;
@@ -84,7 +83,7 @@ static void learner_that_confirms_by_heartbeat_becomes_voter(void **state)
 }
 
 /* It answers heartbeats and has entries of this term, but what is committed would take it long. */
-static void learner_that_lags_stays_learner(void **state)
+TEST(learner_that_lags_stays_learner)
 {
     struct rig *rig = *state;
     assert_int_equal(change(rig, 1, 4, 1, false), RB_OK);
@@ -101,7 +100,7 @@ static void learner_that_lags_stays_learner(void **state)
 }
 
 /* Between one member and three lies a group of two: it should be short. */
-static void learners_are_promoted_together(void **state)
+TEST(learners_are_promoted_together)
 {
     struct rig *rig = *state;
     assert_int_equal(change(rig, 1, 4, 1, false), RB_OK);
@@ -121,7 +120,7 @@ static void learners_are_promoted_together(void **state)
 
 /* Thesis 4.1: a change counts when it is in the log. Two of the three old voters are no majority
  * for leaving one of two. */
-static void change_counts_from_the_log(void **state)
+TEST(change_counts_from_the_log)
 {
     struct rig *rig = *state;
     assert_int_equal(take_out(rig, 1, 3), RB_OK);
@@ -139,7 +138,7 @@ static void change_counts_from_the_log(void **state)
 }
 
 /* A change ends when it is cut from the log, also at a member that restarted with it. */
-static void truncated_change_is_undone(void **state)
+TEST(truncated_change_is_undone)
 {
     struct rig *rig = *state;
     rig->away[1] = true;
@@ -158,7 +157,7 @@ static void truncated_change_is_undone(void **state)
 }
 
 /* Ongaro, 2015: a leader that has committed nothing of its own may not know the last change. */
-static void change_waits_for_the_leaders_record(void **state)
+TEST(change_waits_for_the_leaders_record)
 {
     struct rig *rig = *state;
     rig->disk_stuck[1] = rig->disk_stuck[3] = false;
@@ -182,7 +181,7 @@ static void change_waits_for_the_leaders_record(void **state)
 }
 
 /* A replica without its past counts for nothing until it has been a learner. */
-static void lost_disk_returns_as_learner(void **state)
+TEST(lost_disk_returns_as_learner)
 {
     struct rig *rig = *state;
     memset(&rig->nodes[3].disk, 0, sizeof(rig->nodes[3].disk));
@@ -212,7 +211,7 @@ static void lost_disk_returns_as_learner(void **state)
     assert_int_equal(change(rig, 1, 3, 2, true), RB_OK);
 }
 
-static void malformed_lists_are_refused(void **state)
+TEST_WITH(malformed_lists_are_refused, NULL, NULL)
 {
     struct rb_raft_members members;
     uint8_t body[38] = { 1, 2, 0, 0 };
@@ -235,21 +234,4 @@ static void malformed_lists_are_refused(void **state)
         assert_int_equal(rb_raft_members_decode(rb_slice_of(body, 38), &members), RB_ERR_INVALID);
         body[faults[i].at] = kept;
     }
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(learner_becomes_voter),
-        TEST(learner_that_lags_stays_learner),
-        TEST(learner_that_confirms_by_heartbeat_becomes_voter),
-        TEST(learners_are_promoted_together),
-        TEST(change_counts_from_the_log),
-        TEST(truncated_change_is_undone),
-        TEST(change_waits_for_the_leaders_record),
-        TEST(lost_disk_returns_as_learner),
-        cmocka_unit_test(malformed_lists_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

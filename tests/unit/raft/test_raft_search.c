@@ -4,18 +4,14 @@
  * Two more terms, two changes of members, two proposals, two crashes; a message that is never
  * delivered is a lost one. Time stands still: elections are events. RB_RAFT_SEARCH=13 searches
  * deeper than the suite; each further move takes two to three times as long. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #define OWNER_ITEMS 12
 #define OWNER_RECORDS 24
 #define OWNER_MESSAGE_ITEMS 1 /* so that entries arrive one by one */
 #include "raft_owner.h"
+#include "test.h"
 
 #define NODES 3
 #define PACKETS 10
@@ -301,7 +297,7 @@ static uint32_t depth_wanted(void)
 }
 
 /* From the very beginning: two candidates, crashes between a vote and its write. */
-static void elections_are_safe(void **state)
+TEST(elections_are_safe)
 {
     begin();
     search(depth_wanted());
@@ -328,7 +324,7 @@ static void run_among(uint32_t among, uint64_t term)
 
 /* From a leader whose first record is committed at one other member: a second one meets its entries
  * and its changes of members. */
-static void successions_are_safe(void **state)
+TEST(successions_are_safe)
 {
     begin();
     assert_true(try_node(1, 0));
@@ -340,7 +336,7 @@ static void successions_are_safe(void **state)
 
 /* Thesis, figure 3.7: node 1 leads again and has an entry of its first term, which node 3 can still
  * replace. */
-static void earlier_terms_are_not_counted(void **state)
+TEST(earlier_terms_are_not_counted)
 {
     begin();
     world.campaigns = 4;
@@ -383,12 +379,4 @@ static int teardown(void **state)
     return 0;
 }
 
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(elections_are_safe, setup, teardown),
-        cmocka_unit_test_setup_teardown(successions_are_safe, setup, teardown),
-        cmocka_unit_test_setup_teardown(earlier_terms_are_not_counted, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
-}
+TEST_FIXTURE(setup, teardown);

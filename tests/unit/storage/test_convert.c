@@ -1,17 +1,13 @@
 /* test_convert.c - a home's files go from any key and cipher, or none, to any other, whenever power
  * is cut or the process ends. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "crypt_rig.h"
 #include "disk_suite.h"
 #include "limit.h"
 #include "log_rig.h"
 #include "storage/crypt/convert.h"
+#include "test.h"
 
 #define PAGE RB_DISK_ALIGN
 #define PAGES_MAX 6u
@@ -218,22 +214,22 @@ static void check_every_point(struct form from, struct form to)
     assert_true(turns > 60);
 }
 
-static void on(void **state)
+TEST(on)
 {
     check_every_point(plain, first);
 }
 
-static void off(void **state)
+TEST(off)
 {
     check_every_point(chacha, plain);
 }
 
-static void a_new_key(void **state)
+TEST(a_new_key)
 {
     check_every_point(first, second);
 }
 
-static void a_new_cipher(void **state)
+TEST(a_new_cipher)
 {
     check_every_point(first, chacha);
 }
@@ -258,7 +254,7 @@ static void expect_refusal(struct form to, const char *prev_key, const char *wor
     assert_int_equal(hash_all(), hash);
 }
 
-static void a_wrong_key_changes_nothing(void **state)
+TEST(a_wrong_key_changes_nothing)
 {
     const struct form third = { "third", RB_SEAL_AES };
     make_home(1);
@@ -276,7 +272,7 @@ static void a_wrong_key_changes_nothing(void **state)
     rig_deinit(&rig);
 }
 
-static void a_settled_home_is_not_written(void **state)
+TEST(a_settled_home_is_not_written)
 {
     make_home(1);
     uint64_t hash = hash_all();
@@ -289,7 +285,7 @@ static void a_settled_home_is_not_written(void **state)
     rig_deinit(&rig);
 }
 
-static void the_room_that_it_names_is_enough(void **state)
+TEST(the_room_that_it_names_is_enough)
 {
     struct rb_sim_disk_options options = { .capacity_bytes = 1u << 30 };
     struct rb_disk_op op = { 0 };
@@ -314,18 +310,4 @@ static void the_room_that_it_names_is_enough(void **state)
     assert_int_equal(rb_convert_status(c)->state, RB_CONVERT_DONE);
     rb_convert_destroy(c);
     rig_deinit(&rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(on),
-        cmocka_unit_test(off),
-        cmocka_unit_test(a_new_key),
-        cmocka_unit_test(a_new_cipher),
-        cmocka_unit_test(a_wrong_key_changes_nothing),
-        cmocka_unit_test(a_settled_home_is_not_written),
-        cmocka_unit_test(the_room_that_it_names_is_enough),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

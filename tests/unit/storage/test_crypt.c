@@ -1,13 +1,8 @@
 /* test_crypt.c - the encrypting disk keeps disk.h's promises, hides what it stores, and gives out
  * only pages that are authentic. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "crypt_rig.h"
 #include "disk_suite.h"
@@ -15,6 +10,7 @@
 #include "ringbus/ring.h"
 #include "storage/disk/choose.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define PAGE RB_DISK_ALIGN
 #define PAGES 200u /* more than three groups */
@@ -91,7 +87,7 @@ static uint32_t count_lost(const char *name, uint32_t pages)
     return count;
 }
 
-static void it_keeps_the_contract_over_the_simulator(void **state)
+TEST(it_keeps_the_contract_over_the_simulator)
 {
     for (uint32_t op_max = 0; op_max < 2; op_max++) {
         begin(op_max, op_max);
@@ -118,7 +114,7 @@ static void check_real_disk(struct rb_ring *ring)
     assert_int_equal(system(command), 0);
 }
 
-static void it_keeps_the_contract_over_real_disks(void **state)
+TEST(it_keeps_the_contract_over_real_disks)
 {
     struct rb_ring *ring = NULL;
     struct rb_ring_options options = { .entries = 64 };
@@ -202,7 +198,7 @@ static void set_failures(uint32_t permille)
     rb_sim_disk_set(rig.disk, &options);
 }
 
-static void a_write_never_harms_other_pages(void **state)
+TEST(a_write_never_harms_other_pages)
 {
     for (uint64_t seed = 1; seed <= 24; seed++) {
         struct model m = { 0 };
@@ -230,7 +226,7 @@ static void a_write_never_harms_other_pages(void **state)
     }
 }
 
-static void seals_in_memory_do_not_outlive_their_group(void **state)
+TEST(seals_in_memory_do_not_outlive_their_group)
 {
     struct rb_disk_op op = { 0 };
     begin(1, 0);
@@ -251,7 +247,7 @@ static void seals_in_memory_do_not_outlive_their_group(void **state)
 
 /* ---- secrecy and authenticity ---- */
 
-static void no_page_is_encrypted_alike_twice(void **state)
+TEST(no_page_is_encrypted_alike_twice)
 {
     static uint8_t seen[6][PAGE];
     begin(2, 0);
@@ -278,7 +274,7 @@ static void stuck_entropy(void *ctx, void *out, size_t len)
 
 /* The copies have one past. Each then differs from the first in one thing: its random numbers, or
  * else a byte of a later page, the place or the file. */
-static void copies_of_a_machine_share_no_nonce(void **state)
+TEST(copies_of_a_machine_share_no_nonce)
 {
     const struct rb_seal_keys keys = crypt_rig_keys("key", "", RB_SEAL_AES);
     uint8_t seals[6][RB_SEAL_BYTES];
@@ -302,7 +298,7 @@ static void copies_of_a_machine_share_no_nonce(void **state)
 }
 
 /* In a durable file, page n and its seal are the pages 2n + 1 and 2n + 2. */
-static void a_page_counts_only_in_its_place(void **state)
+TEST(a_page_counts_only_in_its_place)
 {
     for (uint64_t seed = 1; seed <= 2; seed++) {
         begin(seed, 0);
@@ -317,7 +313,7 @@ static void a_page_counts_only_in_its_place(void **state)
     }
 }
 
-static void one_byte_is_corrected_and_more_cost_the_page(void **state)
+TEST(one_byte_is_corrected_and_more_cost_the_page)
 {
     for (uint64_t seed = 1; seed <= 2; seed++) {
         begin(seed, 0);
@@ -344,7 +340,7 @@ static void one_byte_is_corrected_and_more_cost_the_page(void **state)
     }
 }
 
-static void a_file_outlives_the_page_of_its_header(void **state)
+TEST(a_file_outlives_the_page_of_its_header)
 {
     struct rb_disk_op op = { 0 };
     begin(1, 0);
@@ -359,7 +355,7 @@ static void a_file_outlives_the_page_of_its_header(void **state)
     rig_deinit(&rig);
 }
 
-static void files_that_are_not_its_own_are_refused(void **state)
+TEST(files_that_are_not_its_own_are_refused)
 {
     struct rb_disk_op op = { 0 };
     uint64_t size;
@@ -380,7 +376,7 @@ static void files_that_are_not_its_own_are_refused(void **state)
     rig_deinit(&rig);
 }
 
-static void a_log_without_the_key_refuses_the_files(void **state)
+TEST(a_log_without_the_key_refuses_the_files)
 {
     begin(1, 0);
     assert_int_equal(rig_open(&rig), RB_OK);
@@ -394,7 +390,7 @@ static void a_log_without_the_key_refuses_the_files(void **state)
 }
 
 /* The page of an erased message has others, which a power cut during its write would take. */
-static void erasing_harms_no_other_message(void **state)
+TEST(erasing_harms_no_other_message)
 {
     static struct store_rig stores;
     for (uint32_t turns = 0; turns < 24; turns++) {
@@ -419,23 +415,4 @@ static void erasing_harms_no_other_message(void **state)
         store_rig_close(&stores, store);
         store_rig_deinit(&stores);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(it_keeps_the_contract_over_the_simulator),
-        cmocka_unit_test(it_keeps_the_contract_over_real_disks),
-        cmocka_unit_test(a_write_never_harms_other_pages),
-        cmocka_unit_test(seals_in_memory_do_not_outlive_their_group),
-        cmocka_unit_test(no_page_is_encrypted_alike_twice),
-        cmocka_unit_test(copies_of_a_machine_share_no_nonce),
-        cmocka_unit_test(a_page_counts_only_in_its_place),
-        cmocka_unit_test(one_byte_is_corrected_and_more_cost_the_page),
-        cmocka_unit_test(a_file_outlives_the_page_of_its_header),
-        cmocka_unit_test(files_that_are_not_its_own_are_refused),
-        cmocka_unit_test(a_log_without_the_key_refuses_the_files),
-        cmocka_unit_test(erasing_harms_no_other_message),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

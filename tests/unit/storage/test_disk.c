@@ -1,14 +1,9 @@
 /* test_disk.c - the three disks keep disk.h's promises; the log works over the real ones. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-#include <cmocka.h>
 
 #include "disk_suite.h"
 #include "log_rig.h"
@@ -16,6 +11,7 @@
 #include "storage/disk/choose.h"
 #include "storage/disk/posix.h"
 #include "storage/disk/uring.h"
+#include "test.h"
 
 static void make_path(char out[64])
 {
@@ -72,7 +68,7 @@ static void pass_time(void *ctx)
     ((struct rig *)ctx)->now_ns += 100000;
 }
 
-static void sim_keeps_the_contract(void **state)
+TEST(sim_keeps_the_contract)
 {
     struct rig rig;
     rig_init_sim(&rig, 3);
@@ -82,7 +78,7 @@ static void sim_keeps_the_contract(void **state)
     rig_deinit(&rig);
 }
 
-static void posix_keeps_the_contract(void **state)
+TEST(posix_keeps_the_contract)
 {
     char path[64];
     make_path(path);
@@ -92,7 +88,7 @@ static void posix_keeps_the_contract(void **state)
     remove_path(path);
 }
 
-static void uring_keeps_the_contract(void **state)
+TEST(uring_keeps_the_contract)
 {
     char path[64];
     struct rb_ring *ring = make_ring();
@@ -124,7 +120,7 @@ static void check_bound(struct rb_disk *disk)
     assert_int_equal(disk_suite_wait(&suite, &ops[2]), RB_OK);
 }
 
-static void operations_are_bounded(void **state)
+TEST(operations_are_bounded)
 {
     char path[64];
     make_path(path);
@@ -139,7 +135,7 @@ static void operations_are_bounded(void **state)
     remove_path(path);
 }
 
-static void destroy_waits_for_what_is_in_flight(void **state)
+TEST(destroy_waits_for_what_is_in_flight)
 {
     char path[64];
     make_path(path);
@@ -163,7 +159,7 @@ static void destroy_waits_for_what_is_in_flight(void **state)
     remove_path(path);
 }
 
-static void a_disk_is_chosen(void **state)
+TEST(a_disk_is_chosen)
 {
     char path[64];
     char why[128];
@@ -222,7 +218,7 @@ static void check_log(struct rb_disk *disk)
     free(rig);
 }
 
-static void the_log_works_over_posix(void **state)
+TEST(the_log_works_over_posix)
 {
     char path[64];
     make_path(path);
@@ -232,7 +228,7 @@ static void the_log_works_over_posix(void **state)
     remove_path(path);
 }
 
-static void the_log_works_over_uring(void **state)
+TEST(the_log_works_over_uring)
 {
     char path[64];
     struct rb_ring *ring = make_ring();
@@ -245,7 +241,7 @@ static void the_log_works_over_uring(void **state)
 }
 
 /* What a power cut may take, and what it may not. */
-static void a_power_cut_keeps_what_was_promised(void **state)
+TEST(a_power_cut_keeps_what_was_promised)
 {
     uint32_t lazy_lost = 0;
     for (uint64_t seed = 1; seed <= 50; seed++) {
@@ -278,20 +274,4 @@ static void a_power_cut_keeps_what_was_promised(void **state)
         rig_deinit(&rig);
     }
     assert_true(lazy_lost > 20);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sim_keeps_the_contract),
-        cmocka_unit_test(posix_keeps_the_contract),
-        cmocka_unit_test(uring_keeps_the_contract),
-        cmocka_unit_test(operations_are_bounded),
-        cmocka_unit_test(destroy_waits_for_what_is_in_flight),
-        cmocka_unit_test(a_disk_is_chosen),
-        cmocka_unit_test(the_log_works_over_posix),
-        cmocka_unit_test(the_log_works_over_uring),
-        cmocka_unit_test(a_power_cut_keeps_what_was_promised),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

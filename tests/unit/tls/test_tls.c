@@ -2,20 +2,20 @@
  * of certificates. */
 #include "tls/tls.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
 #include <openssl/ssl.h>
 
+#include "test.h"
 #include "tls_pair.h"
 #include "tls_rig.h"
 
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
+
 /* ------------------------------------------------------------------ handshakes */
 
-static void handshakes_work_in_steps_of_any_size(void **state)
+TEST(handshakes_work_in_steps_of_any_size)
 {
     static const size_t steps[] = { 1, 2, 3, 4, 5, 6, 7, 16, 17, 100, 1000, ANY_STEP };
     struct rb_tls_context *server = create_server("server-ecdsa", true, NULL);
@@ -36,7 +36,7 @@ static void handshakes_work_in_steps_of_any_size(void **state)
 }
 
 /* Cuts the client's flights in two at every byte. */
-static void handshakes_may_be_cut_anywhere(void **state)
+TEST(handshakes_may_be_cut_anywhere)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
     for (size_t v = 0; v < 2; v++) {
@@ -73,7 +73,7 @@ static void handshakes_may_be_cut_anywhere(void **state)
 
 /* Data that rides behind the Finished message is left in the slice or given by the next read, not
  * lost. */
-static void data_behind_the_handshake_is_kept(void **state)
+TEST(data_behind_the_handshake_is_kept)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
     for (size_t v = 0; v < 2; v++) {
@@ -119,7 +119,7 @@ static void assert_raw_fails(struct raw *raw, const char *expected)
     raw_deinit(raw);
 }
 
-static void clients_with_nothing_in_common_are_told_why(void **state)
+TEST(clients_with_nothing_in_common_are_told_why)
 {
     struct raw raw;
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
@@ -146,7 +146,7 @@ static void clients_with_nothing_in_common_are_told_why(void **state)
     rb_tls_context_release(server);
 }
 
-static void suites_follow_the_configuration(void **state)
+TEST(suites_follow_the_configuration)
 {
     static const char *const names[] = { "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
                                          "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA",
@@ -189,7 +189,7 @@ static void suites_follow_the_configuration(void **state)
     rb_tls_context_release(server);
 }
 
-static void ml_kem_is_preferred_where_openssl_has_it(void **state)
+TEST(ml_kem_is_preferred_where_openssl_has_it)
 {
     const bool has = OpenSSL_version_num() >= 0x30500000;
     struct rb_tls_options options = with_cert("server-rsa");
@@ -205,7 +205,7 @@ static void ml_kem_is_preferred_where_openssl_has_it(void **state)
     rb_tls_context_release(server);
 }
 
-static void curves_follow_the_configuration(void **state)
+TEST(curves_follow_the_configuration)
 {
     static const char *const names[] = { "CurveP384" };
     struct rb_tls_options options = with_cert("server-rsa");
@@ -254,7 +254,7 @@ static void judge_choice(struct rb_tls_context *server, const char *sni, int ver
     raw_deinit(&raw);
 }
 
-static void certificates_are_chosen_by_name_and_ability(void **state)
+TEST(certificates_are_chosen_by_name_and_ability)
 {
     static const char *const names[] = { "server-rsa", "server-wild", "server-name", "server-cn",
                                          "server-ecdsa" };
@@ -281,21 +281,4 @@ static void certificates_are_chosen_by_name_and_ability(void **state)
                  "/O=ringbus tests/CN=server-ecdsa");
     judge_choice(server, "name.example.org", v12, "ECDHE-RSA-AES128-GCM-SHA256", "/CN=wild");
     rb_tls_context_release(server);
-}
-
-/* ------------------------------------------------------------------ reload */
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(handshakes_work_in_steps_of_any_size),
-        cmocka_unit_test(handshakes_may_be_cut_anywhere),
-        cmocka_unit_test(data_behind_the_handshake_is_kept),
-        cmocka_unit_test(clients_with_nothing_in_common_are_told_why),
-        cmocka_unit_test(suites_follow_the_configuration),
-        cmocka_unit_test(ml_kem_is_preferred_where_openssl_has_it),
-        cmocka_unit_test(curves_follow_the_configuration),
-        cmocka_unit_test(certificates_are_chosen_by_name_and_ability),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

@@ -1,15 +1,15 @@
 /* test_tls_context.c - contexts: certificates and keys as files, options, reload. */
 #include "tls/tls.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 
-#include <cmocka.h>
 #include <openssl/err.h>
 
+#include "test.h"
 #include "tls_pair.h"
 #include "tls_rig.h"
+
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
 
 /* ------------------------------------------------------------------ contexts */
 
@@ -26,7 +26,7 @@ static void refused(const struct rb_tls_options *options, const char *expected)
 
 #define PAIR "error parsing X509 certificate/key pair: "
 
-static void files_that_do_not_fit_are_refused_in_gos_words(void **state)
+TEST(files_that_do_not_fit_are_refused_in_gos_words)
 {
     static const struct {
         const char *cert, *key, *expected;
@@ -143,7 +143,7 @@ static void write_without_end(FILE *out, const char *text, size_t len)
     fwrite(text, 1, len - 1, out);
 }
 
-static void pem_files_as_editors_save_them(void **state)
+TEST(pem_files_as_editors_save_them)
 {
     expect_saved(write_crlf);
     expect_saved(write_cr);
@@ -154,7 +154,7 @@ static void pem_files_as_editors_save_them(void **state)
     expect_saved(write_without_end);
 }
 
-static void missing_and_encrypted_files_are_named(void **state)
+TEST(missing_and_encrypted_files_are_named)
 {
     char expected[ERROR_CAP];
     struct rb_tls_options options = { .cert_file = "/nonexistent/x.pem", .key_file = "/x" };
@@ -179,7 +179,7 @@ static void missing_and_encrypted_files_are_named(void **state)
                       "such file or directory");
 }
 
-static void unknown_names_are_refused(void **state)
+TEST(unknown_names_are_refused)
 {
     static const char *const bad_suite[] = { "TLS_AES_128_GCM_SHA256", "FOO" };
     static const char *const old_suite[] = { "TLS_RSA_WITH_RC4_128_SHA" };
@@ -216,7 +216,7 @@ static void unknown_names_are_refused(void **state)
                       "hex-encoded sha256 of DER encoded SubjectPublicKeyInfo");
 }
 
-static void contexts_tell_their_end(void **state)
+TEST(contexts_tell_their_end)
 {
     struct rb_tls_options options = with_cert("server-rsa");
     struct rb_tls_context *context = create_context(&options);
@@ -235,7 +235,7 @@ static void contexts_tell_their_end(void **state)
 
 /* ------------------------------------------------------------------ reload */
 
-static void connections_keep_the_context_they_began_with(void **state)
+TEST(connections_keep_the_context_they_began_with)
 {
     struct rb_tls_context *old = create_server("server-rsa", false, NULL);
     struct rb_tls_context *client = create_client(NULL);
@@ -265,7 +265,7 @@ static void connections_keep_the_context_they_began_with(void **state)
     }
 }
 
-static void host_names_are_checked(void **state)
+TEST(host_names_are_checked)
 {
     struct rb_tls_context *client = create_client(NULL);
     struct rb_tls *tls;
@@ -279,18 +279,4 @@ static void host_names_are_checked(void **state)
     rb_tls_destroy(tls);
     rb_tls_destroy(NULL);
     rb_tls_context_release(client);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(files_that_do_not_fit_are_refused_in_gos_words),
-        cmocka_unit_test(pem_files_as_editors_save_them),
-        cmocka_unit_test(missing_and_encrypted_files_are_named),
-        cmocka_unit_test(unknown_names_are_refused),
-        cmocka_unit_test(contexts_tell_their_end),
-        cmocka_unit_test(connections_keep_the_context_they_began_with),
-        cmocka_unit_test(host_names_are_checked),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

@@ -1,20 +1,20 @@
 /* test_tls_data.c - data after the handshake, and every way in which a connection ends. */
 #include "tls/tls.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include "test.h"
 #include "tls_pair.h"
 #include "tls_rig.h"
 
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
+
 /* ------------------------------------------------------------------ data */
 
-static void data_of_any_size_arrives(void **state)
+TEST(data_of_any_size_arrives)
 {
     static const size_t sizes[] = { 1, 2, 100, 16383, 16384, 16385, 32768, 65536, 65537, 1000003 };
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
@@ -35,7 +35,7 @@ static void data_of_any_size_arrives(void **state)
 
 /* Every suite, both ways, against OpenSSL; the ciphertext comes in pieces and the room to read into
  * is small. */
-static void every_suite_carries_data(void **state)
+TEST(every_suite_carries_data)
 {
     static const struct {
         int version;
@@ -122,7 +122,7 @@ static enum rb_tls_result raw_read(struct raw *raw, uint8_t *out, size_t cap, si
     return result;
 }
 
-static void keys_can_be_changed_on_the_way(void **state)
+TEST(keys_can_be_changed_on_the_way)
 {
     static const int kinds[] = { SSL_KEY_UPDATE_NOT_REQUESTED, SSL_KEY_UPDATE_REQUESTED };
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
@@ -149,7 +149,7 @@ static void keys_can_be_changed_on_the_way(void **state)
 }
 
 /* Records that bring nothing are not answered for ever. */
-static void floods_of_key_updates_end_the_connection(void **state)
+TEST(floods_of_key_updates_end_the_connection)
 {
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
     struct raw raw;
@@ -175,7 +175,7 @@ static void floods_of_key_updates_end_the_connection(void **state)
 }
 
 /* Data that the client has sent before its alert is read first; then the alert is told. */
-static void alerts_come_after_the_data_before_them(void **state)
+TEST(alerts_come_after_the_data_before_them)
 {
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
     for (size_t v = 0; v < 2; v++) {
@@ -204,7 +204,7 @@ static void alerts_come_after_the_data_before_them(void **state)
 }
 
 /* A client that asks for short records gets them. */
-static void short_records_are_kept_short(void **state)
+TEST(short_records_are_kept_short)
 {
     static uint8_t data[5000], back[5000];
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
@@ -232,7 +232,7 @@ static void short_records_are_kept_short(void **state)
     rb_tls_context_release(server);
 }
 
-static void renegotiation_is_refused(void **state)
+TEST(renegotiation_is_refused)
 {
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
     struct raw raw;
@@ -255,7 +255,7 @@ static void renegotiation_is_refused(void **state)
 
 /* ------------------------------------------------------------------ ends */
 
-static void close_notify_ends_reading_but_not_writing(void **state)
+TEST(close_notify_ends_reading_but_not_writing)
 {
     struct rb_tls_context *server = create_server("server-rsa", false, NULL);
     struct rb_tls_context *client = create_client(NULL);
@@ -291,7 +291,7 @@ static void close_notify_ends_reading_but_not_writing(void **state)
 }
 
 /* A stream that ends in the middle of a record gives what is whole and asks for more, for ever. */
-static void truncated_streams_ask_for_more(void **state)
+TEST(truncated_streams_ask_for_more)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
     struct rb_tls_context *client = create_client(NULL);
@@ -347,7 +347,7 @@ static void judge_first_bytes(const char *bytes, size_t len, enum rb_tls_result 
 #define FIRST(bytes, result, error, answer_len)                                                    \
     judge_first_bytes(bytes, sizeof(bytes) - 1, result, error, answer_len)
 
-static void what_is_not_tls_is_refused_in_gos_words(void **state)
+TEST(what_is_not_tls_is_refused_in_gos_words)
 {
     static const char not_tls[] = "tls: first record does not look like a TLS handshake";
     FIRST("GET / HTTP/1.1\r\n\r\n", RB_TLS_FAILED, not_tls, 0);
@@ -365,7 +365,7 @@ static void what_is_not_tls_is_refused_in_gos_words(void **state)
 
 /* A ClientHello with damage in up to three places: any verdict, but no crash and no error left
  * behind. */
-static void damaged_hellos_are_survived(void **state)
+TEST(damaged_hellos_are_survived)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", true, NULL);
     struct raw raw;
@@ -403,7 +403,7 @@ static void damaged_hellos_are_survived(void **state)
 }
 
 /* A flipped bit anywhere in a record is found, whatever it does to the header. */
-static void damaged_records_are_refused(void **state)
+TEST(damaged_records_are_refused)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
     for (size_t v = 0; v < 2; v++) {
@@ -444,7 +444,7 @@ static void damaged_records_are_refused(void **state)
     rb_tls_context_release(server);
 }
 
-static void sinks_may_refuse(void **state)
+TEST(sinks_may_refuse)
 {
     struct rb_tls_context *server = create_server("server-ecdsa", false, NULL);
     struct rb_tls_context *client = create_client(NULL);
@@ -468,26 +468,4 @@ static void sinks_may_refuse(void **state)
     tls_pair_deinit(&pair);
     rb_tls_context_release(client);
     rb_tls_context_release(server);
-}
-
-/* ------------------------------------------------------------------ reload */
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(data_of_any_size_arrives),
-        cmocka_unit_test(every_suite_carries_data),
-        cmocka_unit_test(keys_can_be_changed_on_the_way),
-        cmocka_unit_test(floods_of_key_updates_end_the_connection),
-        cmocka_unit_test(alerts_come_after_the_data_before_them),
-        cmocka_unit_test(short_records_are_kept_short),
-        cmocka_unit_test(renegotiation_is_refused),
-        cmocka_unit_test(close_notify_ends_reading_but_not_writing),
-        cmocka_unit_test(truncated_streams_ask_for_more),
-        cmocka_unit_test(what_is_not_tls_is_refused_in_gos_words),
-        cmocka_unit_test(damaged_hellos_are_survived),
-        cmocka_unit_test(damaged_records_are_refused),
-        cmocka_unit_test(sinks_may_refuse),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

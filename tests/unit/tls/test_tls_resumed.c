@@ -3,20 +3,16 @@
  * A child process stands for each. It keeps its parent's process id, by which OpenSSL would notice the
  * fork, and its kernel repeats its random bytes.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include <cmocka.h>
 #include <openssl/rand.h>
 
 #include "ringbus/env.h"
+#include "test.h"
 #include "tls/tls.h"
 
 #define DRAWN_BYTES 32
@@ -60,7 +56,7 @@ static bool draw(struct rb_env *env, struct rb_tls_context *context, struct draw
     return ok;
 }
 
-static void nonces_randoms_and_keys_differ(void **state)
+TEST(nonces_randoms_and_keys_differ)
 {
     const struct rb_tls_options options = { .client = true, .insecure = true };
     struct rb_tls_context *context = NULL;
@@ -86,10 +82,4 @@ static void nonces_randoms_and_keys_differ(void **state)
     assert_memory_not_equal(drawn[0].hello, drawn[1].hello, DRAWN_BYTES);
     assert_memory_not_equal(drawn[0].key, drawn[1].key, DRAWN_BYTES);
     rb_tls_context_release(context);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = { cmocka_unit_test(nonces_randoms_and_keys_differ) };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,16 +2,16 @@
  * described. */
 #include "tls/tls.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 
-#include <cmocka.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 
+#include "test.h"
 #include "tls_pair.h"
 #include "tls_rig.h"
+
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
 
 /* ------------------------------------------------------------------ who may come in */
 
@@ -46,7 +46,7 @@ static void judge_client(const char *cert, const char *server_error, const char 
     rb_tls_context_release(server);
 }
 
-static void clients_without_a_good_certificate_are_refused(void **state)
+TEST(clients_without_a_good_certificate_are_refused)
 {
     judge_client(NULL, "tls: client didn't provide a certificate", NULL);
     judge_client("other-client",
@@ -67,7 +67,7 @@ static void clients_without_a_good_certificate_are_refused(void **state)
                  ")");
 }
 
-static void signatures_with_sha1_are_refused(void **state)
+TEST(signatures_with_sha1_are_refused)
 {
     struct rb_tls_context *server = create_server("server-rsa", true, NULL);
     struct raw raw;
@@ -107,7 +107,7 @@ static struct rb_tls_peer *peer_with(const char *trusted, const char *extra)
     return peer;
 }
 
-static void only_the_verified_chain_is_kept(void **state)
+TEST(only_the_verified_chain_is_kept)
 {
     struct rb_tls_peer *whole = peer_with("ca.pem", "ca.pem");
     struct rb_tls_peer *padded = peer_with("ca.pem", "other-ca.pem");
@@ -123,7 +123,7 @@ static void only_the_verified_chain_is_kept(void **state)
     rb_tls_peer_free(trusted);
 }
 
-static void chains_are_followed_to_the_authority(void **state)
+TEST(chains_are_followed_to_the_authority)
 {
     struct rb_tls_options options = with_cert("client-inter");
     options.cert_file = cert_file("client-inter-chain.pem");
@@ -170,7 +170,7 @@ static void judge_host(const char *host, const char *expected)
     rb_tls_context_release(server);
 }
 
-static void servers_must_have_the_name_that_was_dialled(void **state)
+TEST(servers_must_have_the_name_that_was_dialled)
 {
     judge_host("localhost", NULL);
     judge_host("127.0.0.1", NULL);
@@ -180,7 +180,7 @@ static void servers_must_have_the_name_that_was_dialled(void **state)
     judge_host(NULL, "a host name is needed");
 }
 
-static void insecure_clients_verify_nothing(void **state)
+TEST(insecure_clients_verify_nothing)
 {
     struct rb_tls_options options = { .client = true, .insecure = true };
     struct rb_tls_context *client = create_context(&options);
@@ -220,7 +220,7 @@ static const char *shake_with(const struct rb_tls_options *options, const char *
     return error;
 }
 
-static void optional_certificates_are_verified_when_shown(void **state)
+TEST(optional_certificates_are_verified_when_shown)
 {
     bool known;
     struct rb_tls_options options = with_cert("server-rsa");
@@ -236,7 +236,7 @@ static void optional_certificates_are_verified_when_shown(void **state)
                         "tls: client didn't provide a certificate");
 }
 
-static void without_a_certificate_every_handshake_fails(void **state)
+TEST(without_a_certificate_every_handshake_fails)
 {
     bool known;
     struct rb_tls_options options = { .certless = true };
@@ -280,7 +280,7 @@ static struct rb_tls_peer *peer_of(const char *cert)
     return peer;
 }
 
-static void only_pinned_keys_may_come_in(void **state)
+TEST(only_pinned_keys_may_come_in)
 {
     char error[ERROR_CAP];
     struct rb_tls_peer *peer = peer_of("client");
@@ -300,7 +300,7 @@ static void only_pinned_keys_may_come_in(void **state)
 
 /* ------------------------------------------------------------------ the peer */
 
-static void peers_are_described_as_nats_server_does(void **state)
+TEST(peers_are_described_as_nats_server_does)
 {
     struct rb_tls_peer *peer = peer_of("client");
     assert_true(peer->verified);
@@ -326,23 +326,4 @@ static void peers_are_described_as_nats_server_does(void **state)
     assert_int_equal(peer->email_count + peer->dns_count + peer->uri_count, 0);
     rb_tls_peer_free(peer);
     rb_tls_peer_free(NULL);
-}
-
-/* ------------------------------------------------------------------ reload */
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(clients_without_a_good_certificate_are_refused),
-        cmocka_unit_test(signatures_with_sha1_are_refused),
-        cmocka_unit_test(only_the_verified_chain_is_kept),
-        cmocka_unit_test(chains_are_followed_to_the_authority),
-        cmocka_unit_test(servers_must_have_the_name_that_was_dialled),
-        cmocka_unit_test(insecure_clients_verify_nothing),
-        cmocka_unit_test(only_pinned_keys_may_come_in),
-        cmocka_unit_test(optional_certificates_are_verified_when_shown),
-        cmocka_unit_test(without_a_certificate_every_handshake_fails),
-        cmocka_unit_test(peers_are_described_as_nats_server_does),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

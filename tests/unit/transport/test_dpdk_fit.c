@@ -1,13 +1,8 @@
 /* test_dpdk_fit.c - the port's plan for cards that no machine of ours has. Each table holds what the driver's dev_infos_get
  * reports in DPDK 22.11, and each test what its source demands beyond that. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
 
-#include <cmocka.h>
-
+#include "test.h"
 #include "transport/dpdk/port/fit.h"
 
 #define TCP_RSS (RTE_ETH_RSS_NONFRAG_IPV4_TCP | RTE_ETH_RSS_NONFRAG_IPV6_TCP)
@@ -82,7 +77,7 @@ static struct dpdk_plan fit(const struct dpdk_abilities *card, struct rb_dpdk_op
 }
 
 /* mlx5_rxq_new gives a frame as many descriptors as the longest one needs, rounded up to a power of two. */
-static void a_ring_of_mlx5_holds_a_frame_for_each_descriptor(void **state)
+TEST(a_ring_of_mlx5_holds_a_frame_for_each_descriptor)
 {
     const struct dpdk_plan plan = fit(&mlx5, (struct rb_dpdk_options){ 0 });
     assert_int_equal(plan.conf.rxmode.offloads & RX_LARGE, 0);
@@ -93,7 +88,7 @@ static void a_ring_of_mlx5_holds_a_frame_for_each_descriptor(void **state)
                      2048);
 }
 
-static void ice_segments_although_it_names_no_limit(void **state)
+TEST(ice_segments_although_it_names_no_limit)
 {
     const struct dpdk_plan plan =
         fit(&ice,
@@ -104,14 +99,14 @@ static void ice_segments_although_it_names_no_limit(void **state)
 }
 
 /* eth_ena_prep_pkts refuses as many buffers as the limit says, and the segmentation of IPv6. */
-static void ena_gets_what_it_prepares(void **state)
+TEST(ena_gets_what_it_prepares)
 {
     const struct dpdk_plan plan = fit(&ena, (struct rb_dpdk_options){ .rx_descriptors = 1500 });
     assert_true(plan.queue_count == 8 && plan.rx_descriptors == 1024 && plan.tx_descriptors == 512);
     assert_true(plan.ipv4.joined_max == 16 && plan.ipv6.joined_max == 0 && plan.ipv6.tcp_checksum);
 }
 
-static void a_bond_has_rings_on_each_card(void **state)
+TEST(a_bond_has_rings_on_each_card)
 {
     struct dpdk_abilities bond = ice;
     bond.card_count = 2;
@@ -120,7 +115,7 @@ static void a_bond_has_rings_on_each_card(void **state)
     assert_int_equal(fit(&bond, (struct rb_dpdk_options){ .mbufs = 20000 }).queue_count, 2);
 }
 
-static void a_refusal_leads_to_less_step_by_step(void **state)
+TEST(a_refusal_leads_to_less_step_by_step)
 {
     struct dpdk_plan plan = fit(&ice, (struct rb_dpdk_options){ 0 });
     assert_true(rb_dpdk_fit_less(&plan) && plan.queue_count == 32 && plan.ipv4.joined_max > 0);
@@ -134,22 +129,9 @@ static void a_refusal_leads_to_less_step_by_step(void **state)
     }
 }
 
-static void without_offloads_the_card_only_steers(void **state)
+TEST(without_offloads_the_card_only_steers)
 {
     const struct dpdk_plan plan = fit(&mlx5, (struct rb_dpdk_options){ .no_offloads = true });
     assert_true(plan.conf.rxmode.offloads == 0 && plan.conf.txmode.offloads == 0);
     assert_false(plan.ipv4.tcp_checksum || plan.ipv6.tcp_checksum);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_ring_of_mlx5_holds_a_frame_for_each_descriptor),
-        cmocka_unit_test(ice_segments_although_it_names_no_limit),
-        cmocka_unit_test(ena_gets_what_it_prepares),
-        cmocka_unit_test(a_bond_has_rings_on_each_card),
-        cmocka_unit_test(a_refusal_leads_to_less_step_by_step),
-        cmocka_unit_test(without_offloads_the_card_only_steers),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,22 +1,19 @@
 /* test_dpdk_headers.c - the RSS hash, checksums and joined segments, without a port. No virtual port has large receive or
  * steers by RSS, so these tests stand in for a card. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include <arpa/inet.h>
 
+#include "test.h"
 #include "transport/dpdk/port/frame.h"
 #include "transport/dpdk/port/rss.h"
 
 #define HEADERS 54
 
 /* Source: Microsoft, "Verifying the RSS Hash Calculation". */
-static void the_hash_is_that_of_cards(void **state)
+TEST(the_hash_is_that_of_cards)
 {
     static const struct {
         const char *to, *from;
@@ -42,7 +39,7 @@ static void the_hash_is_that_of_cards(void **state)
 }
 
 /* A dialling shard draws ports until one is its own. */
-static void each_shard_has_ports(void **state)
+TEST(each_shard_has_ports)
 {
     static struct rb_rss rss;
     for (uint32_t shards = 1; shards <= 64; shards++) {
@@ -93,7 +90,7 @@ static struct dpdk_frame segment(struct buffer *buffer, uint32_t sequence, uint1
     return rb_dpdk_frame_read(&buffer->mbuf);
 }
 
-static void checksums_are_made_and_checked(void **state)
+TEST(checksums_are_made_and_checked)
 {
     struct buffer buffer;
     for (uint16_t len = 0; len <= 1460; len++) {
@@ -111,7 +108,7 @@ static void checksums_are_made_and_checked(void **state)
     }
 }
 
-static void the_verdict_of_the_port_counts(void **state)
+TEST(the_verdict_of_the_port_counts)
 {
     struct buffer buffer;
     struct dpdk_frame frame = segment(&buffer, 1, 100);
@@ -124,7 +121,7 @@ static void the_verdict_of_the_port_counts(void **state)
     assert_true(rb_dpdk_frame_is_intact(&frame));
 }
 
-static void joined_payloads_stay_where_they_are(void **state)
+TEST(joined_payloads_stay_where_they_are)
 {
     struct buffer buffers[3], whole;
     struct dpdk_frame frame = segment(&buffers[0], UINT32_MAX - 400, 333);
@@ -149,7 +146,7 @@ static void joined_payloads_stay_where_they_are(void **state)
                      HEADERS);
 }
 
-static void only_what_continues_is_joined(void **state)
+TEST(only_what_continues_is_joined)
 {
     /* Addresses, ports, sequence, acknowledgement, options, FIN and window. */
     static const struct {
@@ -172,17 +169,4 @@ static void only_what_continues_is_joined(void **state)
         assert_int_equal(rb_dpdk_frame_join(&frame, &next),
                          HEADERS + 1460 * (i + 1) <= UINT16_MAX - 4);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_hash_is_that_of_cards),
-        cmocka_unit_test(each_shard_has_ports),
-        cmocka_unit_test(checksums_are_made_and_checked),
-        cmocka_unit_test(the_verdict_of_the_port_counts),
-        cmocka_unit_test(joined_payloads_stay_where_they_are),
-        cmocka_unit_test(only_what_continues_is_joined),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,8 @@
 /* test_dpdk_sender.c - the DPDK driver's TCP sender on simulated paths: far, lossy, narrow, congested and hostile. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 
-#include <cmocka.h>
-
 #include "tcp_path.h"
+#include "test.h"
 
 #define SECOND (1000 * PATH_MS)
 #define MB UINT64_C(1000000)
@@ -44,7 +39,7 @@ static uint64_t use_of(struct path *path)
     return (path->received_bytes - before) * 100 / 12 / path->options.bytes_per_second;
 }
 
-static void ten_segments_leave_at_first(void **state)
+TEST(ten_segments_leave_at_first)
 {
     struct path *path = open_with(wide, MB);
     path_run(path, wide.rtt_ns - PATH_MS);
@@ -69,7 +64,7 @@ static uint64_t segments_after(uint64_t pause_ns)
     return count;
 }
 
-static void an_idle_sender_restarts_with_ten_segments(void **state)
+TEST(an_idle_sender_restarts_with_ten_segments)
 {
     assert_true(segments_after(SECOND / 2) > 100);
     assert_int_equal(segments_after(SECOND + PATH_MS), 10);
@@ -95,7 +90,7 @@ static void expect_retransmissions_at(bool syn_repeated, const uint64_t *seconds
     path_close(path);
 }
 
-static void the_timeout_is_that_of_rfc_6298(void **state)
+TEST(the_timeout_is_that_of_rfc_6298)
 {
     expect_retransmissions_at(false, (const uint64_t[]){ 1, 3, 7, 15, 31, 63, 123, 183 }, 8);
     expect_retransmissions_at(true, (const uint64_t[]){ 3, 9, 21 }, 3);
@@ -109,7 +104,7 @@ static void the_timeout_is_that_of_rfc_6298(void **state)
     assert_int_equal(rtt.timeout_ns, SECOND);
 }
 
-static void distance_alone_repeats_nothing(void **state)
+TEST(distance_alone_repeats_nothing)
 {
     for (uint64_t ms = 1; ms < 3000; ms = ms * 3 + 2) {
         struct path_options far = wide;
@@ -121,7 +116,7 @@ static void distance_alone_repeats_nothing(void **state)
     }
 }
 
-static void a_lost_last_segment_does_not_wait_for_the_timeout(void **state)
+TEST(a_lost_last_segment_does_not_wait_for_the_timeout)
 {
     struct path_options near = wide;
     near.rtt_ns = PATH_MS;
@@ -133,7 +128,7 @@ static void a_lost_last_segment_does_not_wait_for_the_timeout(void **state)
     path_close(path);
 }
 
-static void random_loss_does_not_empty_the_path(void **state)
+TEST(random_loss_does_not_empty_the_path)
 {
     struct path_options lossy = wide;
     lossy.loss_per_mille = 10;
@@ -144,7 +139,7 @@ static void random_loss_does_not_empty_the_path(void **state)
 }
 
 /* Also where the queue is too short for its delay to show. */
-static void congestion_slows_the_sender(void **state)
+TEST(congestion_slows_the_sender)
 {
     for (uint64_t queue_bytes = MB / 20; queue_bytes <= 2 * MB; queue_bytes *= 3) {
         struct path_options congested = wide;
@@ -158,7 +153,7 @@ static void congestion_slows_the_sender(void **state)
     }
 }
 
-static void heavy_loss_counts_as_congestion(void **state)
+TEST(heavy_loss_counts_as_congestion)
 {
     struct path_options lossy = wide;
     lossy.loss_per_mille = 60;
@@ -167,7 +162,7 @@ static void heavy_loss_counts_as_congestion(void **state)
     path_close(path);
 }
 
-static void icmp_narrows_the_segments_at_once(void **state)
+TEST(icmp_narrows_the_segments_at_once)
 {
     struct path_options narrow = wide;
     narrow.mss = 1368;
@@ -193,7 +188,7 @@ static void icmp_narrows_the_segments_at_once(void **state)
     path_close(path);
 }
 
-static void probes_find_the_limit_without_icmp(void **state)
+TEST(probes_find_the_limit_without_icmp)
 {
     static const uint32_t limits[] = { 1447, 1368, 1228, 1000, 524 };
     for (size_t i = 0; i < sizeof(limits) / sizeof(limits[0]); i++) {
@@ -208,7 +203,7 @@ static void probes_find_the_limit_without_icmp(void **state)
     }
 }
 
-static void an_outage_leaves_no_short_segments(void **state)
+TEST(an_outage_leaves_no_short_segments)
 {
     struct path *path = open_with(wide, 4 * MB);
     path_run(path, 400 * PATH_MS);
@@ -220,7 +215,7 @@ static void an_outage_leaves_no_short_segments(void **state)
     path_close(path);
 }
 
-static void a_closed_window_lasts_until_the_owner_closes(void **state)
+TEST(a_closed_window_lasts_until_the_owner_closes)
 {
     struct path_options slow = wide;
     slow.window_bytes = 30000;
@@ -242,7 +237,7 @@ static void a_closed_window_lasts_until_the_owner_closes(void **state)
     path_close(path);
 }
 
-static void every_byte_arrives_on_any_path(void **state)
+TEST(every_byte_arrives_on_any_path)
 {
     for (uint64_t seed = 1; seed <= 150; seed++) {
         struct rb_env draw;
@@ -282,7 +277,7 @@ static void every_byte_arrives_on_any_path(void **state)
 }
 
 /* A peer confirms every other byte, and anything near the numbers in use. */
-static void any_acknowledgement_keeps_the_scoreboard_small(void **state)
+TEST(any_acknowledgement_keeps_the_scoreboard_small)
 {
     struct path *path = open_with(wide, ENDLESS);
     struct rb_tcp_sender *sender = &path->sender;
@@ -311,25 +306,4 @@ static void any_acknowledgement_keeps_the_scoreboard_small(void **state)
     }
     assert_true(most >= RB_TCP_FLIGHTS_MAX);
     path_close(path);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ten_segments_leave_at_first),
-        cmocka_unit_test(an_idle_sender_restarts_with_ten_segments),
-        cmocka_unit_test(the_timeout_is_that_of_rfc_6298),
-        cmocka_unit_test(distance_alone_repeats_nothing),
-        cmocka_unit_test(a_lost_last_segment_does_not_wait_for_the_timeout),
-        cmocka_unit_test(random_loss_does_not_empty_the_path),
-        cmocka_unit_test(congestion_slows_the_sender),
-        cmocka_unit_test(heavy_loss_counts_as_congestion),
-        cmocka_unit_test(icmp_narrows_the_segments_at_once),
-        cmocka_unit_test(probes_find_the_limit_without_icmp),
-        cmocka_unit_test(an_outage_leaves_no_short_segments),
-        cmocka_unit_test(a_closed_window_lasts_until_the_owner_closes),
-        cmocka_unit_test(every_byte_arrives_on_any_path),
-        cmocka_unit_test(any_acknowledgement_keeps_the_scoreboard_small),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,9 @@
 /* A mux of a kernel's transport and a poll-mode port, both fakes: who gets which address, how long the base may sleep, and whose
  * events these are. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "ringbus/bounds.h"
+#include "test.h"
 #include "transport/mux/mux.h"
 
 #define PORT_ID(slot) (UINT32_C(1) << 28 | (slot))
@@ -121,6 +116,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 static uint32_t listen_at(struct pair *p, const char *host, const char *path)
 {
     struct rb_listen_options options = { .unix_path = path };
@@ -131,7 +128,7 @@ static uint32_t listen_at(struct pair *p, const char *host, const char *path)
     return listener;
 }
 
-static void the_port_has_what_is_not_this_machine(void **state)
+TEST(the_port_has_what_is_not_this_machine)
 {
     struct pair *p = *state;
     struct rb_addr near = { .family = 4, .ip = { 127, 0, 0, 1 } },
@@ -156,7 +153,7 @@ static void the_port_has_what_is_not_this_machine(void **state)
 }
 
 /* The kernel's side sleeps for as long as the port allows at that moment, and for no longer than the caller. */
-static void the_port_says_how_long_the_base_sleeps(void **state)
+TEST(the_port_says_how_long_the_base_sleeps)
 {
     struct pair *p = *state;
     static const struct {
@@ -173,7 +170,7 @@ static void the_port_says_how_long_the_base_sleeps(void **state)
 }
 
 /* A batch of one member is its own array; what several bring together is told apart. */
-static void events_say_whose_they_are(void **state)
+TEST(events_say_whose_they_are)
 {
     struct pair *p = *state;
     struct rb_event *events;
@@ -196,7 +193,7 @@ static void events_say_whose_they_are(void **state)
 }
 
 /* A kernel's side that fills every batch and a port that always has frames: both are heard. */
-static void nobody_starves(void **state)
+TEST(nobody_starves)
 {
     struct pair *p = *state;
     uint32_t of_port = 0, of_kernel = 0;
@@ -213,17 +210,4 @@ static void nobody_starves(void **state)
     }
     assert_int_equal(of_port, 5 * RB_EVENTS_MAX);
     assert_int_equal(of_kernel, 5 * RB_EVENTS_MAX);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(the_port_has_what_is_not_this_machine),
-        TEST(the_port_says_how_long_the_base_sleeps),
-        TEST(events_say_whose_they_are),
-        TEST(nobody_starves),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

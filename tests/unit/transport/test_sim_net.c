@@ -1,13 +1,9 @@
 /* test_sim_net.c - the simulated network keeps the contract of transport.h. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/bounds.h"
+#include "test.h"
 #include "transport/sim/sim.h"
 
 #define PORT 4222
@@ -123,7 +119,7 @@ static struct rb_sim_peer *dial(struct fixture *f, struct rb_conn_id *ret_conn)
     return peer;
 }
 
-static void ports_are_taken_and_given_back(void **state)
+TEST(ports_are_taken_and_given_back)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -143,7 +139,7 @@ static void ports_are_taken_and_given_back(void **state)
     close_net(f);
 }
 
-static void bytes_go_both_ways_after_the_delay(void **state)
+TEST(bytes_go_both_ways_after_the_delay)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -180,7 +176,7 @@ static void bytes_go_both_ways_after_the_delay(void **state)
     close_net(f);
 }
 
-static void close_ends_the_send_first(void **state)
+TEST(close_ends_the_send_first)
 {
     (void)state;
     struct rb_sim_net_options options = calm;
@@ -218,7 +214,7 @@ static void close_ends_the_send_first(void **state)
     close_net(f);
 }
 
-static void a_stalled_peer_fills_the_window(void **state)
+TEST(a_stalled_peer_fills_the_window)
 {
     (void)state;
     struct rb_sim_net_options options = calm;
@@ -248,7 +244,7 @@ static void a_stalled_peer_fills_the_window(void **state)
     close_net(f);
 }
 
-static void withdrawn_credit_stops_receiving(void **state)
+TEST(withdrawn_credit_stops_receiving)
 {
     (void)state;
     struct rb_sim_net_options options = calm;
@@ -272,7 +268,7 @@ static void withdrawn_credit_stops_receiving(void **state)
     }
 }
 
-static void an_orderly_end_lets_sends_work(void **state)
+TEST(an_orderly_end_lets_sends_work)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -296,7 +292,7 @@ static void an_orderly_end_lets_sends_work(void **state)
     close_net(f);
 }
 
-static void a_reset_fails_the_connection_once(void **state)
+TEST(a_reset_fails_the_connection_once)
 {
     (void)state;
     struct rb_sim_net_options options = calm;
@@ -320,7 +316,7 @@ static void a_reset_fails_the_connection_once(void **state)
     close_net(f);
 }
 
-static void a_failed_send_shows_the_reset_without_credit(void **state)
+TEST(a_failed_send_shows_the_reset_without_credit)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -339,7 +335,7 @@ static void a_failed_send_shows_the_reset_without_credit(void **state)
     close_net(f);
 }
 
-static void faults_break_both_ends(void **state)
+TEST(faults_break_both_ends)
 {
     (void)state;
     struct rb_sim_net_options options = calm;
@@ -359,7 +355,7 @@ static void faults_break_both_ends(void **state)
     close_net(f);
 }
 
-static void spread_deals_in_turn(void **state)
+TEST(spread_deals_in_turn)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 3);
@@ -377,7 +373,7 @@ static void spread_deals_in_turn(void **state)
     close_net(f);
 }
 
-static void wake_is_seen_once(void **state)
+TEST(wake_is_seen_once)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 2);
@@ -389,7 +385,7 @@ static void wake_is_seen_once(void **state)
     close_net(f);
 }
 
-static void refused_memory_refuses_the_connection(void **state)
+TEST(refused_memory_refuses_the_connection)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -407,7 +403,7 @@ static void refused_memory_refuses_the_connection(void **state)
     close_net(f);
 }
 
-static void nodes_connect_to_each_other(void **state)
+TEST(nodes_connect_to_each_other)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -446,7 +442,7 @@ static void nodes_connect_to_each_other(void **state)
 }
 
 /* A cut holds back one direction, also its end and new connections, until the link is whole. */
-static void a_cut_link_holds_back_one_way(void **state)
+TEST(a_cut_link_holds_back_one_way)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -488,7 +484,7 @@ static void a_cut_link_holds_back_one_way(void **state)
     close_net(f);
 }
 
-static void envs_follow_net_and_seed(void **state)
+TEST(envs_follow_net_and_seed)
 {
     (void)state;
     struct fixture *f = open_net(&calm, 1);
@@ -508,7 +504,7 @@ static void envs_follow_net_and_seed(void **state)
     close_net(f);
 }
 
-static void impossible_options_are_refused(void **state)
+TEST(impossible_options_are_refused)
 {
     (void)state;
     struct rb_sim_net *net;
@@ -639,7 +635,7 @@ static uint64_t run_streams(uint64_t seed)
     return s.digest;
 }
 
-static void streams_arrive_whole_and_in_order(void **state)
+TEST(streams_arrive_whole_and_in_order)
 {
     (void)state;
     uint64_t previous = 0;
@@ -649,28 +645,4 @@ static void streams_arrive_whole_and_in_order(void **state)
         assert_true(digest != previous);
         previous = digest;
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ports_are_taken_and_given_back),
-        cmocka_unit_test(bytes_go_both_ways_after_the_delay),
-        cmocka_unit_test(close_ends_the_send_first),
-        cmocka_unit_test(a_stalled_peer_fills_the_window),
-        cmocka_unit_test(withdrawn_credit_stops_receiving),
-        cmocka_unit_test(an_orderly_end_lets_sends_work),
-        cmocka_unit_test(a_reset_fails_the_connection_once),
-        cmocka_unit_test(a_failed_send_shows_the_reset_without_credit),
-        cmocka_unit_test(faults_break_both_ends),
-        cmocka_unit_test(spread_deals_in_turn),
-        cmocka_unit_test(wake_is_seen_once),
-        cmocka_unit_test(refused_memory_refuses_the_connection),
-        cmocka_unit_test(nodes_connect_to_each_other),
-        cmocka_unit_test(a_cut_link_holds_back_one_way),
-        cmocka_unit_test(envs_follow_net_and_seed),
-        cmocka_unit_test(impossible_options_are_refused),
-        cmocka_unit_test(streams_arrive_whole_and_in_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

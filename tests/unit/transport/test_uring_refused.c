@@ -1,13 +1,7 @@
 /* test_uring_refused.c - what a container's seccomp profile does to a process, done to children:
  * io_uring is refused in words, and epoll serves, also where the profile does not know epoll_pwait2
  * either. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdbool.h>
-#include <stddef.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <errno.h>
 #include <linux/filter.h>
@@ -20,6 +14,7 @@
 
 #include "limit.h"
 #include "ringbus/ring.h"
+#include "test.h"
 #include "transport/epoll/epoll.h"
 
 #define MS 1000000L
@@ -71,7 +66,7 @@ static int create_ring(int error)
     return ring == NULL && clear ? (int)err : CHILD_UNCLEAR;
 }
 
-static void a_refused_ring_says_why(void **state)
+TEST(a_refused_ring_says_why)
 {
     assert_int_equal(in_child(create_ring, EPERM), RB_ERR_UNSUPPORTED);
     assert_int_equal(in_child(create_ring, EACCES), RB_ERR_UNSUPPORTED);
@@ -145,18 +140,9 @@ static int serve_over_epoll(int error)
     return code;
 }
 
-static void epoll_serves_instead(void **state)
+TEST(epoll_serves_instead)
 {
     assert_int_equal(in_child(serve_over_epoll, 0), RB_OK);
     assert_int_equal(in_child(serve_over_epoll, ENOSYS), RB_OK);
     assert_int_equal(in_child(serve_over_epoll, EPERM), RB_OK);
-}
-
-int main(void)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(a_refused_ring_says_why),
-        cmocka_unit_test(epoll_serves_instead),
-    };
-    return cmocka_run_group_tests(cases, NULL, NULL);
 }

@@ -1,17 +1,13 @@
 /* The requests of $JS.API, byte for byte as nats-server answers them, but for times (TS) and ids. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <cmocka.h>
 
 #include "js/api/api_inside.h"
 #include "js/home/home.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define TYPE(name) "{\"type\":\"io.nats.jetstream.api.v1." name "_response\""
 #define ERROR(name, status, code, text)                                                            \
@@ -43,6 +39,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 /* Quoted times that are not the zero time become TS. */
 static void hide_times(char *text)
@@ -103,7 +101,7 @@ static void fill(struct js_rig *rig)
            TYPE("stream_msg_delete") ",\"success\":true}");
 }
 
-static void streams_live_and_end(void **state)
+TEST(streams_live_and_end)
 {
     struct js_rig *rig = *state;
     expect(rig, "STREAM.NAMES", "",
@@ -134,7 +132,7 @@ static void streams_live_and_end(void **state)
                  "stream not found") ",\"total\":0,\"offset\":0,\"limit\":0}");
 }
 
-static void requests_are_refused(void **state)
+TEST(requests_are_refused)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -177,7 +175,7 @@ static void requests_are_refused(void **state)
 }
 
 /* A server that is not strict reads what it knows. */
-static void lenient_servers_ignore_unknown_fields(void **state)
+TEST(lenient_servers_ignore_unknown_fields)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -190,7 +188,7 @@ static void lenient_servers_ignore_unknown_fields(void **state)
                  "JSApiMsgGetRequest.seq of type uint64") "}");
 }
 
-static void levels_are_asked_for(void **state)
+TEST(levels_are_asked_for)
 {
     struct js_rig *rig = *state;
     const char *got =
@@ -204,7 +202,7 @@ static void levels_are_asked_for(void **state)
     assert_non_null(strstr(got, "\"total\":0"));
 }
 
-static void accounts_without_jetstream_are_told(void **state)
+TEST(accounts_without_jetstream_are_told)
 {
     struct js_rig *rig = *state;
     struct rb_js_account *account = js_rig_js_account(rig);
@@ -224,7 +222,7 @@ static void accounts_without_jetstream_are_told(void **state)
     assert_non_null(strstr(js_rig_request(rig, "$JS.API.INFO", NULL, ""), "\"streams\":1"));
 }
 
-static void messages_are_got_and_deleted(void **state)
+TEST(messages_are_got_and_deleted)
 {
     struct js_rig *rig = *state;
     fill(rig);
@@ -259,7 +257,7 @@ static void messages_are_got_and_deleted(void **state)
            TYPE("stream_purge") ",\"success\":true,\"purged\":1}");
 }
 
-static void details_are_paged(void **state)
+TEST(details_are_paged)
 {
     struct js_rig *rig = *state;
     fill(rig);
@@ -274,7 +272,7 @@ static void details_are_paged(void **state)
 }
 
 /* Slices of one step give the same answer; a stream that goes ends them. */
-static void details_are_made_in_slices(void **state)
+TEST(details_are_made_in_slices)
 {
     struct js_rig *rig = *state;
     const char *body = "{\"subjects_filter\":\"s.*\",\"deleted_details\":true}";
@@ -294,7 +292,7 @@ static void details_are_made_in_slices(void **state)
     assert_int_equal(js_rig_heard(rig, "in"), 1);
 }
 
-static void consumers_are_made_by_name(void **state)
+TEST(consumers_are_made_by_name)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -355,7 +353,7 @@ static void consumers_are_made_by_name(void **state)
 }
 
 /* Mirrors say which stream they mean; a stream that was made anew is another one. */
-static void identities_tell_streams_apart(void **state)
+TEST(identities_tell_streams_apart)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -378,7 +376,7 @@ static void identities_tell_streams_apart(void **state)
         strstr(text, "\"err_code\":10225,\"description\":\"consumer's stream identity"));
 }
 
-static void audits_say_who_asked_what(void **state)
+TEST(audits_say_who_asked_what)
 {
     struct js_rig *rig = *state;
     js_rig_listen(rig, "$JS.EVENT.ADVISORY.API");
@@ -394,7 +392,7 @@ static void audits_say_who_asked_what(void **state)
 }
 
 /* An account that goes while its request waits for the log is not answered any more, and nothing is left of it. */
-static void accounts_may_go_with_requests_under_way(void **state)
+TEST(accounts_may_go_with_requests_under_way)
 {
     struct js_rig *rig = *state;
     struct rb_js_account *account = js_rig_js_account(rig);
@@ -410,7 +408,7 @@ static void accounts_may_go_with_requests_under_way(void **state)
     assert_non_null(js_rig_request(rig, "$JS.API.STREAM.INFO.S", NULL, ""));
 }
 
-static void requests_are_bounded(void **state)
+TEST(requests_are_bounded)
 {
     struct js_rig *rig = *state;
     struct rb_js_requests *requests = &js_rig_js_account(rig)->requests;
@@ -484,7 +482,7 @@ static void ask_captured(struct js_rig *rig, const char *subject, const char *st
     js_rig_forget(rig);
 }
 
-static void streams_may_capture_requests_about_them(void **state)
+TEST(streams_may_capture_requests_about_them)
 {
     static const char *const subjects[] = { ">", "*.>", "$JS.>", "$JS.API.STREAM.DELETE.*" };
     for (size_t i = 0; i < sizeof(subjects) / sizeof(subjects[0]); i++) {
@@ -494,7 +492,7 @@ static void streams_may_capture_requests_about_them(void **state)
 }
 
 /* Events of a stream's end, captured by others with acknowledgements and by the stream itself. */
-static void streams_may_capture_events(void **state)
+TEST(streams_may_capture_events)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"EVENTS\",\"subjects\":[\"$JS.EVENT.>\"]}");
@@ -523,7 +521,7 @@ static char *list_of(const char *head, uint32_t count, const char *item, const c
 }
 
 /* Comparing each item with each other would take many seconds. */
-static void long_lists_are_read_once(void **state)
+TEST(long_lists_are_read_once)
 {
     static const struct {
         const char *head, *item, *tail, *wanted;
@@ -564,7 +562,7 @@ static void long_lists_are_read_once(void **state)
 }
 
 /* Their work would hold the shard for long. */
-static void longer_lists_are_refused(void **state)
+TEST(longer_lists_are_refused)
 {
     static const struct {
         const char *subject, *head, *item, *tail, *wanted;
@@ -597,7 +595,7 @@ static void longer_lists_are_refused(void **state)
 }
 
 /* Whatever is before the page is counted, many subjects at a time, in slices of any length. */
-static void pages_of_subjects(void **state)
+TEST(pages_of_subjects)
 {
     struct js_rig *rig = *state;
     char text[96];
@@ -622,7 +620,7 @@ static void pages_of_subjects(void **state)
 
 /* Each subject of each stream is compared with the one that is asked for: over many turns, and
  * streams may go meanwhile. */
-static void streams_are_listed_in_slices(void **state)
+TEST(streams_are_listed_in_slices)
 {
     enum { STREAMS = 8, SUBJECTS = 1000 };
     struct js_rig *rig = *state;
@@ -657,7 +655,7 @@ static void streams_are_listed_in_slices(void **state)
 }
 
 /* Each step of a create is due by itself, and needs no other event to bring a turn. */
-static void streams_in_memory_are_made_and_found(void **state)
+TEST(streams_in_memory_are_made_and_found)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"A\",\"subjects\":[\"a\"],\"storage\":\"memory\"}");
@@ -672,7 +670,7 @@ static void streams_in_memory_are_made_and_found(void **state)
     js_rig_expect(rig, "$JS.API.STREAM.NAMES", NULL, "{\"subject\":\"b\"}", "\"streams\":[\"B\"]");
 }
 
-static void updates_are_checked_like_creates(void **state)
+TEST(updates_are_checked_like_creates)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"W\",\"subjects\":[\"w.*\"],\"retention\":\"workqueue\"}");
@@ -692,7 +690,7 @@ static void updates_are_checked_like_creates(void **state)
 
 /* A consumer may filter a hundred thousand subjects: they are read, compared with each other and with
  * those of other consumers, and added, over many turns. */
-static void many_filters_are_added_in_slices(void **state)
+TEST(many_filters_are_added_in_slices)
 {
     enum { FILTERS = 8000 };
     static const struct {
@@ -726,35 +724,4 @@ static void many_filters_are_added_in_slices(void **state)
         }
         free(body);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(streams_live_and_end, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(requests_are_refused, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(lenient_servers_ignore_unknown_fields, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(levels_are_asked_for, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(accounts_without_jetstream_are_told, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(messages_are_got_and_deleted, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(details_are_paged, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(details_are_made_in_slices, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(streams_are_listed_in_slices, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(streams_in_memory_are_made_and_found, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(updates_are_checked_like_creates, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers_are_made_by_name, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(identities_tell_streams_apart, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(audits_say_who_asked_what, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(accounts_may_go_with_requests_under_way, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(requests_are_bounded, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(streams_may_capture_requests_about_them, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(streams_may_capture_events, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(long_lists_are_read_once, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(longer_lists_are_refused, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(pages_of_subjects, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(many_filters_are_added_in_slices, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,14 @@
 /* Requests about streams of a cluster: what the server that leads the meta group validates, and what the leader of a stream answers. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/deliver/service.h"
 #include "js/api/api_inside.h"
 #include "js/meta/meta.h"
 #include "js_rig.h"
 #include "proto/header.h"
+#include "test.h"
 
 #define CREATE(name, rest) "{\"name\":\"" name "\"" rest "}"
 
@@ -30,6 +26,8 @@ static int begin(void **state)
     return 0;
 }
 
+TEST_FIXTURE(begin, js_rig_free);
+
 static void expect(struct js_rig *rig, const char *request, const char *body, const char *wanted)
 {
     char subject[256];
@@ -43,7 +41,7 @@ static void make(struct js_rig *rig, const char *request, const char *body)
 }
 
 /* A stream is proposed, made, answered by its leader, and deleted for good. */
-static void lives(void **state)
+TEST(lives)
 {
     struct js_rig *rig = *state;
     make(rig, "STREAM.CREATE.S", CREATE("S", ",\"subjects\":[\"s.*\"]"));
@@ -66,7 +64,7 @@ static void lives(void **state)
     expect(rig, "STREAM.INFO.S", "", "\"messages\":0");
 }
 
-static void refused(void **state)
+TEST(refused)
 {
     static const struct {
         const char *request, *body, *wanted;
@@ -117,7 +115,7 @@ static void refused(void **state)
 }
 
 /* Two requests that come at once are validated one after the other. */
-static void undecided(void **state)
+TEST(undecided)
 {
     struct js_rig *rig = *state;
     js_rig_listen(rig, "in.*");
@@ -139,7 +137,7 @@ static void undecided(void **state)
     }
 }
 
-static void listed(void **state)
+TEST(listed)
 {
     struct js_rig *rig = *state;
     expect(rig, "STREAM.NAMES", "", "\"total\":0,\"offset\":0,\"limit\":1024,\"streams\":null}");
@@ -164,7 +162,7 @@ static void listed(void **state)
 }
 
 /* Consumers are the business of the stream's leader. */
-static void consumers(void **state)
+TEST(consumers)
 {
     struct js_rig *rig = *state;
     make(rig, "STREAM.CREATE.S", CREATE("S", ""));
@@ -184,7 +182,7 @@ static void consumers(void **state)
 }
 
 /* Requests for other servers say who sent them, whatever the client wrote there. */
-static void senders_are_named(void **state)
+TEST(senders_are_named)
 {
     static const char payload[] =
         "NATS/1.0\r\nNats-Request-Info: forged\r\nNats-Request-Info: again\r\n\r\nbody";
@@ -207,17 +205,4 @@ static void senders_are_named(void **state)
     msg.subject = RB_S("$JS.API.INFO");
     msg.sender.len = 0;
     assert_null(rb_service_name_sender(&rig->core, &msg, &named));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(lives, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(undecided, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(listed, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(senders_are_named, begin, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Direct get: one message, batches, the last of many subjects; statuses and headers as nats-server's. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/api/api_inside.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -27,6 +23,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 /* Everything that is looked up takes as many turns as it can. */
 static int setup_small_slices(void **state)
@@ -76,7 +74,7 @@ static void expect_nth(struct js_rig *rig, uint32_t n, const char *fields, const
 #define NOT_FOUND "404 Message Not Found"
 #define TIME "\"2020-01-01T00:00:00Z\""
 
-static void requests_without_sense_are_refused(void **state)
+TEST(requests_without_sense_are_refused)
 {
     struct js_rig *rig = *state;
     expect_status(rig, "", "", EMPTY);
@@ -100,7 +98,7 @@ static void requests_without_sense_are_refused(void **state)
     expect_status(rig, ".s.a", "x", "408 Malformed Request");
 }
 
-static void single_messages_are_found(void **state)
+TEST(single_messages_are_found)
 {
     struct js_rig *rig = *state;
     expect_status(rig, "", "{\"seq\":2}", NOT_FOUND);
@@ -125,7 +123,7 @@ static void single_messages_are_found(void **state)
     expect_nth(rig, 0, "Nats-Sequence: 3\r\n", "3");
 }
 
-static void batches_end(void **state)
+TEST(batches_end)
 {
     struct js_rig *rig = *state;
     assert_int_equal(ask(rig, "", "{\"seq\":1,\"batch\":2}"), 3);
@@ -143,7 +141,12 @@ static void batches_end(void **state)
     expect_nth(rig, 4, "204 EOB\r\nNats-Num-Pending: 4\r\nNats-Last-Sequence: 5\r\n\r\n", "");
 }
 
-static void messages_are_found_by_wildcards(void **state)
+TEST_WITH(batches_end_in_small_slices, setup_small_slices, js_rig_free)
+{
+    batches_end(state);
+}
+
+TEST(messages_are_found_by_wildcards)
 {
     struct js_rig *rig = *state;
     assert_int_equal(ask(rig, "", "{\"last_by_subj\":\"s.*\"}"), 1);
@@ -165,8 +168,13 @@ static void messages_are_found_by_wildcards(void **state)
     assert_non_null(strstr(got, "\"err_code\":10037"));
 }
 
+TEST_WITH(messages_are_found_by_wildcards_in_small_slices, setup_small_slices, js_rig_free)
+{
+    messages_are_found_by_wildcards(state);
+}
+
 /* What is still looked up ends with its stream, and gets an error. */
-static void a_stream_goes_meanwhile(void **state)
+TEST_WITH(a_stream_goes_meanwhile, setup_small_slices, js_rig_free)
 {
     struct js_rig *rig = *state;
     static const char *const bodies[] = {
@@ -189,7 +197,7 @@ static void a_stream_goes_meanwhile(void **state)
     assert_non_null(strstr(js_rig_nth(rig, "in", 3)->body, "\"err_code\":10059"));
 }
 
-static void the_last_of_many_subjects(void **state)
+TEST(the_last_of_many_subjects)
 {
     struct js_rig *rig = *state;
     assert_int_equal(ask(rig, "", "{\"multi_last\":[\"s.>\",\"s.a\"]}"), 4);
@@ -210,7 +218,12 @@ static void the_last_of_many_subjects(void **state)
                   "404 No Results");
 }
 
-static void too_many_subjects_are_refused(void **state)
+TEST_WITH(the_last_of_many_subjects_in_small_slices, setup_small_slices, js_rig_free)
+{
+    the_last_of_many_subjects(state);
+}
+
+TEST(too_many_subjects_are_refused)
 {
     struct js_rig *rig = *state;
     for (int i = 0; i < 1100; i++) {
@@ -224,7 +237,7 @@ static void too_many_subjects_are_refused(void **state)
 }
 
 /* A long batch is sent over several turns, and ends with its stream. */
-static void long_batches_take_turns(void **state)
+TEST(long_batches_take_turns)
 {
     struct js_rig *rig = *state;
     for (int i = 0; i < 2000; i++) {
@@ -244,7 +257,7 @@ static void long_batches_take_turns(void **state)
     assert_true(js_rig_heard(rig, "in") < 2001);
 }
 
-static void direct_follows_the_configuration(void **state)
+TEST(direct_follows_the_configuration)
 {
     struct js_rig *rig = *state;
     assert_true(js_rig_update(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"]}", NULL));
@@ -252,24 +265,4 @@ static void direct_follows_the_configuration(void **state)
     assert_true(
         js_rig_update(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"],\"allow_direct\":true}", NULL));
     assert_int_equal(ask(rig, "", "{\"seq\":1}"), 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(requests_without_sense_are_refused, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(single_messages_are_found, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(batches_end, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(messages_are_found_by_wildcards, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(the_last_of_many_subjects, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(batches_end, setup_small_slices, js_rig_free),
-        cmocka_unit_test_setup_teardown(messages_are_found_by_wildcards, setup_small_slices,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(the_last_of_many_subjects, setup_small_slices, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_stream_goes_meanwhile, setup_small_slices, js_rig_free),
-        cmocka_unit_test_setup_teardown(too_many_subjects_are_refused, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(long_batches_take_turns, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(direct_follows_the_configuration, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

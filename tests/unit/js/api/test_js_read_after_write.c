@@ -1,14 +1,10 @@
 /* Read after write on three servers: a replica answers with all that was acknowledged, or not at all. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "servers_ask.h"
+#include "test.h"
 
 #define SERVERS 3
 #define STREAM(members) "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3," members "}"
@@ -38,6 +34,8 @@ static int end(void **state)
     free(w);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 static void create(struct world *w, const char *json, const char *wanted)
 {
@@ -83,7 +81,7 @@ static void cut_off(struct world *w, const struct server *server, bool cut)
     }
 }
 
-static void a_follower_waits_for_its_disk(void **state)
+TEST(a_follower_waits_for_its_disk)
 {
     struct world *w = *state;
     struct server *follower = fill(w, STREAM(DIRECT SETTING("true")));
@@ -96,7 +94,7 @@ static void a_follower_waits_for_its_disk(void **state)
     expect_get(w, follower, "404");
 }
 
-static void replicas_that_are_cut_off_refuse(void **state)
+TEST(replicas_that_are_cut_off_refuse)
 {
     struct world *w = *state;
     struct server *cut[] = { fill(w, STREAM(DIRECT SETTING("true"))),
@@ -110,7 +108,7 @@ static void replicas_that_are_cut_off_refuse(void **state)
     }
 }
 
-static void an_update_turns_it_on_and_off(void **state)
+TEST(an_update_turns_it_on_and_off)
 {
     struct world *w = *state;
     struct server *follower = fill(w, STREAM(DIRECT SETTING("false")));
@@ -131,7 +129,7 @@ static void an_update_turns_it_on_and_off(void **state)
                    "cannot be turned on while the replica on");
 }
 
-static void wrong_settings_are_refused(void **state)
+TEST(wrong_settings_are_refused)
 {
     struct world *w = *state;
     create(w, STREAM(DIRECT SETTING("yes")), "ringbus.read_after_write must be true or false");
@@ -144,15 +142,4 @@ static void wrong_settings_are_refused(void **state)
         w->all.server[i].rig.js->homes->raised = false;
     }
     create(w, STREAM(DIRECT SETTING("true")), "admits no server of release 0.2.0");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_follower_waits_for_its_disk, begin, end),
-        cmocka_unit_test_setup_teardown(replicas_that_are_cut_off_refuse, begin, end),
-        cmocka_unit_test_setup_teardown(an_update_turns_it_on_and_off, begin, end),
-        cmocka_unit_test_setup_teardown(wrong_settings_are_refused, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

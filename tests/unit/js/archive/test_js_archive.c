@@ -1,20 +1,16 @@
 /* Archives of version 1: what they hold comes out as entries of those of today, in pieces of any size, and nothing damaged does. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/archive/archive.h"
 #include "js/archive/highway.h"
 #include "js/archive/tar.h"
 #include "old_archive.h"
+#include "test.h"
 
 /* Key and bytes count from 0: the vectors that are published with the hash. */
-static void checksums(void **state)
+TEST(checksums)
 {
     static const struct {
         size_t len;
@@ -102,7 +98,7 @@ static void put_messages(struct old_archive *archive)
 #define MESSAGES                                                                                   \
     "0 state.json [] {}\n4 a [] four\n5 b.c [NATS/1.0\r\n\r\n] five\n7 a [] \n8 a [] eight\n"
 
-static void without_an_index(void **state)
+TEST(without_an_index)
 {
     struct old_archive archive;
     put_messages(&archive);
@@ -112,7 +108,7 @@ static void without_an_index(void **state)
 }
 
 /* Limits take messages without a record: only the index knows. */
-static void with_an_index(void **state)
+TEST(with_an_index)
 {
     struct old_archive archive;
     put_messages(&archive);
@@ -132,7 +128,7 @@ static void with_an_index(void **state)
 }
 
 /* It was written after more was stored, or removed, than the blocks have: what it says is not about them. */
-static void with_an_index_of_later(void **state)
+TEST(with_an_index_of_later)
 {
     struct old_archive archive;
     put_messages(&archive);
@@ -143,7 +139,7 @@ static void with_an_index_of_later(void **state)
     old_archive_free(&archive);
 }
 
-static void refusals(void **state)
+TEST(refusals)
 {
     static const struct {
         const char *file, *why;
@@ -165,7 +161,7 @@ static void refusals(void **state)
     }
 }
 
-static void damage(void **state)
+TEST(damage)
 {
     struct old_archive archive;
     put_messages(&archive);
@@ -178,7 +174,7 @@ static void damage(void **state)
 }
 
 /* A name of more than 100 bytes is in a header of its own. */
-static void long_names(void **state)
+TEST(long_names)
 {
     char name[160], records[200];
     memset(name, 'n', sizeof(name) - 1);
@@ -201,7 +197,7 @@ static void long_names(void **state)
 }
 
 /* What other programs make of the same files. */
-static void other_programs(void **state)
+TEST(other_programs)
 {
     struct {
         const char *magic, *name;
@@ -249,7 +245,7 @@ static void other_programs(void **state)
 }
 
 /* Attributes of macOS and notes are passed over; an archive that nats-server did not pack is to be sorted first. */
-static void other_files(void **state)
+TEST(other_files)
 {
     struct old_archive archive;
     put_messages(&archive);
@@ -269,16 +265,4 @@ static void other_files(void **state)
     assert_int_equal(rb_archive_left(&reader).len, archive.tar.len);
     rb_archive_reader_deinit(&reader);
     old_archive_free(&archive);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(checksums),     cmocka_unit_test(without_an_index),
-        cmocka_unit_test(with_an_index), cmocka_unit_test(with_an_index_of_later),
-        cmocka_unit_test(refusals),      cmocka_unit_test(damage),
-        cmocka_unit_test(long_names),    cmocka_unit_test(other_programs),
-        cmocka_unit_test(other_files),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

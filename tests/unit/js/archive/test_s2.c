@@ -1,15 +1,11 @@
 /* S2 streams and the archives in them: a backup that nats-server made, one of our own, and damaged ones. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "base/crc32c.h"
 #include "js/archive/archive.h"
 #include "proto/s2.h"
+#include "test.h"
 
 /* nats-server 2.15's backup of a stream with messages 1 and 2 ("m0" and "m1", 600 times each) and 3 removed. */
 static const uint8_t backup[] = {
@@ -57,7 +53,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void crc_is_castagnolis(void **state)
+TEST_FIXTURE(setup, teardown);
+
+TEST_WITH(crc_is_castagnolis, NULL, NULL)
 {
     (void)state;
     assert_int_equal(rb_crc32c(0, RB_S("123456789")), 0xe3069283);
@@ -83,7 +81,7 @@ static void refuse(const char *block, size_t len)
 #define DECODE(block, expected) decode(block, sizeof(block) - 1, expected)
 #define REFUSE(block) refuse(block, sizeof(block) - 1)
 
-static void blocks_are_decoded(void **state)
+TEST_WITH(blocks_are_decoded, NULL, NULL)
 {
     (void)state;
     DECODE("\x00", "");
@@ -110,7 +108,7 @@ static void blocks_are_decoded(void **state)
            "abababababababab"); /* and with its length behind it: 8 and 1 */
 }
 
-static void damaged_blocks_are_refused(void **state)
+TEST_WITH(damaged_blocks_are_refused, NULL, NULL)
 {
     (void)state;
     REFUSE("");
@@ -178,7 +176,7 @@ static void check_backup(struct rb_archive_reader *archive)
     assert_int_equal(rb_archive_read(archive, &entry), RB_ARCHIVE_END);
 }
 
-static void a_backup_of_nats_server_is_read(void **state)
+TEST(a_backup_of_nats_server_is_read)
 {
     struct fixture *f = *state;
     for (size_t piece = 1; piece <= sizeof(backup); piece += 61) {
@@ -197,7 +195,7 @@ static void a_backup_of_nats_server_is_read(void **state)
 }
 
 /* Any flipped bit of the stream's data is found by its checksum, or by the frame. */
-static void damage_is_found(void **state)
+TEST(damage_is_found)
 {
     struct fixture *f = *state;
     for (size_t at = 4; at < sizeof(backup); at++) {
@@ -213,7 +211,7 @@ static void damage_is_found(void **state)
     }
 }
 
-static void streams_of_ours_are_read(void **state)
+TEST(streams_of_ours_are_read)
 {
     struct fixture *f = *state;
     static uint8_t data[RB_S2_WRITE_MAX], out[RB_S2_WRITE_MAX + 64];
@@ -235,7 +233,7 @@ static void streams_of_ours_are_read(void **state)
     free(bytes);
 }
 
-static void other_chunks_are_known(void **state)
+TEST(other_chunks_are_known)
 {
     struct fixture *f = *state;
     struct rb_slice block;
@@ -252,7 +250,7 @@ static void other_chunks_are_known(void **state)
     assert_string_equal(f->s2.why, "not an S2 stream");
 }
 
-static void archives_are_written_and_read(void **state)
+TEST(archives_are_written_and_read)
 {
     struct fixture *f = *state;
     struct rb_out out;
@@ -296,7 +294,7 @@ static void refuse_archive(struct fixture *f, struct rb_slice text, const char *
     assert_non_null(strstr(f->archive.why, why));
 }
 
-static void other_archives_are_refused(void **state)
+TEST(other_archives_are_refused)
 {
     struct fixture *f = *state;
     static const uint8_t zeroes[512];
@@ -306,20 +304,4 @@ static void other_archives_are_refused(void **state)
     refuse_archive(f, RB_S("NATSARC1\x01\0\0\0\xff\xff\xff\xff\x0f"), "an entry is too long");
     refuse_archive(f, RB_S("NATSARC1\0\x02\0\0\0"), "an entry has no name");
     refuse_archive(f, RB_S("NATSARC1\0\0\0\0\0x"), "behind the end");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(crc_is_castagnolis),
-        cmocka_unit_test(blocks_are_decoded),
-        cmocka_unit_test(damaged_blocks_are_refused),
-        cmocka_unit_test_setup_teardown(a_backup_of_nats_server_is_read, setup, teardown),
-        cmocka_unit_test_setup_teardown(damage_is_found, setup, teardown),
-        cmocka_unit_test_setup_teardown(streams_of_ours_are_read, setup, teardown),
-        cmocka_unit_test_setup_teardown(other_chunks_are_known, setup, teardown),
-        cmocka_unit_test_setup_teardown(archives_are_written_and_read, setup, teardown),
-        cmocka_unit_test_setup_teardown(other_archives_are_refused, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

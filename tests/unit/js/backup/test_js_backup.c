@@ -1,12 +1,7 @@
 /* Snapshots and restores: a stream goes out and comes back as it was; what goes wrong leaves nothing behind. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/backup/backup.h"
 #include "js/consumer/consumer.h"
@@ -15,6 +10,7 @@
 #include "old_archive.h"
 #include "proto/s2.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define MS 1000000u
 #define COMPLETE "$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.S"
@@ -34,6 +30,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void fill(struct js_rig *rig, int count)
 {
@@ -144,7 +142,7 @@ static const char *finish_restore(struct js_rig *rig, const char *subject,
     return end == NULL ? "" : end->body;
 }
 
-static void streams_come_back(void **state)
+TEST(streams_come_back)
 {
     struct js_rig *rig = *state;
     char status[128], subject[128], before[2048], after[2048];
@@ -174,7 +172,7 @@ static void streams_come_back(void **state)
 }
 
 /* Many consumers are written over many turns. */
-static void many_consumers_take_turns(void **state)
+TEST(many_consumers_take_turns)
 {
     enum { CONSUMERS = 900 };
     struct js_rig *rig = *state;
@@ -204,7 +202,7 @@ static void many_consumers_take_turns(void **state)
 }
 
 /* A consumer that goes on while its stream is archived has not seen what the archive has not. */
-static void consumers_end_with_the_messages(void **state)
+TEST(consumers_end_with_the_messages)
 {
     struct js_rig *rig = *state;
     char subject[128];
@@ -230,7 +228,7 @@ static void consumers_end_with_the_messages(void **state)
 }
 
 /* An archive that fits into one chunk ends without a status, as nats-server's. */
-static void small_streams_are_one_chunk(void **state)
+TEST(small_streams_are_one_chunk)
 {
     struct js_rig *rig = *state;
     char status[128];
@@ -241,7 +239,7 @@ static void small_streams_are_one_chunk(void **state)
     free(archive.bytes);
 }
 
-static void receivers_that_stop_are_left(void **state)
+TEST(receivers_that_stop_are_left)
 {
     struct js_rig *rig = *state;
     char status[128];
@@ -260,7 +258,7 @@ static void receivers_that_stop_are_left(void **state)
     assert_int_equal(requests->transfer_count, 0);
 }
 
-static void deletion_fails_the_backup(void **state)
+TEST(deletion_fails_the_backup)
 {
     struct js_rig *rig = *state;
     fill(rig, 100);
@@ -270,7 +268,7 @@ static void deletion_fails_the_backup(void **state)
 }
 
 /* nats-server reads as many consumers as the state names, and no message below its first sequence. */
-static void state_describes_the_archive(void **state)
+TEST(state_describes_the_archive)
 {
     struct js_rig *rig = *state;
     fill(rig, 10);
@@ -285,7 +283,7 @@ static void state_describes_the_archive(void **state)
     assert_non_null(memmem(chunk->payload, chunk->len, count.ptr, count.len));
 }
 
-static void damaged_archives_leave_nothing(void **state)
+TEST(damaged_archives_leave_nothing)
 {
     struct js_rig *rig = *state;
     char status[128], subject[128];
@@ -312,7 +310,7 @@ static void damaged_archives_leave_nothing(void **state)
     free(archive.bytes);
 }
 
-static void abandoned_restores_leave_nothing(void **state)
+TEST(abandoned_restores_leave_nothing)
 {
     struct js_rig *rig = *state;
     char status[128], subject[128];
@@ -350,7 +348,7 @@ static struct archive framed(struct old_archive *old)
 }
 
 /* What one message per subject removed is still in the blocks, and what was deleted must not take the place of what is there. */
-static void archives_of_version_1(void **state)
+TEST(archives_of_version_1)
 {
     struct js_rig *rig = *state;
     struct old_archive old;
@@ -388,7 +386,7 @@ static void archives_of_version_1(void **state)
 }
 
 /* Limits of a mirror are set at the end as well, and that is no update to those who watch. */
-static void mirrors_of_version_1(void **state)
+TEST(mirrors_of_version_1)
 {
     struct js_rig *rig = *state;
     struct old_archive old;
@@ -417,7 +415,7 @@ static void mirrors_of_version_1(void **state)
 }
 
 /* What expired between backup and restore leaves its markers when all is there, not between the messages. */
-static void expiry_waits(void **state)
+TEST(expiry_waits)
 {
     struct js_rig *rig = *state;
     struct old_archive old;
@@ -449,7 +447,7 @@ static void expiry_waits(void **state)
 }
 
 /* Messages of an archive are not new: nobody gets them republished, and schedules among them wait until all of it is there. */
-static void archives_are_not_news(void **state)
+TEST(archives_are_not_news)
 {
     struct js_rig *rig = *state;
     static const char config[] = "\"subjects\":[\"s.>\"],\"allow_msg_schedules\":true,"
@@ -478,7 +476,7 @@ static void archives_are_not_news(void **state)
 }
 
 /* A stream that refuses new messages keeps what exceeds its limits, and gets it back from a backup. */
-static void full_streams_come_back(void **state)
+TEST(full_streams_come_back)
 {
     struct js_rig *rig = *state;
     static const char config[] = "\"subjects\":[\"s.>\"],\"discard\":\"new\",\"max_msgs\":4";
@@ -527,7 +525,7 @@ static struct archive packed_again(int blocks, size_t body_len)
     return framed(&old);
 }
 
-static void archives_in_any_order(void **state)
+TEST(archives_in_any_order)
 {
     struct js_rig *rig = *state;
     char subject[128];
@@ -570,7 +568,7 @@ static void begin_with_bucket(struct js_rig *rig, const char *config)
     js_rig_advance(rig, 10 * MS);
 }
 
-static void rewritten_keys_are_saved(void **state)
+TEST(rewritten_keys_are_saved)
 {
     static const char *const forms[][2] = {
         { "\"max_msgs_per_subject\":1", NULL },
@@ -599,7 +597,7 @@ static void rewritten_keys_are_saved(void **state)
 }
 
 /* An erased value is in no backup. That fails only if the key lives on. */
-static void erased_values_are_not_saved(void **state)
+TEST(erased_values_are_not_saved)
 {
     struct js_rig *rig = *state;
     char status[128];
@@ -627,7 +625,7 @@ static bool has_files(struct js_rig *rig, const char *directory)
 }
 
 /* The files that wait to be sorted are gone after a crash, and with the server when it ends meanwhile. */
-static void sorting_is_cut(void **state)
+TEST(sorting_is_cut)
 {
     struct js_rig *rig = *state;
     struct archive archive = packed_again(12, 4000);
@@ -653,29 +651,4 @@ static void sorting_is_cut(void **state)
         assert_null(js_rig_stream(rig, "S"));
     }
     free(archive.bytes);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(streams_come_back, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(many_consumers_take_turns, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers_end_with_the_messages, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(small_streams_are_one_chunk, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(receivers_that_stop_are_left, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(damaged_archives_leave_nothing, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(abandoned_restores_leave_nothing, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(archives_of_version_1, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(mirrors_of_version_1, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(expiry_waits, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(deletion_fails_the_backup, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(state_describes_the_archive, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(archives_are_not_news, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(full_streams_come_back, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(archives_in_any_order, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(rewritten_keys_are_saved, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(erased_values_are_not_saved, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(sorting_is_cut, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

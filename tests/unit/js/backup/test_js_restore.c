@@ -1,14 +1,10 @@
 /* A cluster restores a stream from its archive: all replicas get it, and what goes wrong leaves nothing behind. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "servers_ask.h"
+#include "test.h"
 
 #define SERVERS 3
 #define MESSAGES 50
@@ -45,6 +41,8 @@ static int end(void **state)
     free(w);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 static void expect(struct world *w, const char *request, const char *body, const char *wanted)
 {
@@ -124,7 +122,7 @@ static const char *send_chunk(struct world *w, struct rb_slice chunk)
     return NULL;
 }
 
-static void comes_back(void **state)
+TEST(comes_back)
 {
     struct world *w = *state;
     take_archive(w);
@@ -158,7 +156,7 @@ static void expect_none(struct world *w)
     }
 }
 
-static void damaged(void **state)
+TEST(damaged)
 {
     struct world *w = *state;
     begin_restore(w);
@@ -173,7 +171,7 @@ static void damaged(void **state)
 }
 
 /* The client stops, or the server that restores does. */
-static void abandoned(void **state)
+TEST(abandoned)
 {
     struct world *w = *state;
     begin_restore(w);
@@ -188,7 +186,7 @@ static void abandoned(void **state)
 }
 
 /* Replicas of the stream that had the name before may still be there: their end takes no answer away. */
-static void names_are_used_again(void **state)
+TEST(names_are_used_again)
 {
     struct world *w = *state;
     for (uint32_t i = 0; i < 60; i++) {
@@ -196,15 +194,4 @@ static void names_are_used_again(void **state)
         servers_run_for(&w->all, seed_below(&w->seed, 50));
         expect(w, "STREAM.DELETE.S", "", "\"success\":true");
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(comes_back, begin, end),
-        cmocka_unit_test_setup_teardown(damaged, begin, end),
-        cmocka_unit_test_setup_teardown(abandoned, begin, end),
-        cmocka_unit_test_setup_teardown(names_are_used_again, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* Consumers: made, delivering, acks, redelivery, floors, restart. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
 #include "js/stream/stream.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -25,7 +20,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void a_batch_is_delivered_and_acked(void **state)
+TEST_FIXTURE(setup, teardown);
+
+TEST(a_batch_is_delivered_and_acked)
 {
     struct rig *rig = *state;
     struct rb_js_consumer_info info;
@@ -65,7 +62,7 @@ static void a_batch_is_delivered_and_acked(void **state)
     assert_int_equal(rig_removed_count(rig), 3);
 }
 
-static void max_ack_pending_stops_new_ones(void **state)
+TEST(max_ack_pending_stops_new_ones)
 {
     struct rig *rig = *state;
     char why[128];
@@ -87,7 +84,7 @@ static void max_ack_pending_stops_new_ones(void **state)
     (void)rig_expect_message(rig, "r.1", 3, 1);
 }
 
-static void removed_while_pending_is_terminated(void **state)
+TEST(removed_while_pending_is_terminated)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>", NULL);
@@ -110,7 +107,7 @@ static void removed_while_pending_is_terminated(void **state)
     assert_int_equal(consumer->ack_floor.stream_seq, 1);
 }
 
-static void a_purge_moves_it_on(void **state)
+TEST(a_purge_moves_it_on)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 10);
@@ -141,7 +138,7 @@ static uint64_t start_of(struct rig *rig, const char *config)
     return consumer->delivered.stream_seq + 1;
 }
 
-static void it_starts_where_asked(void **state)
+TEST(it_starts_where_asked)
 {
     struct rig *rig = *state;
     assert_int_equal(start_of(rig, "{\"name\":\"e\",\"deliver_policy\":\"last\"}"), 1);
@@ -178,7 +175,7 @@ static void it_starts_where_asked(void **state)
                      9);
 }
 
-static void last_per_subject_is_as_of_creation(void **state)
+TEST(last_per_subject_is_as_of_creation)
 {
     struct rig *rig = *state;
     const char *subjects[] = { "s.a", "s.b", "s.a", "s.c", "s.b", "s.d", "t" };
@@ -222,7 +219,7 @@ static void reset_to_floor(struct rig *rig, struct rb_js_consumer *consumer)
 
 /* Messages that were stored, delivered and not acked since the consumer was made come after a reset,
  * too. */
-static void a_reset_lists_the_last_ones_anew(void **state)
+TEST(a_reset_lists_the_last_ones_anew)
 {
     struct rig *rig = *state;
     const char *subjects[] = { "s.a", "s.b", "s.a" };
@@ -246,7 +243,7 @@ static void a_reset_lists_the_last_ones_anew(void **state)
 }
 
 /* From the commands alone, from a checkpoint in the middle, and from one that is ahead of the commands. */
-static void a_restart_finds_the_same(void **state)
+TEST(a_restart_finds_the_same)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 20);
@@ -282,7 +279,7 @@ static void a_restart_finds_the_same(void **state)
     (void)rig_expect_message(rig, "r.2", 4, 3);
 }
 
-static void volatile_ones_end_with_their_server(void **state)
+TEST(volatile_ones_end_with_their_server)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 3);
@@ -300,7 +297,7 @@ static void volatile_ones_end_with_their_server(void **state)
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
 }
 
-static void the_log_may_refuse_for_a_while(void **state)
+TEST(the_log_may_refuse_for_a_while)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 4);
@@ -322,7 +319,7 @@ static void the_log_may_refuse_for_a_while(void **state)
     assert_int_equal(consumer->inside->acks.live, 2);
 }
 
-static void bodies_may_come_from_disk(void **state)
+TEST(bodies_may_come_from_disk)
 {
     struct rig *rig = *state;
     char why[128];
@@ -344,7 +341,7 @@ static void bodies_may_come_from_disk(void **state)
     rig_expect_nothing(rig);
 }
 
-static void damaged_bodies_are_passed_over(void **state)
+TEST(damaged_bodies_are_passed_over)
 {
     struct rig *rig = *state;
     const char *const segment = "S/0000000000000001.seg";
@@ -366,7 +363,7 @@ static void damaged_bodies_are_passed_over(void **state)
     assert_int_equal(consumer->inside->pending, 0);
 }
 
-static void filters_choose(void **state)
+TEST(filters_choose)
 {
     struct rig *rig = *state;
     const char *subjects[] = { "s.a", "s.b", "s.c", "s.a" };
@@ -390,7 +387,7 @@ static void filters_choose(void **state)
     (void)rig_expect_message(rig, "r.1", 6, 1);
 }
 
-static void headers_only_tells_the_size(void **state)
+TEST(headers_only_tells_the_size)
 {
     struct rig *rig = *state;
     (void)rig_publish_headers(rig, "s.a", "NATS/1.0\r\nA: b\r\n\r\n", "0123456789");
@@ -406,7 +403,7 @@ static void headers_only_tells_the_size(void **state)
 }
 
 /* What cannot be remembered would never come again: no consumer is better than one that forgets. */
-static void refused_memory_takes_it_offline(void **state)
+TEST(refused_memory_takes_it_offline)
 {
     struct rig *rig = *state;
     (void)rig_publish(rig, "s.a", "1");
@@ -421,27 +418,4 @@ static void refused_memory_takes_it_offline(void **state)
     rig->offline[0] = '\0';
     rb_js_applied_adopt(consumer, 3, rig->js.wall_ns);
     assert_string_equal(rig->offline, "");
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(a_batch_is_delivered_and_acked),
-        TEST(max_ack_pending_stops_new_ones),
-        TEST(removed_while_pending_is_terminated),
-        TEST(a_purge_moves_it_on),
-        TEST(it_starts_where_asked),
-        TEST(refused_memory_takes_it_offline),
-        TEST(last_per_subject_is_as_of_creation),
-        TEST(a_reset_lists_the_last_ones_anew),
-        TEST(a_restart_finds_the_same),
-        TEST(volatile_ones_end_with_their_server),
-        TEST(the_log_may_refuse_for_a_while),
-        TEST(bodies_may_come_from_disk),
-        TEST(damaged_bodies_are_passed_over),
-        TEST(filters_choose),
-        TEST(headers_only_tells_the_size),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Acks of consumers: what they settle, who is answered, and what comes again without them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -24,8 +19,10 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 /* All acks of a turn are one command, and their answers wait for it. */
-static void answers_wait_for_the_log(void **state)
+TEST(answers_wait_for_the_log)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 3);
@@ -58,7 +55,7 @@ static void answers_wait_for_the_log(void **state)
     rig_expect_nothing(rig);
 }
 
-static void an_ack_in_flight_is_not_delivered_again(void **state)
+TEST(an_ack_in_flight_is_not_delivered_again)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -75,7 +72,7 @@ static void an_ack_in_flight_is_not_delivered_again(void **state)
     assert_int_equal(consumer->inside->acks.live, 0);
 }
 
-static void what_is_not_acked_comes_again(void **state)
+TEST(what_is_not_acked_comes_again)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 3);
@@ -102,7 +99,7 @@ static void what_is_not_acked_comes_again(void **state)
 }
 
 /* A message whose wait is short does not stand behind one that waits out a longer step. */
-static void each_message_has_its_own_backoff(void **state)
+TEST(each_message_has_its_own_backoff)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -125,7 +122,7 @@ static void each_message_has_its_own_backoff(void **state)
     (void)rig_expect_message(rig, "r.1", 1, 3);
 }
 
-static void redeliveries_come_before_new_ones(void **state)
+TEST(redeliveries_come_before_new_ones)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 4);
@@ -141,7 +138,7 @@ static void redeliveries_come_before_new_ones(void **state)
     (void)rig_expect_message(rig, "r.2", 4, 1);
 }
 
-static void refused_messages_come_again(void **state)
+TEST(refused_messages_come_again)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.>", NULL);
@@ -187,7 +184,7 @@ static void refused_messages_come_again(void **state)
     rig_expect_nothing(rig);
 }
 
-static void progress_prolongs(void **state)
+TEST(progress_prolongs)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -205,7 +202,7 @@ static void progress_prolongs(void **state)
     (void)rig_expect_message(rig, "r.1", 1, 2);
 }
 
-static void terminated_is_done(void **state)
+TEST(terminated_is_done)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.>", NULL);
@@ -235,7 +232,7 @@ static void terminated_is_done(void **state)
     rig_expect_nothing(rig);
 }
 
-static void an_ack_asks_for_the_next(void **state)
+TEST(an_ack_asks_for_the_next)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 4);
@@ -254,7 +251,7 @@ static void an_ack_asks_for_the_next(void **state)
     assert_int_equal(consumer->ack_floor.stream_seq, 2);
 }
 
-static void unknown_verbs_are_answered_only(void **state)
+TEST(unknown_verbs_are_answered_only)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -268,7 +265,7 @@ static void unknown_verbs_are_answered_only(void **state)
     assert_int_equal(consumer->inside->acks.live, 1);
 }
 
-static void deliveries_have_a_maximum(void **state)
+TEST(deliveries_have_a_maximum)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.>", NULL);
@@ -305,7 +302,7 @@ static void deliveries_have_a_maximum(void **state)
     assert_false(rb_js_consumer_needs(consumer, 1));
 }
 
-static void backoff_replaces_ack_wait(void **state)
+TEST(backoff_replaces_ack_wait)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -327,7 +324,7 @@ static void backoff_replaces_ack_wait(void **state)
     rig_expect_nothing(rig);
 }
 
-static void ack_all_acks_what_is_before(void **state)
+TEST(ack_all_acks_what_is_before)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 5);
@@ -347,7 +344,7 @@ static void ack_all_acks_what_is_before(void **state)
     assert_string_equal(rig_next(rig)->to, "r.b");
 }
 
-static void ack_none_is_acked_by_delivery(void **state)
+TEST(ack_none_is_acked_by_delivery)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 3);
@@ -367,7 +364,7 @@ static void ack_none_is_acked_by_delivery(void **state)
 }
 
 /* More than one slice of a command: the answer comes when all of it is done. */
-static void one_ack_settles_many(void **state)
+TEST(one_ack_settles_many)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 5000);
@@ -408,7 +405,7 @@ static void expect_deliveries_first(const struct rig *rig)
     assert_true(acked > 0);
 }
 
-static void acks_may_come_within_a_delivery(void **state)
+TEST(acks_may_come_within_a_delivery)
 {
     struct rig *rig = *state;
     const char *configs[] = {
@@ -428,7 +425,7 @@ static void acks_may_come_within_a_delivery(void **state)
     }
 }
 
-static void an_ack_in_flight_outlasts_a_backoff_of_zero(void **state)
+TEST(an_ack_in_flight_outlasts_a_backoff_of_zero)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -448,7 +445,7 @@ static void an_ack_in_flight_outlasts_a_backoff_of_zero(void **state)
     assert_int_equal(consumer->ack_floor.stream_seq, 1);
 }
 
-static void acks_are_sampled(void **state)
+TEST(acks_are_sampled)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.METRIC.>", NULL);
@@ -486,7 +483,7 @@ static void commit_all(struct rig *rig)
     rig->hold = true;
 }
 
-static void with_replicas_deliveries_and_their_status_wait_for_the_commit(void **state)
+TEST(with_replicas_deliveries_and_their_status_wait_for_the_commit)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = replicated(rig, 2);
@@ -500,7 +497,7 @@ static void with_replicas_deliveries_and_their_status_wait_for_the_commit(void *
     rig_expect_nothing(rig);
 }
 
-static void a_deposed_leader_sends_only_what_is_committed(void **state)
+TEST(a_deposed_leader_sends_only_what_is_committed)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = replicated(rig, 3);
@@ -515,7 +512,7 @@ static void a_deposed_leader_sends_only_what_is_committed(void **state)
 }
 
 /* Both commands are committed at once. */
-static void a_waiting_redelivery_precedes_the_confirmation_of_its_ack(void **state)
+TEST(a_waiting_redelivery_precedes_the_confirmation_of_its_ack)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = replicated(rig, 1);
@@ -535,7 +532,7 @@ static void a_waiting_redelivery_precedes_the_confirmation_of_its_ack(void **sta
     assert_string_equal(rig_next(rig)->to, "r.b");
 }
 
-static void deliveries_that_wait_are_bounded(void **state)
+TEST(deliveries_that_wait_are_bounded)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = replicated(rig, 10000);
@@ -545,34 +542,4 @@ static void deliveries_that_wait_are_bounded(void **state)
     for (uint64_t seq = 1; seq <= 10000; seq++) {
         rig_expect_message(rig, "r.1", seq, 1);
     }
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(answers_wait_for_the_log),
-        TEST(an_ack_in_flight_is_not_delivered_again),
-        TEST(what_is_not_acked_comes_again),
-        TEST(each_message_has_its_own_backoff),
-        TEST(redeliveries_come_before_new_ones),
-        TEST(refused_messages_come_again),
-        TEST(progress_prolongs),
-        TEST(terminated_is_done),
-        TEST(an_ack_asks_for_the_next),
-        TEST(unknown_verbs_are_answered_only),
-        TEST(deliveries_have_a_maximum),
-        TEST(backoff_replaces_ack_wait),
-        TEST(ack_all_acks_what_is_before),
-        TEST(ack_none_is_acked_by_delivery),
-        TEST(one_ack_settles_many),
-        TEST(acks_may_come_within_a_delivery),
-        TEST(an_ack_in_flight_outlasts_a_backoff_of_zero),
-        TEST(acks_are_sampled),
-        TEST(with_replicas_deliveries_and_their_status_wait_for_the_commit),
-        TEST(a_deposed_leader_sends_only_what_is_committed),
-        TEST(a_waiting_redelivery_precedes_the_confirmation_of_its_ack),
-        TEST(deliveries_that_wait_are_bounded),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

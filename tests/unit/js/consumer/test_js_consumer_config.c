@@ -1,17 +1,12 @@
 /* ConsumerConfig: what nats-server made of it, or said about it (golden/consumer_config.txt); updates; work queues; limits. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
 #include "js/stream/stream.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -24,6 +19,8 @@ static int teardown(void **state)
     consumer_rig_destroy(*state);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void check_line(struct rig *rig, char *line)
 {
@@ -56,7 +53,7 @@ static void check_line(struct rig *rig, char *line)
     rb_arena_destroy(arena);
 }
 
-static void configurations_are_as_the_reference_has_them(void **state)
+TEST(configurations_are_as_the_reference_has_them)
 {
     char line[4096];
     uint32_t count = 0;
@@ -80,7 +77,7 @@ static void expect_error(struct rig *rig, const char *json, enum rb_js_consumer_
     }
 }
 
-static void names_have_rules(void **state)
+TEST(names_have_rules)
 {
     struct rig *rig = *state;
     expect_error(rig, "{\"durable_name\":\"a.b\"}", RB_JS_CONSUMER_ANY, 10052,
@@ -97,7 +94,7 @@ static void names_have_rules(void **state)
     assert_true(rb_slice_equal(consumer->name, consumer->config->name));
 }
 
-static void existing_ones_are_updated(void **state)
+TEST(existing_ones_are_updated)
 {
     struct rig *rig = *state;
     expect_error(rig, "{\"durable_name\":\"C\"}", RB_JS_CONSUMER_UPDATE, 10149,
@@ -141,7 +138,7 @@ static void existing_ones_are_updated(void **state)
     }
 }
 
-static void active_deliver_subjects_stay(void **state)
+TEST(active_deliver_subjects_stay)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer =
@@ -160,7 +157,7 @@ static void active_deliver_subjects_stay(void **state)
     (void)rig_expect_message(rig, "e", 1, 1);
 }
 
-static void work_queues_have_rules(void **state)
+TEST(work_queues_have_rules)
 {
     struct rig *rig = *state;
     rig->config.retention = RB_JS_WORKQUEUE;
@@ -197,7 +194,7 @@ static void was_made(struct rb_js_change *change, struct rb_js_stream *stream,
 }
 
 /* Two that are asked for in one turn: the second one counts the first. The limit is one of each stream. */
-static void the_accounts_limit_holds_in_a_turn(void **state)
+TEST(the_accounts_limit_holds_in_a_turn)
 {
     struct rig *rig = *state;
     struct {
@@ -254,7 +251,7 @@ static void ask_for(struct rig *rig, const char *json, struct asked *asked)
 }
 
 /* Requests of one turn are answered as if each waited for the one before. */
-static void requests_of_one_turn_see_each_other(void **state)
+TEST(requests_of_one_turn_see_each_other)
 {
     struct rig *rig = *state;
     struct asked asked[6];
@@ -296,7 +293,7 @@ static void requests_of_one_turn_see_each_other(void **state)
     assert_int_equal(consumer->config->description.len, 3);
 }
 
-static void limits_hold(void **state)
+TEST(limits_hold)
 {
     struct rig *rig = *state;
     rig->config.max_consumers = 2;
@@ -335,7 +332,7 @@ static void limits_hold(void **state)
 }
 
 /* Bytes of a checkpoint that were changed are refused, or read as something; never more. */
-static void damaged_states_are_refused(void **state)
+TEST(damaged_states_are_refused)
 {
     struct rig *rig = *state;
     struct rb_out out;
@@ -375,21 +372,4 @@ static void damaged_states_are_refused(void **state)
     struct rb_reader reader = rb_reader_over(rb_out_slice(&out));
     assert_int_equal(rb_js_consumer_load(&rig->stream, &reader), RB_OK);
     rb_out_deinit(&out);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(configurations_are_as_the_reference_has_them),
-        TEST(names_have_rules),
-        TEST(existing_ones_are_updated),
-        TEST(active_deliver_subjects_stay),
-        TEST(work_queues_have_rules),
-        TEST(limits_hold),
-        TEST(requests_of_one_turn_see_each_other),
-        TEST(the_accounts_limit_holds_in_a_turn),
-        TEST(damaged_states_are_refused),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Pull requests: every status with its headers, serving in turn, heartbeats, groups and pins. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -24,6 +19,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static struct rb_js_consumer *pull_consumer(struct rig *rig, const char *more)
 {
     char config[1024];
@@ -37,7 +34,7 @@ static struct rb_js_consumer *pull_consumer(struct rig *rig, const char *more)
     return consumer;
 }
 
-static void requests_are_refused(void **state)
+TEST(requests_are_refused)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(
@@ -74,7 +71,7 @@ static void requests_are_refused(void **state)
     (void)rig_expect_message(rig, "r.1", 1, 1);
 }
 
-static void push_consumers_are_not_asked(void **state)
+TEST(push_consumers_are_not_asked)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer =
@@ -83,7 +80,7 @@ static void push_consumers_are_not_asked(void **state)
     rig_expect_status(rig, "r.1", "409 Consumer is push based", "\r\n");
 }
 
-static void requests_expire(void **state)
+TEST(requests_expire)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -102,7 +99,7 @@ static void requests_expire(void **state)
     assert_int_equal(consumer->inside->waiting, 0);
 }
 
-static void bytes_are_a_limit(void **state)
+TEST(bytes_are_a_limit)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "\"ack_wait\":1000000000");
@@ -128,7 +125,7 @@ static void bytes_are_a_limit(void **state)
                       "Nats-Pending-Messages: 0\r\nNats-Pending-Bytes: 7\r\n\r\n");
 }
 
-static void no_wait_ends_with_the_messages(void **state)
+TEST(no_wait_ends_with_the_messages)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -149,7 +146,7 @@ static void no_wait_ends_with_the_messages(void **state)
                       "Nats-Pending-Messages: 5\r\nNats-Pending-Bytes: 0\r\n\r\n");
 }
 
-static void others_are_before(void **state)
+TEST(others_are_before)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "\"max_ack_pending\":1");
@@ -160,7 +157,7 @@ static void others_are_before(void **state)
     rig_expect_status(rig, "r.2", "408 Requests Pending", "\r\n");
 }
 
-static void requests_take_turns(void **state)
+TEST(requests_take_turns)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -175,7 +172,7 @@ static void requests_take_turns(void **state)
     rig_expect_nothing(rig);
 }
 
-static void dead_requests_are_dropped(void **state)
+TEST(dead_requests_are_dropped)
 {
     struct rig *rig = *state;
     struct rb_js_consumer_info info;
@@ -196,7 +193,7 @@ static void dead_requests_are_dropped(void **state)
     rig_expect_nothing(rig);
 }
 
-static void heartbeats_come_in_silence(void **state)
+TEST(heartbeats_come_in_silence)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -219,7 +216,7 @@ static void heartbeats_come_in_silence(void **state)
     rig_expect_nothing(rig);
 }
 
-static void the_end_is_told(void **state)
+TEST(the_end_is_told)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -235,7 +232,7 @@ static void the_end_is_told(void **state)
                       "Nats-Pending-Messages: 5\r\nNats-Pending-Bytes: 0\r\n\r\n");
 }
 
-static void a_paused_one_waits(void **state)
+TEST(a_paused_one_waits)
 {
     struct rig *rig = *state;
     char why[128];
@@ -265,7 +262,7 @@ static void a_paused_one_waits(void **state)
 
 /* With max_ack_pending reached, a request that does not wait ends at the next heartbeat. What is
  * acked later is not for it. */
-static void a_full_consumer_ends_no_wait(void **state)
+TEST(a_full_consumer_ends_no_wait)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "\"max_ack_pending\":2");
@@ -282,7 +279,7 @@ static void a_full_consumer_ends_no_wait(void **state)
     rig_expect_nothing(rig);
 }
 
-static void overflow_waits_for_work(void **state)
+TEST(overflow_waits_for_work)
 {
     struct rig *rig = *state;
     char why[128];
@@ -308,7 +305,7 @@ static void overflow_waits_for_work(void **state)
     (void)rig_expect_message(rig, "r.2", 4, 1);
 }
 
-static void one_client_is_pinned(void **state)
+TEST(one_client_is_pinned)
 {
     struct rig *rig = *state;
     struct rb_js_error error;
@@ -357,7 +354,7 @@ static void one_client_is_pinned(void **state)
                            "\"reason\":\"timeout\""));
 }
 
-static void better_priorities_are_served_first(void **state)
+TEST(better_priorities_are_served_first)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer =
@@ -375,7 +372,7 @@ static void better_priorities_are_served_first(void **state)
     }
 }
 
-static void the_unused_are_deleted(void **state)
+TEST(the_unused_are_deleted)
 {
     struct rig *rig = *state;
     rig_listen(rig, "$JS.EVENT.ADVISORY.CONSUMER.delete.>", NULL);
@@ -394,7 +391,7 @@ static void the_unused_are_deleted(void **state)
     assert_non_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
 }
 
-static void a_pull_during_the_removal_is_answered(void **state)
+TEST(a_pull_during_the_removal_is_answered)
 {
     struct rig *const rig = *state;
     struct rb_js_consumer *const consumer = rig_consumer(rig, "{\"name\":\"E\"}");
@@ -407,7 +404,7 @@ static void a_pull_during_the_removal_is_answered(void **state)
     rig_expect_status(rig, "r.1", "409 Consumer Deleted", NULL);
 }
 
-static void idle_ones_have_no_timer(void **state)
+TEST(idle_ones_have_no_timer)
 {
     struct rig *rig = *state;
     uint64_t before = rig->budget.used_bytes;
@@ -423,7 +420,7 @@ static void idle_ones_have_no_timer(void **state)
 }
 
 /* Over when it comes, whether there are messages or not. */
-static void a_negative_time_is_over(void **state)
+TEST(a_negative_time_is_over)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -441,7 +438,7 @@ static void a_negative_time_is_over(void **state)
 }
 
 /* Who does not wait hears at once that nothing comes. */
-static void a_paused_one_has_no_messages(void **state)
+TEST(a_paused_one_has_no_messages)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer =
@@ -455,7 +452,7 @@ static void a_paused_one_has_no_messages(void **state)
 }
 
 /* Through an import: behind the answer's subject nobody listens any more, though the subject itself is heard. */
-static void an_importer_that_went_gets_nothing(void **state)
+TEST(an_importer_that_went_gets_nothing)
 {
     struct rig *rig = *state;
     struct rb_js_consumer *consumer = pull_consumer(rig, "");
@@ -478,33 +475,4 @@ static void an_importer_that_went_gets_nothing(void **state)
     rb_js_consumer_info(consumer, &info);
     assert_int_equal(info.waiting, 0);
     rig_expect_status(rig, "_R_.abcdef.mnopqr", "408 Interest Expired", NULL);
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(requests_are_refused),
-        TEST(push_consumers_are_not_asked),
-        TEST(requests_expire),
-        TEST(bytes_are_a_limit),
-        TEST(no_wait_ends_with_the_messages),
-        TEST(others_are_before),
-        TEST(requests_take_turns),
-        TEST(dead_requests_are_dropped),
-        TEST(heartbeats_come_in_silence),
-        TEST(the_end_is_told),
-        TEST(a_paused_one_waits),
-        TEST(a_negative_time_is_over),
-        TEST(a_paused_one_has_no_messages),
-        TEST(an_importer_that_went_gets_nothing),
-        TEST(a_full_consumer_ends_no_wait),
-        TEST(overflow_waits_for_work),
-        TEST(one_client_is_pinned),
-        TEST(better_priorities_are_served_first),
-        TEST(the_unused_are_deleted),
-        TEST(a_pull_during_the_removal_is_answered),
-        TEST(idle_ones_have_no_timer),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,12 @@
 /* Push consumers: interest, groups, heartbeats, flow control, rate, replay; pauses and resets by command. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
 #include "js/stream/stream.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -25,6 +20,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static struct rb_js_consumer *push_consumer(struct rig *rig, const char *more)
 {
     char config[1024];
@@ -37,7 +34,7 @@ static struct rb_js_consumer *push_consumer(struct rig *rig, const char *more)
     return consumer;
 }
 
-static void interest_decides(void **state)
+TEST(interest_decides)
 {
     struct rig *rig = *state;
     struct rb_js_consumer_info info;
@@ -72,7 +69,7 @@ static void interest_decides(void **state)
     (void)rig_expect_message(rig, "d", 4, 1);
 }
 
-static void a_group_wants_its_queue(void **state)
+TEST(a_group_wants_its_queue)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 1);
@@ -89,7 +86,7 @@ static void a_group_wants_its_queue(void **state)
     (void)rig_expect_message(rig, "d", 1, 1);
 }
 
-static void heartbeats_come_in_silence(void **state)
+TEST(heartbeats_come_in_silence)
 {
     struct rig *rig = *state;
     (void)push_consumer(rig, "\"idle_heartbeat\":1000000000");
@@ -131,7 +128,7 @@ static void confirm(struct rb_js_consumer *consumer, const char *request)
     rb_js_consumer_flow(consumer, rb_slice_text(request + strlen("$JS.FC.S.C.")), 0, RB_S(""));
 }
 
-static void flow_control_bounds_what_is_on_the_way(void **state)
+TEST(flow_control_bounds_what_is_on_the_way)
 {
     struct rig *rig = *state;
     char *body = calloc(1, 4097), request[64] = "", second[64] = "", why[128];
@@ -181,7 +178,7 @@ static void flow_control_bounds_what_is_on_the_way(void **state)
     free(body);
 }
 
-static void flow_control_may_ack(void **state)
+TEST(flow_control_may_ack)
 {
     struct rig *rig = *state;
     rig_publish_many(rig, "s.a", 30);
@@ -207,7 +204,7 @@ static void flow_control_may_ack(void **state)
     (void)rig_expect_message(rig, "d", 11, 1);
 }
 
-static void the_rate_is_limited(void **state)
+TEST(the_rate_is_limited)
 {
     struct rig *rig = *state;
     rig->config.max_msg_size = 100;
@@ -224,7 +221,7 @@ static void the_rate_is_limited(void **state)
     assert_in_range(bytes, 1950, 2150);
 }
 
-static void the_original_pace_is_kept(void **state)
+TEST(the_original_pace_is_kept)
 {
     struct rig *rig = *state;
     const uint64_t gaps[] = { 0, 500 * RIG_MS, 100 * RIG_MS, 2000 * RIG_MS };
@@ -244,7 +241,7 @@ static void the_original_pace_is_kept(void **state)
     assert_int_equal(rig->sent_count, 7);
 }
 
-static void the_unheard_are_deleted(void **state)
+TEST(the_unheard_are_deleted)
 {
     struct rig *rig = *state;
     (void)rig_consumer(rig, "{\"name\":\"E\",\"deliver_subject\":\"d\"}");
@@ -273,7 +270,7 @@ static void was_done(struct rb_js_change *change, struct rb_js_stream *stream,
     waiting->done++;
 }
 
-static void pauses_are_commands(void **state)
+TEST(pauses_are_commands)
 {
     struct rig *rig = *state;
     struct waiting waiting = { .change.done = was_done };
@@ -310,7 +307,7 @@ static uint16_t reset_error(struct rig *rig, struct rb_js_consumer *consumer, ui
     return waiting.outcome.error.code;
 }
 
-static void resets_begin_anew(void **state)
+TEST(resets_begin_anew)
 {
     struct rig *rig = *state;
     rig_listen(rig, "d", NULL);
@@ -353,7 +350,7 @@ static bool looks(struct rig *rig, const char *name)
 }
 
 /* Subscriptions concern nobody while there are pull consumers only; then those who wait for that very subject. */
-static void interest_is_told_to_whom_it_concerns(void **state)
+TEST(interest_is_told_to_whom_it_concerns)
 {
     struct rig *rig = *state;
     static const char *const subjects[] = { "d", "d", "e" };
@@ -397,7 +394,7 @@ static void interest_is_told_to_whom_it_concerns(void **state)
 }
 
 /* What went to the old deliver subject and was not acked goes to the new one first, in order. */
-static void another_subject_gets_what_is_unacked(void **state)
+TEST(another_subject_gets_what_is_unacked)
 {
     struct rig *rig = *state;
     rig_listen(rig, "d", NULL);
@@ -421,7 +418,7 @@ static void another_subject_gets_what_is_unacked(void **state)
 }
 
 /* A new leader, which a restart stands for, sends what the one before may still owe. */
-static void the_next_leader_sends_what_is_unacked(void **state)
+TEST(the_next_leader_sends_what_is_unacked)
 {
     struct rig *rig = *state;
     rig_listen(rig, "d", NULL);
@@ -441,7 +438,7 @@ static void the_next_leader_sends_what_is_unacked(void **state)
 }
 
 /* After the second restart nothing is owed, so no delivery counts against max_deliver. */
-static void a_checkpoint_has_what_is_owed_to_the_new_subject(void **state)
+TEST(a_checkpoint_has_what_is_owed_to_the_new_subject)
 {
     struct rig *rig = *state;
     struct rb_out checkpoint;
@@ -467,7 +464,7 @@ static void a_checkpoint_has_what_is_owed_to_the_new_subject(void **state)
 }
 
 /* Made in any order, they are listed by name. */
-static void names_come_in_order(void **state)
+TEST(names_come_in_order)
 {
     struct rig *rig = *state;
     static const char *const names[] = { "m", "b", "zz", "z", "a", "mm", "B", "c" };
@@ -491,7 +488,7 @@ static void names_come_in_order(void **state)
 }
 
 /* What was proposed before a reset, or by an earlier consumer of that name, changes nothing behind it. */
-static void late_commands_are_ignored(void **state)
+TEST(late_commands_are_ignored)
 {
     struct rig *rig = *state;
     struct waiting waiting = { .change.done = was_done };
@@ -516,28 +513,4 @@ static void late_commands_are_ignored(void **state)
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
     rig_recover(rig, NULL, 0);
     assert_null(rb_js_consumer_find(&rig->stream, RB_S("C")));
-}
-
-int main(void)
-{
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-    const struct CMUnitTest tests[] = {
-        TEST(interest_decides),
-        TEST(a_group_wants_its_queue),
-        TEST(heartbeats_come_in_silence),
-        TEST(flow_control_bounds_what_is_on_the_way),
-        TEST(flow_control_may_ack),
-        TEST(the_rate_is_limited),
-        TEST(the_original_pace_is_kept),
-        TEST(the_unheard_are_deleted),
-        TEST(pauses_are_commands),
-        TEST(resets_begin_anew),
-        TEST(late_commands_are_ignored),
-        TEST(interest_is_told_to_whom_it_concerns),
-        TEST(names_come_in_order),
-        TEST(another_subject_gets_what_is_unacked),
-        TEST(the_next_leader_sends_what_is_unacked),
-        TEST(a_checkpoint_has_what_is_owed_to_the_new_subject),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

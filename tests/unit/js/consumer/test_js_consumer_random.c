@@ -3,18 +3,13 @@
  * After each step: pending is exact; what is unacked is what was delivered and not acked; the floor is below everything unacked.
  * An ack that was confirmed is never delivered again, whatever was lost.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "consumer_rig.h"
 #include "js/consumer/consumer.h"
+#include "test.h"
 
 #define SEQ_MAX 4000
 #define STEPS 1500
@@ -297,33 +292,23 @@ static void run_seed(uint64_t seed, const char *policy)
     free(w);
 }
 
-static void everything_is_counted(void **state)
+TEST(everything_is_counted)
 {
     for (uint64_t seed = 1; seed <= 6; seed++) {
         run_seed(seed, "");
     }
 }
 
-static void with_a_maximum_of_deliveries(void **state)
+TEST(with_a_maximum_of_deliveries)
 {
     for (uint64_t seed = 100; seed <= 105; seed++) {
         run_seed(seed, ",\"max_deliver\":3");
     }
 }
 
-static void from_the_last_of_each_subject(void **state)
+TEST(from_the_last_of_each_subject)
 {
     for (uint64_t seed = 200; seed <= 203; seed++) {
         run_seed(seed, ",\"deliver_policy\":\"last_per_subject\"");
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(everything_is_counted),
-        cmocka_unit_test(with_a_maximum_of_deliveries),
-        cmocka_unit_test(from_the_last_of_each_subject),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,10 @@
 /* Messages that consumers keep track of: those that were given up, and the last one of each
  * subject. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include "js/consumer/consumer_spent.h"
 #include "js/consumer/consumer_starts.h"
+#include "test.h"
 
 #define RANGE 3000u
 
@@ -40,7 +35,7 @@ static void check_spent(const struct rb_js_spent_set *set, const uint32_t counts
     assert_int_equal(set->count, count);
 }
 
-static void given_up_ones_are_found(void **state)
+TEST(given_up_ones_are_found)
 {
     struct rb_budget budget = { 0 };
     struct rb_js_spent_set set;
@@ -65,7 +60,7 @@ static void given_up_ones_are_found(void **state)
 
 /* Each change takes about as long as with few of them: with a plain array this test runs for
  * minutes. */
-static void a_million_given_up_cost_no_more(void **state)
+TEST(a_million_given_up_cost_no_more)
 {
     struct rb_budget budget = { 0 };
     struct rb_js_spent_set set;
@@ -83,7 +78,7 @@ static void a_million_given_up_cost_no_more(void **state)
 }
 
 /* Sorted in slices of any length, as qsort would. */
-static void starts_are_sorted(void **state)
+TEST(starts_are_sorted)
 {
     static const uint32_t counts[] = { 0, 1, 2, 511, 512, 513, 1024, 5000, 70000 };
     struct rb_budget budget = { 0 };
@@ -118,7 +113,7 @@ static void starts_are_sorted(void **state)
     }
 }
 
-static void starts_may_go(void **state)
+TEST(starts_may_go)
 {
     struct rb_budget budget = { 0 };
     struct rb_js_starts starts;
@@ -146,7 +141,7 @@ static void starts_may_go(void **state)
 }
 
 /* What was sent is left again when another leader begins; what the log has is not. */
-static void starts_have_two_places(void **state)
+TEST(starts_have_two_places)
 {
     struct rb_budget budget = { 0 };
     struct rb_js_starts starts;
@@ -169,16 +164,4 @@ static void starts_have_two_places(void **state)
     assert_int_equal(rb_js_starts_next(&starts), 4);
     rb_js_starts_log(&starts, 10);
     assert_int_equal(budget.used_bytes, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(given_up_ones_are_found),
-        cmocka_unit_test(a_million_given_up_cost_no_more),
-        cmocka_unit_test(starts_are_sorted),
-        cmocka_unit_test(starts_may_go),
-        cmocka_unit_test(starts_have_two_places),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,12 @@
 /* Dead letters: what the target gets, that it gets it once, and what happens while it cannot. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/leader/letters.h"
 #include "js/stream/metadata.h"
 #include "js_worker.h"
+#include "test.h"
 
 #define SECOND UINT64_C(1000000000)
 #define TO(name) "\"metadata\":{\"ringbus.dead_letter_stream\":\"" name "\"}"
@@ -36,6 +32,8 @@ static int setup(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, js_rig_free);
+
 static uint64_t count(struct js_rig *rig, const char *stream)
 {
     struct rb_msgstore_state state;
@@ -58,7 +56,7 @@ static const char *letter(struct js_rig *rig, uint64_t seq)
     return text;
 }
 
-static void a_letter_has_origin_reason_and_message(void **state)
+TEST(a_letter_has_origin_reason_and_message)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"D\"}");
@@ -80,7 +78,7 @@ static void a_letter_has_origin_reason_and_message(void **state)
     assert_int_equal(count(rig, "S"), 0);
 }
 
-static void letters_wait_for_their_stream(void **state)
+TEST(letters_wait_for_their_stream)
 {
     static const char *const refusing[][2] = {
         { "{\"name\":\"D\",\"mirror\":{\"name\":\"X\"}}", "it is a mirror" },
@@ -119,7 +117,7 @@ static void letters_wait_for_their_stream(void **state)
 }
 
 /* The second one would fit, and its number would cover the first. */
-static void no_letter_overtakes_a_refused_one(void **state)
+TEST(no_letter_overtakes_a_refused_one)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"D\",\"max_bytes\":700,\"discard\":\"new\"}");
@@ -152,18 +150,18 @@ static void never_fits(struct js_rig *rig, const char *target)
     worker_expect(rig, "\"num_ack_pending\":1");
 }
 
-static void a_letter_above_max_msg_size_leaves_its_message(void **state)
+TEST(a_letter_above_max_msg_size_leaves_its_message)
 {
     never_fits(*state, "{\"name\":\"D\",\"max_msg_size\":300}");
 }
 
-static void a_letter_above_max_bytes_leaves_its_message(void **state)
+TEST(a_letter_above_max_bytes_leaves_its_message)
 {
     never_fits(*state, "{\"name\":\"D\",\"max_bytes\":330}");
 }
 
 /* The first letter takes more than the reserve, which is then used up until it is removed. */
-static void letters_have_a_reserve_in_a_full_account(void **state)
+TEST(letters_have_a_reserve_in_a_full_account)
 {
     struct js_rig *rig = *state;
     struct rb_msgstore_state origin;
@@ -181,7 +179,7 @@ static void letters_have_a_reserve_in_a_full_account(void **state)
 }
 
 /* The power goes when the target has the letter, and the consumer has not logged that. */
-static void a_letter_is_stored_once_after_any_outage(void **state)
+TEST(a_letter_is_stored_once_after_any_outage)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"D\",\"duplicate_window\":100000000}");
@@ -208,7 +206,7 @@ static void a_letter_is_stored_once_after_any_outage(void **state)
     }
 }
 
-static void an_update_redirects_or_ends_waiting_letters(void **state)
+TEST(an_update_redirects_or_ends_waiting_letters)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"E\",\"subject_transform\":{\"src\":\">\",\"dest\":\"dead.>\"}}");
@@ -226,7 +224,7 @@ static void an_update_redirects_or_ends_waiting_letters(void **state)
     assert_int_equal(count(rig, "S"), 1); /* a work queue keeps what has used up max_deliver */
 }
 
-static void a_removed_message_is_logged(void **state)
+TEST(a_removed_message_is_logged)
 {
     struct js_rig *rig = *state;
     worker_reply(rig, 1, "+TERM");
@@ -235,7 +233,7 @@ static void a_removed_message_is_logged(void **state)
     assert_memory_equal(js_rig_nth(rig, "in", 0)->payload, "NATS/1.0 503", 12);
 }
 
-static void the_term_of_a_removed_job_is_logged(void **state)
+TEST(the_term_of_a_removed_job_is_logged)
 {
     struct js_rig *rig = *state;
     js_rig_expect(rig, "$JS.API.CONSUMER.DELETE.S.c", NULL, "", "success");
@@ -248,7 +246,7 @@ static void the_term_of_a_removed_job_is_logged(void **state)
     assert_string_equal(worker_pull(rig, 9), "3");
 }
 
-static void wrong_settings_and_letters_are_refused(void **state)
+TEST(wrong_settings_and_letters_are_refused)
 {
     static const char *const wrong[] = { TO(""), TO("a.b"), TO("S"),
                                          "\"ack_policy\":\"all\"," TO("D") };
@@ -269,27 +267,4 @@ static void wrong_settings_and_letters_are_refused(void **state)
                          rb_slice_of(bytes, rb_command_bytes(&steers)));
     js_rig_settle(rig);
     assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "bad request"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_letter_has_origin_reason_and_message, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(letters_wait_for_their_stream, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(no_letter_overtakes_a_refused_one, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_letter_is_stored_once_after_any_outage, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(an_update_redirects_or_ends_waiting_letters, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(a_letter_above_max_msg_size_leaves_its_message, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(a_letter_above_max_bytes_leaves_its_message, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(letters_have_a_reserve_in_a_full_account, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(the_term_of_a_removed_job_is_logged, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_removed_message_is_logged, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(wrong_settings_and_letters_are_refused, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* A NAK's delay and a prolongation hold through a crash, a checkpoint, and a backup's state. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/backup/transfer_inside.h"
 #include "js/consumer/consumer.h"
 #include "js_worker.h"
+#include "test.h"
 
 #define SECOND UINT64_C(1000000000)
 #define MINUTE_WAIT "\"ack_wait\":60000000000"
@@ -22,6 +18,8 @@ static int setup(void **state)
     js_rig_listen(*state, "in");
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void deliver_one(struct js_rig *rig, const char *members)
 {
@@ -78,7 +76,7 @@ static void expect_due_after(struct js_rig *rig, enum outage outage, uint64_t se
 }
 
 /* The last ack wait began before 1970, for a message that is due soon. */
-static void a_delay_holds(void **state)
+TEST(a_delay_holds)
 {
     static const char *const waits[] = { "\"ack_wait\":2000000000", "\"ack_wait\":900000000000",
                                          "\"backoff\":[1000000000,2000000000],\"max_deliver\":5",
@@ -92,7 +90,7 @@ static void a_delay_holds(void **state)
     }
 }
 
-static void a_later_answer_ends_a_delay(void **state)
+TEST(a_later_answer_ends_a_delay)
 {
     struct js_rig *rig = *state;
     for (enum outage outage = CRASH; outage <= STOP; outage++) {
@@ -107,7 +105,7 @@ static void a_later_answer_ends_a_delay(void **state)
     }
 }
 
-static void a_prolongation_holds(void **state)
+TEST(a_prolongation_holds)
 {
     struct js_rig *rig = *state;
     for (enum outage outage = CRASH; outage < OUTAGES; outage++) {
@@ -116,14 +114,4 @@ static void a_prolongation_holds(void **state)
         worker_reply(rig, 1, "+WPI");
         expect_due_after(rig, outage, 60);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_delay_holds, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_later_answer_ends_a_delay, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_prolongation_holds, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Order per key: which message goes next, what the figures say, and what a backlog costs. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/consumer/consumer.h"
 #include "js_worker.h"
+#include "test.h"
 
 #define SECOND UINT64_C(1000000000)
 #define ORDER(value) "\"metadata\":{\"ringbus.order_by\":\"" value "\"}"
@@ -21,6 +17,8 @@ static int setup(void **state)
     js_rig_listen(*state, "in");
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void make(struct js_rig *rig, const char *retention, const char *consumer)
 {
@@ -41,7 +39,7 @@ static void publish(struct js_rig *rig, const char *keys)
     js_rig_settle(rig);
 }
 
-static void a_key_waits_through_redeliveries(void **state)
+TEST(a_key_waits_through_redeliveries)
 {
     struct js_rig *rig = *state;
     make(rig, "limits", "\"ack_wait\":5000000000,\"max_deliver\":3," ORDER("subject"));
@@ -64,7 +62,7 @@ static void a_key_waits_through_redeliveries(void **state)
     assert_string_equal(worker_pull(rig, 9), "4");
 }
 
-static void a_worker_that_was_replaced_has_no_say(void **state)
+TEST(a_worker_that_was_replaced_has_no_say)
 {
     struct js_rig *rig = *state;
     make(rig, "limits", "\"ack_wait\":5000000000," ORDER("subject"));
@@ -80,7 +78,7 @@ static void a_worker_that_was_replaced_has_no_say(void **state)
 }
 
 /* Each round has a job of its own that is removed while a worker has it. */
-static void a_key_waits_for_the_worker_of_a_removed_job(void **state)
+TEST(a_key_waits_for_the_worker_of_a_removed_job)
 {
     static const char *const ends[] = { "+ACK", "+TERM", "-NAK", "-NAK 1h", NULL };
     struct js_rig *rig = *state;
@@ -112,7 +110,7 @@ static void a_key_waits_for_the_worker_of_a_removed_job(void **state)
 }
 
 /* With one replica a message leaves before its delivery is durable, so a power loss may lose that. */
-static void an_ack_of_a_lost_delivery_is_not_confirmed(void **state)
+TEST(an_ack_of_a_lost_delivery_is_not_confirmed)
 {
     struct js_rig *rig = *state;
     uint32_t lost = 0;
@@ -143,7 +141,7 @@ static void an_ack_of_a_lost_delivery_is_not_confirmed(void **state)
     assert_true(lost > 0);
 }
 
-static void chosen_tokens_are_the_key(void **state)
+TEST(chosen_tokens_are_the_key)
 {
     static const char *const subjects[] = { "s.a.x.1", "s.a.y.1", "s.1.x.a", "s.a.x.2",
                                             "s.b",     "s.b.z",   "s.a" };
@@ -155,7 +153,7 @@ static void chosen_tokens_are_the_key(void **state)
     assert_string_equal(worker_pull(rig, 9), "1 3 4 5 7");
 }
 
-static void a_reset_begins_at_the_first_held_message(void **state)
+TEST(a_reset_begins_at_the_first_held_message)
 {
     struct js_rig *rig = *state;
     make(rig, "limits", ORDER("subject"));
@@ -167,7 +165,7 @@ static void a_reset_begins_at_the_first_held_message(void **state)
     assert_string_equal(worker_pull(rig, 9), "3 4");
 }
 
-static void other_consumers_remove_no_held_message(void **state)
+TEST(other_consumers_remove_no_held_message)
 {
     struct js_rig *rig = *state;
     make(rig, "interest", ORDER("subject"));
@@ -183,7 +181,7 @@ static void other_consumers_remove_no_held_message(void **state)
 }
 
 /* The rig aborts a turn with too many steps, so the backlog is longer than that. */
-static void a_backlog_takes_no_memory_and_stops_no_other_key(void **state)
+TEST(a_backlog_takes_no_memory_and_stops_no_other_key)
 {
     struct js_rig *rig = *state;
     make(rig, "limits", ORDER("subject"));
@@ -202,7 +200,7 @@ static void a_backlog_takes_no_memory_and_stops_no_other_key(void **state)
     assert_string_equal(worker_pull(rig, 9), "19999");
 }
 
-static void wrong_settings_are_refused(void **state)
+TEST(wrong_settings_are_refused)
 {
     static const char *const wrong[] = {
         ORDER(""),
@@ -235,7 +233,7 @@ static void wrong_settings_are_refused(void **state)
 }
 
 /* Release 0.2.0 stored any metadata. */
-static void a_stored_wrong_key_is_logged(void **state)
+TEST(a_stored_wrong_key_is_logged)
 {
     struct js_rig *rig = *state;
     const struct rb_command command = {
@@ -334,7 +332,7 @@ static void model_compare(const struct model *m)
     assert_in_range(consumer->ack_floor.stream_seq, floor, open == 0 ? m->last : open - 1);
 }
 
-static void deliveries_and_figures_equal_a_model(void **state)
+TEST(deliveries_and_figures_equal_a_model)
 {
     static const char *const retentions[] = { "limits", "interest", "workqueue" };
     for (uint32_t seed = 0; seed < 3; seed++) {
@@ -348,26 +346,4 @@ static void deliveries_and_figures_equal_a_model(void **state)
         }
         assert_true(js_rig_delete(m.rig, "S", NULL));
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_key_waits_through_redeliveries, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(an_ack_of_a_lost_delivery_is_not_confirmed, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(a_worker_that_was_replaced_has_no_say, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_key_waits_for_the_worker_of_a_removed_job, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(chosen_tokens_are_the_key, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_reset_begins_at_the_first_held_message, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(other_consumers_remove_no_held_message, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_backlog_takes_no_memory_and_stops_no_other_key, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(wrong_settings_are_refused, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(a_stored_wrong_key_is_logged, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(deliveries_and_figures_equal_a_model, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,14 @@
 /* Three servers of a cluster receive every request, and one answers: which one, and what. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/deliver/deliver.h"
 #include "js/control/control.h"
 #include "js/meta/meta.h"
 #include "js/replica/replica.h"
 #include "servers_rig.h"
+#include "test.h"
 
 #define SERVERS 3
 
@@ -65,6 +61,8 @@ static int end(void **state)
     free(w);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 /* Sends a request to all servers that are up, as routes do; returns the number of answers within `ms`. */
 static uint32_t ask(struct world *w, const char *request, const char *body, uint32_t ms)
@@ -128,7 +126,7 @@ static struct server *leader_of(struct world *w, const char *name)
     "{\"name\":\"" name "\",\"subjects\":[\"" name ".*\"],\"num_replicas\":" #replicas "}"
 
 /* Each request of the table has one answer, from the server that it says. */
-static void one_answers(void **state)
+TEST(one_answers)
 {
     enum who { META, LEADER };
     static const struct {
@@ -174,7 +172,7 @@ static void one_answers(void **state)
 }
 
 /* Infos name the replicas, and who leads them. */
-static void replicas_are_named(void **state)
+TEST(replicas_are_named)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
@@ -195,7 +193,7 @@ static void replicas_are_named(void **state)
     "\",\"ack_policy\":\"explicit\","                                                              \
     "\"num_replicas\":" #replicas "}}"
 
-static void consumers_show_the_replicas_they_asked_for(void **state)
+TEST(consumers_show_the_replicas_they_asked_for)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
@@ -206,7 +204,7 @@ static void consumers_show_the_replicas_they_asked_for(void **state)
     assert_true(peer != NULL && strstr(peer + 1, "\"peer\"") == NULL);
 }
 
-static void mirrors_are_alternates(void **state)
+TEST(mirrors_are_alternates)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", STREAM("S", 1), "\"did_create\":true");
@@ -220,7 +218,7 @@ static void mirrors_are_alternates(void **state)
 }
 
 /* The lead moves, also to a certain server. */
-static void leads_move(void **state)
+TEST(leads_move)
 {
     struct world *w = *state;
     char body[64], wanted[64];
@@ -243,7 +241,7 @@ static void leads_move(void **state)
 }
 
 /* Without a majority, the one member that is left says so, once for each request. */
-static void nobody_leads(void **state)
+TEST(nobody_leads)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
@@ -282,7 +280,7 @@ static uint32_t count_events(const struct world *w, const char *event)
 }
 
 /* Advisories tell who leads a stream and its consumers, and that nobody does; a stream that is alone has none. */
-static void leaders_are_announced(void **state)
+TEST(leaders_are_announced)
 {
     static const char *const create =
         "{\"stream_name\":\"S\",\"config\":{\"name\":\"C\",\"durable_name\":\"C\"}}";
@@ -321,7 +319,7 @@ static void leaders_are_announced(void **state)
 }
 
 /* A query that comes during an election waits for the new leader. */
-static void queries_wait(void **state)
+TEST(queries_wait)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", STREAM("S", 3), "\"did_create\":true");
@@ -339,7 +337,7 @@ static void queries_wait(void **state)
 }
 
 /* What a server that is gone would have told is missing in lists. */
-static void lists_have_gaps(void **state)
+TEST(lists_have_gaps)
 {
     struct world *w = *state;
     char request[32], body[64], name[4], wanted[8];
@@ -370,7 +368,7 @@ static void lists_have_gaps(void **state)
 }
 
 /* All replicas answer direct gets; each request gets one answer. */
-static void replicas_answer_gets(void **state)
+TEST(replicas_answer_gets)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S",
@@ -426,7 +424,7 @@ static void route_to(struct server *server, const char *subject, const char *rep
 
 /* Messages and acks reach the former leader only, at any moment of the change: each has one answer, or is
  * published again for the next leader. */
-static void late_messages_are_answered(void **state)
+TEST(late_messages_are_answered)
 {
     struct world *w = *state;
     struct server *before = make_with_consumer(w);
@@ -451,7 +449,7 @@ static void late_messages_are_answered(void **state)
 }
 
 /* The heir does not take over, so the leader listens again. */
-static void failed_stepdown_ends_the_refusals(void **state)
+TEST(failed_stepdown_ends_the_refusals)
 {
     struct world *w = *state;
     struct server *leader = make_with_consumer(w);
@@ -467,7 +465,7 @@ static void failed_stepdown_ends_the_refusals(void **state)
 }
 
 /* The leader has the request, and loses the lead before a majority has confirmed it. */
-static void request_left_to_the_leader_is_answered(void **state)
+TEST(request_left_to_the_leader_is_answered)
 {
     struct world *w = *state;
     struct server *before = make_with_consumer(w);
@@ -483,7 +481,7 @@ static void request_left_to_the_leader_is_answered(void **state)
 }
 
 /* The leader dies at various moments of a batch that needs many entries. */
-static void long_batch_survives_its_leader_whole(void **state)
+TEST(long_batch_survives_its_leader_whole)
 {
     struct world *w = *state;
     static char body[10001];
@@ -520,7 +518,7 @@ static void pull(struct world *w, const char *reply)
 }
 
 /* One pull is open when the leader begins to hang, another one comes afterwards. */
-static void next_leader_ends_open_pulls(void **state)
+TEST(next_leader_ends_open_pulls)
 {
     struct world *w = *state;
     struct server *leader = make_with_consumer(w);
@@ -535,7 +533,7 @@ static void next_leader_ends_open_pulls(void **state)
 }
 
 /* Once by the leader that steps down; and by the last replica, when no leader can be elected. */
-static void open_pulls_end_without_a_next_leader(void **state)
+TEST(open_pulls_end_without_a_next_leader)
 {
     struct world *w = *state;
     (void)make_with_consumer(w);
@@ -556,7 +554,7 @@ static void open_pulls_end_without_a_next_leader(void **state)
                                    RB_S("$JS.API.CONSUMER.MSG.NEXT.S.c")));
 }
 
-static void mirror_answers_while_its_origin_is_down(void **state)
+TEST(mirror_answers_while_its_origin_is_down)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.O", "{\"name\":\"O\",\"allow_direct\":true}", "\"did_create\":true");
@@ -581,7 +579,7 @@ static void mirror_answers_while_its_origin_is_down(void **state)
 
 /* Servers end and come back while requests arrive: one answers, also in the end. Only while the lead moves two of
  * them may (who.c, rule 4). */
-static void one_answers_while_servers_end(void **state)
+TEST(one_answers_while_servers_end)
 {
     static const char *const requests[] = {
         "STREAM.INFO.S",   "STREAM.INFO.O",  "STREAM.NAMES",
@@ -627,7 +625,7 @@ static void one_answers_while_servers_end(void **state)
 }
 
 /* Another server takes the place of one that is to have no replica, also when that has the only one. */
-static void replicas_move(void **state)
+TEST(replicas_move)
 {
     struct world *w = *state;
     char body[64];
@@ -640,30 +638,4 @@ static void replicas_move(void **state)
     assert_true(leader_of(w, "O") != NULL && leader_of(w, "O") != before);
     expect(w, "STREAM.INFO.O", "", "\"messages\":1");
     assert_null(strstr(w->answer, "\"replicas\":"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(one_answers, begin, end),
-        cmocka_unit_test_setup_teardown(replicas_are_named, begin, end),
-        cmocka_unit_test_setup_teardown(consumers_show_the_replicas_they_asked_for, begin, end),
-        cmocka_unit_test_setup_teardown(mirrors_are_alternates, begin, end),
-        cmocka_unit_test_setup_teardown(leads_move, begin, end),
-        cmocka_unit_test_setup_teardown(nobody_leads, begin, end),
-        cmocka_unit_test_setup_teardown(leaders_are_announced, begin, end),
-        cmocka_unit_test_setup_teardown(queries_wait, begin, end),
-        cmocka_unit_test_setup_teardown(lists_have_gaps, begin, end),
-        cmocka_unit_test_setup_teardown(replicas_answer_gets, begin, end),
-        cmocka_unit_test_setup_teardown(late_messages_are_answered, begin, end),
-        cmocka_unit_test_setup_teardown(failed_stepdown_ends_the_refusals, begin, end),
-        cmocka_unit_test_setup_teardown(request_left_to_the_leader_is_answered, begin, end),
-        cmocka_unit_test_setup_teardown(long_batch_survives_its_leader_whole, begin, end),
-        cmocka_unit_test_setup_teardown(next_leader_ends_open_pulls, begin, end),
-        cmocka_unit_test_setup_teardown(open_pulls_end_without_a_next_leader, begin, end),
-        cmocka_unit_test_setup_teardown(mirror_answers_while_its_origin_is_down, begin, end),
-        cmocka_unit_test_setup_teardown(replicas_move, begin, end),
-        cmocka_unit_test_setup_teardown(one_answers_while_servers_end, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,22 +1,20 @@
 /* Configurations of streams: what the checks say and what they make of them. The texts were taken from nats-server. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "base/duration.h"
 #include "js/stream/rules.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
     *state = js_rig_new(7);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 /* Reads, checks; the normalised document in `out`, or the error. */
 static bool check(struct js_rig *rig, const char *json, bool pedantic, const char *update,
@@ -73,7 +71,7 @@ static void expect_errors(struct js_rig *rig, const struct row *rows, size_t cou
 #define EXPECT(rig, rows, pedantic, update)                                                        \
     expect_errors(rig, rows, sizeof(rows) / sizeof((rows)[0]), pedantic, update)
 
-static void invalid(void **state)
+TEST(invalid)
 {
     static const struct row rows[] = {
         { "{\"name\":\"a.b\"}", 10052,
@@ -142,7 +140,7 @@ static void invalid(void **state)
     EXPECT(rig, rows, false, NULL);
 }
 
-static void pedantic(void **state)
+TEST(pedantic)
 {
     static const struct row rows[] = {
         { "{\"name\":\"A\",\"max_msgs\":-5}", 10157, "pedantic mode: max_msgs must be set to -1" },
@@ -173,7 +171,7 @@ static void pedantic(void **state)
 #define BASE                                                                                       \
     "{\"name\":\"A\",\"storage\":\"file\",\"deny_delete\":true,\"deny_purge\":true,"               \
     "\"allow_msg_ttl\":true}"
-static void updates(void **state)
+TEST(updates)
 {
     static const struct row rows[] = {
         { "{\"name\":\"B\"}", 10052, "stream configuration name must match original" },
@@ -210,7 +208,7 @@ static void updates(void **state)
 }
 
 /* Every field, its place and its default, as nats-server prints them. */
-static void documents(void **state)
+TEST(documents)
 {
     static const struct {
         const char *json, *wanted;
@@ -264,7 +262,7 @@ static void documents(void **state)
     }
 }
 
-static void limits_of_accounts(void **state)
+TEST(limits_of_accounts)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -303,7 +301,7 @@ static void limits_of_accounts(void **state)
     assert_int_equal(rig->shared.reserved_storage, 600);
 }
 
-static void durations(void **state)
+TEST_WITH(durations, NULL, NULL)
 {
     static const struct {
         int64_t ns;
@@ -335,17 +333,4 @@ static void durations(void **state)
     }
     assert_true(rb_duration_parse(RB_S("+1.5h"), &ns));
     assert_int_equal(ns, INT64_C(5400000000000));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(invalid, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(pedantic, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(updates, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(documents, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits_of_accounts, setup, js_rig_free),
-        cmocka_unit_test(durations),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* Documents: what is read, what is said of what cannot be read (compared with nats-server), what is written. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "json/doc.h"
+#include "test.h"
 
 /* A document with a field of each kind, nested as those of the API are. */
 struct part {
@@ -99,6 +95,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static bool read(struct fixture *f, const char *json, bool strict)
 {
     return rb_doc_read(f->arena, &request_type, rb_slice_text(json), strict, &f->request, f->error);
@@ -121,7 +119,7 @@ static void refuse(struct fixture *f, const char *json, const char *why)
     assert_string_equal(f->error, why);
 }
 
-static void documents_are_read_and_written(void **state)
+TEST(documents_are_read_and_written)
 {
     struct fixture *f = *state;
     accept(f, "", "{\"name\":\"\",\"color\":\"red\",\"count\":0,\"limits\":{\"name\":\"\"}}");
@@ -148,7 +146,7 @@ static void documents_are_read_and_written(void **state)
 }
 
 /* Several values are one document after the other into the same struct; null takes back what points somewhere. */
-static void values_follow_each_other(void **state)
+TEST(values_follow_each_other)
 {
     struct fixture *f = *state;
     accept(f, "{\"count\":1,\"mirror\":{\"name\":\"a\"}} {\"mirror\":{\"seq\":2},\"count\":null}",
@@ -161,7 +159,7 @@ static void values_follow_each_other(void **state)
     assert_string_equal(f->error, "invalid character '{' after top-level value");
 }
 
-static void wrong_types_are_named_as_go_does(void **state)
+TEST(wrong_types_are_named_as_go_does)
 {
     struct fixture *f = *state;
 #define WRONG(what, field, type)                                                                   \
@@ -196,7 +194,7 @@ static void wrong_types_are_named_as_go_does(void **state)
     refuse(f, "[]", "json: cannot unmarshal array into Go value of type server.Request");
 }
 
-static void the_first_error_counts_unless_one_ends_the_reading(void **state)
+TEST(the_first_error_counts_unless_one_ends_the_reading)
 {
     struct fixture *f = *state;
     refuse(f, "{\"bogus\":1,\"count\":\"x\"}", "json: unknown field \"bogus\"");
@@ -213,7 +211,7 @@ static void the_first_error_counts_unless_one_ends_the_reading(void **state)
     assert_int_equal(f->request.base.count, 3);
 }
 
-static void syntax_errors_say_where(void **state)
+TEST(syntax_errors_say_where)
 {
     struct fixture *f = *state;
     refuse(f, "{\"name\":\"S\",", "unexpected EOF");
@@ -234,7 +232,7 @@ static void refuse_time(struct fixture *f, const char *time, const char *why)
     refuse(f, json, why);
 }
 
-static void times_are_those_of_go(void **state)
+TEST(times_are_those_of_go)
 {
     struct fixture *f = *state;
 #define CANNOT(text, part, element)                                                                \
@@ -273,7 +271,7 @@ static void times_are_those_of_go(void **state)
                                RB_S("\"1969-12-31T23:59:59.999999999Z\"\"0001-01-01T00:00:00Z\"")));
 }
 
-static void copies_are_equal_and_own_their_text(void **state)
+TEST(copies_are_equal_and_own_their_text)
 {
     struct fixture *f = *state;
     char json[] = "{\"name\":\"n\",\"subjects\":[\"a\",\"b\"],\"backoff\":[1],\"metadata\":{\"k\":"
@@ -299,7 +297,7 @@ static void copies_are_equal_and_own_their_text(void **state)
     rb_arena_destroy(arena);
 }
 
-static void arrays_of_objects_are_bounded(void **state)
+TEST(arrays_of_objects_are_bounded)
 {
     struct fixture *f = *state;
     size_t len = 3 * (RB_DOC_OBJECTS_MAX + 1) + 32;
@@ -315,7 +313,7 @@ static void arrays_of_objects_are_bounded(void **state)
 }
 
 /* When memory is refused the text is of no use, and says so. */
-static void text_without_memory_fails(void **state)
+TEST_WITH(text_without_memory_fails, NULL, NULL)
 {
     (void)state;
     struct rb_budget budget = { .limit_bytes = 1000 };
@@ -328,21 +326,4 @@ static void text_without_memory_fails(void **state)
     rb_out_put(&out, RB_S("x"));
     rb_out_deinit(&out);
     assert_int_equal(budget.used_bytes, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(documents_are_read_and_written, setup, teardown),
-        cmocka_unit_test_setup_teardown(values_follow_each_other, setup, teardown),
-        cmocka_unit_test_setup_teardown(wrong_types_are_named_as_go_does, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_first_error_counts_unless_one_ends_the_reading, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(syntax_errors_say_where, setup, teardown),
-        cmocka_unit_test_setup_teardown(times_are_those_of_go, setup, teardown),
-        cmocka_unit_test_setup_teardown(copies_are_equal_and_own_their_text, setup, teardown),
-        cmocka_unit_test_setup_teardown(arrays_of_objects_are_bounded, setup, teardown),
-        cmocka_unit_test(text_without_memory_fails),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

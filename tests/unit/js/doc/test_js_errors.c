@@ -1,15 +1,11 @@
 /* The errors of the API: numbers, placeholders, the document. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "json/doc.h"
 #include "js/doc/errors.h"
+#include "test.h"
 
-static void every_code_has_its_words(void **state)
+TEST(every_code_has_its_words)
 {
     (void)state;
 #define CODE(code, name, status, text) code,
@@ -25,7 +21,7 @@ static void every_code_has_its_words(void **state)
     }
 }
 
-static void placeholders_are_filled(void **state)
+TEST(placeholders_are_filled)
 {
     (void)state;
     struct rb_js_error error;
@@ -42,7 +38,7 @@ static void placeholders_are_filled(void **state)
 }
 
 /* A detail from outside may be longer than the text may be: it is cut. */
-static void long_details_are_cut(void **state)
+TEST(long_details_are_cut)
 {
     (void)state;
     char detail[2 * RB_JS_ERROR_TEXT_MAX];
@@ -54,7 +50,7 @@ static void long_details_are_cut(void **state)
     assert_memory_equal(error.text, "invalid JSON: xx", 16);
 }
 
-static void errors_are_documents(void **state)
+TEST(errors_are_documents)
 {
     (void)state;
     struct rb_js_error error;
@@ -66,15 +62,4 @@ static void errors_are_documents(void **state)
                                RB_S("{\"code\":500,\"err_code\":10052,\"description\":\"subject "
                                     "\\\"a\\\" overlaps with \\\"b\\u003e\\\"\"}")));
     rb_out_deinit(&out);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_code_has_its_words),
-        cmocka_unit_test(placeholders_are_filled),
-        cmocka_unit_test(long_details_are_cut),
-        cmocka_unit_test(errors_are_documents),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,13 @@
 /* Groups: nothing is applied before it is durable, order is kept when the log is full, what fails is told; and no memory is
  * allocated once the traffic has found its size. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/group/group.h"
 #include "js/js.h"
 #include "log_rig.h"
+#include "test.h"
 
 #define WAITERS 2000
 
@@ -126,7 +122,7 @@ static void settle(struct fixture *f)
     }
 }
 
-static void durable_first(void **state)
+TEST(durable_first)
 {
     struct fixture *f = make(true, false);
     rb_sim_disk_hold(f->rig.disk, true);
@@ -150,7 +146,7 @@ static void durable_first(void **state)
 }
 
 /* The log's queue is small: what it refuses for now goes out later, in order. */
-static void full_log_keeps_order(void **state)
+TEST(full_log_keeps_order)
 {
     struct fixture *f = make(true, false);
     static uint8_t body[6000];
@@ -167,7 +163,7 @@ static void full_log_keeps_order(void **state)
 }
 
 /* What the log refuses for good takes those behind it along, and no index. */
-static void refused_use_no_index(void **state)
+TEST(refused_use_no_index)
 {
     struct fixture *f = make(true, false);
     static uint8_t body[16 << 20]; /* needs a larger file than the disk has room for */
@@ -196,7 +192,7 @@ static void refused_use_no_index(void **state)
     end(f);
 }
 
-static void bounds(void **state)
+TEST(bounds)
 {
     struct fixture *f = make(true, false);
     static uint8_t big[RB_WAL_BODY_MAX];
@@ -217,7 +213,7 @@ static void bounds(void **state)
     end(f);
 }
 
-static void failing_log(void **state)
+TEST(failing_log)
 {
     struct fixture *f = make(true, false);
     assert_int_equal(propose(f, 1, RB_S("x")), RB_OK);
@@ -236,7 +232,7 @@ static void failing_log(void **state)
 }
 
 /* A group that ends applies nothing more, though its writes succeed. */
-static void stopped(void **state)
+TEST(stopped)
 {
     struct fixture *f = make(true, false);
     for (uint32_t i = 1; i <= 20; i++) {
@@ -251,7 +247,7 @@ static void stopped(void **state)
 }
 
 /* The leader is elsewhere: what the log has may still be committed, but nobody here waits for it. */
-static void yielded(void **state)
+TEST(yielded)
 {
     struct fixture *f = make(true, false);
     static uint8_t body[6000];
@@ -273,7 +269,7 @@ static void yielded(void **state)
     end(f);
 }
 
-static void memory_commits_at_turn_end(void **state)
+TEST(memory_commits_at_turn_end)
 {
     struct fixture *f = make(false, false);
     assert_int_equal(propose(f, 1, RB_S("x")), RB_OK);
@@ -285,7 +281,7 @@ static void memory_commits_at_turn_end(void **state)
     end(f);
 }
 
-static void lazy_commits_before_the_disk(void **state)
+TEST(lazy_commits_before_the_disk)
 {
     struct fixture *f = make(true, true);
     rb_sim_disk_hold(f->rig.disk, true);
@@ -303,7 +299,7 @@ static void lazy_commits_before_the_disk(void **state)
 }
 
 /* A command that takes long holds those behind it, also when they are durable, and is answered first. */
-static void suspended_command_is_finished_first(void **state)
+TEST(suspended_command_is_finished_first)
 {
     for (int kind = 0; kind < 3; kind++) {
         struct fixture *f = make(kind > 0, kind == 2);
@@ -334,7 +330,7 @@ static void suspended_command_is_finished_first(void **state)
 }
 
 /* Whoever waits for an unfinished command, or behind it, is told when the group stops. */
-static void suspended_group_can_stop(void **state)
+TEST(suspended_group_can_stop)
 {
     for (int kind = 0; kind < 3; kind++) {
         struct fixture *f = make(kind > 0, kind == 2);
@@ -357,7 +353,7 @@ static void suspended_group_can_stop(void **state)
     }
 }
 
-static void nothing_is_allocated(void **state)
+TEST(nothing_is_allocated)
 {
     struct fixture *f = make(true, false);
     uint64_t before = 0;
@@ -376,7 +372,7 @@ static void nothing_is_allocated(void **state)
     end(f);
 }
 
-static void commands_as_bytes(void **state)
+TEST(commands_as_bytes)
 {
     uint8_t bytes[256];
     struct rb_command command = { .type = RB_COMMAND_PUBLISH,
@@ -431,7 +427,7 @@ static uint64_t offer(struct rb_js_pace *pace, uint64_t *now_ns, uint64_t rate, 
 }
 
 /* What waits for a slow disk is what it writes in a few seconds; a fast one gets its work back. */
-static void pace_is_that_of_the_disk(void **state)
+TEST(pace_is_that_of_the_disk)
 {
     struct rb_js_pace pace = { 0 };
     uint64_t now_ns = 1;
@@ -446,7 +442,7 @@ static void pace_is_that_of_the_disk(void **state)
 
 /* A group that is alone again has entries in its log that its members wrote for themselves. They use
  * up an index; other unknown commands are refused. */
-static void own_entries_are_passed(void **state)
+TEST(own_entries_are_passed)
 {
     struct fixture *f = make(true, false);
     struct rb_wal_record record = { .kind = RB_WAL_ENTRY, .type = RB_JS_ENTRY_TERM, .index = 1 };
@@ -457,26 +453,4 @@ static void own_entries_are_passed(void **state)
     assert_int_equal(f->applied_count, 0);
     assert_true(rb_js_group_status(&f->group).leads);
     end(f);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(durable_first),
-        cmocka_unit_test(full_log_keeps_order),
-        cmocka_unit_test(refused_use_no_index),
-        cmocka_unit_test(bounds),
-        cmocka_unit_test(failing_log),
-        cmocka_unit_test(stopped),
-        cmocka_unit_test(yielded),
-        cmocka_unit_test(memory_commits_at_turn_end),
-        cmocka_unit_test(lazy_commits_before_the_disk),
-        cmocka_unit_test(suspended_command_is_finished_first),
-        cmocka_unit_test(suspended_group_can_stop),
-        cmocka_unit_test(nothing_is_allocated),
-        cmocka_unit_test(commands_as_bytes),
-        cmocka_unit_test(pace_is_that_of_the_disk),
-        cmocka_unit_test(own_entries_are_passed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

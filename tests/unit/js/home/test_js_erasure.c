@@ -1,15 +1,11 @@
 /* An erased message leaves all files of a single server in time: after a restart at any moment, after its stream is
  * deleted, on a full disk, and without a log file for each erasure. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define MS UINT64_C(1000000)
 #define LIMIT_NS (30000 * MS) /* docs/operations.md */
@@ -70,7 +66,7 @@ static void expect_gone(struct js_rig *rig, uint32_t count)
     }
 }
 
-static void a_restart_forgets_no_erasure(void **state)
+TEST(a_restart_forgets_no_erasure)
 {
     static const uint32_t pauses_ms[] = { 0, 120, 250, 450 };
     for (uint32_t i = 0; i < 12; i++) {
@@ -89,7 +85,7 @@ static void a_restart_forgets_no_erasure(void **state)
     }
 }
 
-static void a_staged_message_goes(void **state)
+TEST(a_staged_message_goes)
 {
     struct js_rig *const rig = fill(state, "", 120, LARGE_BYTES);
     assert_true(rb_counter_get(&rig->js->stats.staged) > 0);
@@ -98,7 +94,7 @@ static void a_staged_message_goes(void **state)
     js_rig_free(state);
 }
 
-static void the_erasure_outlives_its_stream(void **state)
+TEST(the_erasure_outlives_its_stream)
 {
     struct js_rig *const rig = fill(state, "", 10, 100);
     erase(rig, 1); /* so that the next one waits for its round */
@@ -115,7 +111,7 @@ static void the_erasure_outlives_its_stream(void **state)
     js_rig_free(state);
 }
 
-static void erasures_share_log_files(void **state)
+TEST(erasures_share_log_files)
 {
     struct js_rig *const rig = fill(state, "", 302, 100);
     struct rb_wal_stats before, after;
@@ -131,7 +127,7 @@ static void erasures_share_log_files(void **state)
     js_rig_free(state);
 }
 
-static void a_full_disk_delays_it_with_a_warning(void **state)
+TEST(a_full_disk_delays_it_with_a_warning)
 {
     struct js_rig *const rig = fill(state, ",\"compression\":\"s2\"", 40, 900);
     js_rig_close(rig);
@@ -144,16 +140,4 @@ static void a_full_disk_delays_it_with_a_warning(void **state)
     rb_sim_disk_set(rig->disk, &(struct rb_sim_disk_options){ 0 });
     expect_gone(rig, 40);
     js_rig_free(state);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_restart_forgets_no_erasure),
-        cmocka_unit_test(a_staged_message_goes),
-        cmocka_unit_test(the_erasure_outlives_its_stream),
-        cmocka_unit_test(erasures_share_log_files),
-        cmocka_unit_test(a_full_disk_delays_it_with_a_warning),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

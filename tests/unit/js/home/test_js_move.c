@@ -1,17 +1,13 @@
 /* Starts with another number of shards: streams move between homes, and a crash at any write leaves each whole in one. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/consumer/consumer.h"
 #include "js/home/home_inside.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define HOMES 3u
 #define STREAMS 4u
@@ -204,6 +200,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 static void restart(struct server *s, uint32_t shards, bool power)
 {
     crash(s, power);
@@ -229,17 +227,17 @@ static void crash_at_each_step(struct server *s, uint32_t from, uint32_t to)
     }
 }
 
-static void a_crash_while_streams_spread_loses_nothing(void **state)
+TEST(a_crash_while_streams_spread_loses_nothing)
 {
     crash_at_each_step(*state, 1, HOMES);
 }
 
-static void a_crash_while_homes_retire_loses_nothing(void **state)
+TEST(a_crash_while_homes_retire_loses_nothing)
 {
     crash_at_each_step(*state, HOMES, 1);
 }
 
-static void streams_that_are_even_stay(void **state)
+TEST(streams_that_are_even_stay)
 {
     struct server *s = *state;
     struct rb_js_stream *stream;
@@ -255,7 +253,7 @@ static void streams_that_are_even_stay(void **state)
 }
 
 /* A mirror asks its origin as soon as the account's home listens. */
-static void a_request_is_served_before_the_streams_home_has_opened_its_accounts(void **state)
+TEST(a_request_is_served_before_the_streams_home_has_opened_its_accounts)
 {
     struct server *s = *state;
     struct rb_js_stream *stream;
@@ -286,7 +284,7 @@ static bool has_arrival(const struct js_rig *rig)
     return rig->js->start != NULL && !rb_list_empty(&rig->js->start->arrivals);
 }
 
-static void a_stream_whose_files_cannot_move_is_served_where_it_is(void **state)
+TEST(a_stream_whose_files_cannot_move_is_served_where_it_is)
 {
     struct server *s = *state;
     crash(s, false);
@@ -304,20 +302,4 @@ static void a_stream_whose_files_cannot_move_is_served_where_it_is(void **state)
     }
     restart(s, 2, true);
     check(s, 2);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_crash_while_streams_spread_loses_nothing, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(a_crash_while_homes_retire_loses_nothing, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(
-            a_request_is_served_before_the_streams_home_has_opened_its_accounts, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(streams_that_are_even_stay, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(a_stream_whose_files_cannot_move_is_served_where_it_is,
-                                        set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,8 @@
 /* Power cuts at any turn: every acknowledged publish is there once, at its sequence; what was
  * deleted stays deleted. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/leader/leader.h"
 #include "js/lifecycle/lifecycle.h"
@@ -15,6 +10,7 @@
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define SEEDS 40
 #define ROUNDS 6
@@ -213,7 +209,7 @@ static void cut_one(uint64_t seed)
     assert_true(acknowledged > 100 && deleted_count > 5 && acknowledged < world->published);
 }
 
-static void power_cuts(void **state)
+TEST(power_cuts)
 {
     world = calloc(1, sizeof(*world));
     assert_non_null(world);
@@ -224,7 +220,7 @@ static void power_cuts(void **state)
 }
 
 /* A cut while a stream is made or dropped: it is there or not, never half; its files do not come back in the next one. */
-static void cut_while_made_and_dropped(void **state)
+TEST(cut_while_made_and_dropped)
 {
     for (uint64_t turns = 0; turns < 60; turns++) {
         struct js_rig *rig = js_rig_new(11);
@@ -260,13 +256,4 @@ static void cut_while_made_and_dropped(void **state)
         void *ended = rig;
         js_rig_free(&ended);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(cut_while_made_and_dropped),
-        cmocka_unit_test(power_cuts),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

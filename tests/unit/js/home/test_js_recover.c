@@ -1,12 +1,7 @@
 /* Restarts: what comes back from the log and the stores, whole, damaged or full. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/home/home.h"
 #include "js/lifecycle/lifecycle.h"
@@ -15,6 +10,7 @@
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 static struct js_rig *open_with_log_files(uint64_t file_bytes)
 {
@@ -46,7 +42,7 @@ static uint64_t messages(struct js_rig *rig, const char *name)
 }
 
 /* What is not in the store comes back too: configuration, ids, lifetimes, sums; from the log, and from a checkpoint. */
-static void everything_comes_back(void **state)
+TEST(everything_comes_back)
 {
     struct js_rig *rig = open_rig();
     assert_non_null(
@@ -88,7 +84,7 @@ static void everything_comes_back(void **state)
 }
 
 /* Release 0.3.0 obeys each due time of a checkpoint, also where the stream allows no TTL. */
-static void inactive_lifetime_is_not_saved_as_due(void **state)
+TEST(inactive_lifetime_is_not_saved_as_due)
 {
     struct js_rig *rig = open_rig();
     struct rb_js_stream *stream = js_rig_create(rig, "{\"name\":\"E\"}", NULL);
@@ -114,7 +110,7 @@ static void inactive_lifetime_is_not_saved_as_due(void **state)
 }
 
 /* The log forgets what two checkpoints have. */
-static void log_is_cut(void **state)
+TEST(log_is_cut)
 {
     struct js_rig *rig = open_rig();
     struct rb_wal_group_info info;
@@ -148,7 +144,7 @@ static void delete_message(struct js_rig *rig, uint64_t seq)
 
 /* One message is lost with its entry in the log: it is named, and everything else is served at its sequence. A deletion behind it names a
  * sequence that may have moved, so that message comes back; one that is asked for later counts. */
-static void damaged_log(void **state)
+TEST(damaged_log)
 {
     struct js_rig *rig = open_rig();
     assert_non_null(js_rig_create(rig, "{\"name\":\"X\",\"subjects\":[\"x\"]}", NULL));
@@ -200,7 +196,7 @@ static void damaged_log(void **state)
 }
 
 /* Earlier versions gave up a stream whose log was damaged, and put that down. */
-static void given_up_before(void **state)
+TEST(given_up_before)
 {
     struct js_rig *rig = open_rig();
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o\"]}");
@@ -227,7 +223,7 @@ static void given_up_before(void **state)
 }
 
 /* The log is used up: publishes are refused by name, checkpoints make room, and it goes on by itself. */
-static void full_log(void **state)
+TEST(full_log)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
@@ -266,7 +262,7 @@ static void full_log(void **state)
 }
 
 /* On a full log what gives space back is still taken, reads go on, and afterwards publishes as well. */
-static void full_log_is_purged(void **state)
+TEST(full_log_is_purged)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
@@ -324,7 +320,7 @@ static void full_log_is_purged(void **state)
 }
 
 /* Publishes that are refused since the disk was nearly full when it was asked last go on with its next answer. */
-static void room_is_asked_again(void **state)
+TEST(room_is_asked_again)
 {
     struct js_rig *rig = open_rig();
     struct rb_sim_disk_options disk = { .delay_min_ns = 10000,
@@ -382,7 +378,7 @@ static struct js_rig *open_nearly_full(uint64_t free_bytes)
     return rig;
 }
 
-static void a_purge_frees_the_open_segment(void **state)
+TEST(a_purge_frees_the_open_segment)
 {
     struct js_rig *rig = open_nearly_full(2u << 20);
     js_rig_expect(rig, "$JS.API.STREAM.PURGE.K", NULL, "{\"keep\":30}", "\"purged\":470");
@@ -399,7 +395,7 @@ static void a_purge_frees_the_open_segment(void **state)
 }
 
 /* A copy that fills the disk would stop the checkpoints that free space. */
-static void compaction_waits_for_room(void **state)
+TEST(compaction_waits_for_room)
 {
     struct js_rig *rig = open_nearly_full(800u << 10);
     struct rb_msgstore_home_stats stats;
@@ -415,7 +411,7 @@ static void compaction_waits_for_room(void **state)
 }
 
 /* Whatever the disk's size, no file of the log takes the room of the checkpoint that frees space. */
-static void a_purge_frees_a_disk_of_any_size(void **state)
+TEST(a_purge_frees_a_disk_of_any_size)
 {
     static char body[20000];
     memset(body, 'b', sizeof(body) - 1);
@@ -458,7 +454,7 @@ static struct js_rig *open_without_a_block(void)
     return rig;
 }
 
-static void a_deleted_stream_frees_a_disk_without_a_block(void **state)
+TEST(a_deleted_stream_frees_a_disk_without_a_block)
 {
     struct js_rig *rig = open_without_a_block();
     js_rig_expect(rig, "$JS.API.STREAM.DELETE.K", NULL, "", "\"success\":true");
@@ -467,7 +463,7 @@ static void a_deleted_stream_frees_a_disk_without_a_block(void **state)
     close_rig(rig);
 }
 
-static void the_server_stops_on_a_disk_without_a_block(void **state)
+TEST(the_server_stops_on_a_disk_without_a_block)
 {
     struct js_rig *rig = open_without_a_block();
     js_rig_close(rig);
@@ -477,7 +473,7 @@ static void the_server_stops_on_a_disk_without_a_block(void **state)
 }
 
 /* What a restart has to apply is bounded: checkpoints come by themselves when the log has grown, also after a restart. */
-static void tails_are_short(void **state)
+TEST(tails_are_short)
 {
     struct js_rig *rig = open_rig();
     static char body[500000];
@@ -535,7 +531,7 @@ static void lose_checkpoints_later(struct js_rig *rig)
 }
 
 /* Messages alone are not the stream: it is made from the log once more, or from its outline, or not served. */
-static void lost_checkpoints(void **state)
+TEST(lost_checkpoints)
 {
     struct js_rig *rig = open_rig();
     assert_non_null(js_rig_create(rig, "{\"name\":\"L\",\"subjects\":[\"l\"]}", NULL));
@@ -576,7 +572,7 @@ static void lost_checkpoints(void **state)
 }
 
 /* The server died in the middle of a restore. */
-static void half_restored(void **state)
+TEST(half_restored)
 {
     struct js_rig *rig = open_rig();
     assert_non_null(js_rig_create(
@@ -594,7 +590,7 @@ static void half_restored(void **state)
 }
 
 /* A shard takes a turn when the disk has something for it or when something is due, and not because the last turn did something. */
-static void starts_by_itself(void **state)
+TEST(starts_by_itself)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
@@ -622,7 +618,7 @@ static void starts_by_itself(void **state)
 }
 
 /* With sync_interval as a duration the answer does not wait for the disk. */
-static void lazy(void **state)
+TEST(lazy)
 {
     struct js_rig *rig = open_rig();
     rig->settings.lazy = true;
@@ -653,7 +649,7 @@ static void make_consumer(struct js_rig *rig, const char *name)
 }
 
 /* What expired while the server was down is gone before anybody can ask for it. */
-static void expired_meanwhile(void **state)
+TEST(expired_meanwhile)
 {
     struct js_rig *rig = open_rig();
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"],\"max_age\":1000000000,"
@@ -678,7 +674,7 @@ static void expired_meanwhile(void **state)
 }
 
 /* Settings that are lower than when the log was written change nothing of what was confirmed. */
-static void lower_settings(void **state)
+TEST(lower_settings)
 {
     struct js_rig *rig = open_rig();
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"]}");
@@ -710,7 +706,7 @@ static void lower_settings(void **state)
 }
 
 /* Entries keep their terms, and the next ones are of no earlier one. */
-static void terms(void **state)
+TEST(terms)
 {
     struct rb_wal_group_info info;
     struct js_rig *rig = open_rig();
@@ -733,32 +729,4 @@ static void terms(void **state)
     assert_int_equal(js_rig_stream(rig, "S")->group.term, 9);
     assert_int_equal(messages(rig, "S"), 2);
     close_rig(rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(everything_comes_back),
-        cmocka_unit_test(inactive_lifetime_is_not_saved_as_due),
-        cmocka_unit_test(log_is_cut),
-        cmocka_unit_test(damaged_log),
-        cmocka_unit_test(given_up_before),
-        cmocka_unit_test(lazy),
-        cmocka_unit_test(lower_settings),
-        cmocka_unit_test(terms),
-        cmocka_unit_test(expired_meanwhile),
-        cmocka_unit_test(starts_by_itself),
-        cmocka_unit_test(full_log),
-        cmocka_unit_test(full_log_is_purged),
-        cmocka_unit_test(room_is_asked_again),
-        cmocka_unit_test(a_purge_frees_the_open_segment),
-        cmocka_unit_test(compaction_waits_for_room),
-        cmocka_unit_test(a_purge_frees_a_disk_of_any_size),
-        cmocka_unit_test(a_deleted_stream_frees_a_disk_without_a_block),
-        cmocka_unit_test(the_server_stops_on_a_disk_without_a_block),
-        cmocka_unit_test(tails_are_short),
-        cmocka_unit_test(lost_checkpoints),
-        cmocka_unit_test(half_restored),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,24 +1,19 @@
 /* test_js_tidy.c - a home's disk space follows its messages, and a home without streams has no timer. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "js/home/home.h"
 #include "js/states.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define ALLOWED_BYTES (UINT64_C(32) << 20) /* of a server, beside twice its messages */
 #define MESSAGES 96u
 #define BODY_BYTES 30000u
-#define WITH(test) cmocka_unit_test_setup_teardown(test, setup, js_rig_free)
 
 static int setup(void **state)
 {
@@ -31,6 +26,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static uint64_t disk_bytes(struct js_rig *rig)
 {
@@ -104,7 +101,7 @@ static void expect_freed(struct js_rig *rig, uint32_t shards, bool trickles, uin
     assert_int_equal(rig->log_count, 0);
 }
 
-static void a_purge_frees_the_disk(void **state)
+TEST(a_purge_frees_the_disk)
 {
     struct js_rig *const rig = *state;
     make(rig, "S", "");
@@ -113,7 +110,7 @@ static void a_purge_frees_the_disk(void **state)
     expect_freed(rig, 64, true, 60);
 }
 
-static void expiry_frees_the_disk(void **state)
+TEST(expiry_frees_the_disk)
 {
     struct js_rig *const rig = *state;
     make(rig, "S", ",\"max_age\":10000000000");
@@ -121,7 +118,7 @@ static void expiry_frees_the_disk(void **state)
     expect_freed(rig, 64, false, 0);
 }
 
-static void overwrites_free_the_disk(void **state)
+TEST(overwrites_free_the_disk)
 {
     struct js_rig *const rig = *state;
     make(rig, "S", ",\"max_msgs_per_subject\":1");
@@ -146,17 +143,17 @@ static void acknowledge_all(struct js_rig *rig, const char *retention)
     expect_freed(rig, 64, false, 0);
 }
 
-static void acks_of_a_work_queue_free_the_disk(void **state)
+TEST(acks_of_a_work_queue_free_the_disk)
 {
     acknowledge_all(*state, ",\"retention\":\"workqueue\"");
 }
 
-static void acks_of_an_interest_stream_free_the_disk(void **state)
+TEST(acks_of_an_interest_stream_free_the_disk)
 {
     acknowledge_all(*state, ",\"retention\":\"interest\"");
 }
 
-static void many_streams_free_the_disk_once(void **state)
+TEST(many_streams_free_the_disk_once)
 {
     struct js_rig *const rig = *state;
     char name[16];
@@ -172,7 +169,7 @@ static void many_streams_free_the_disk_once(void **state)
     assert_int_equal(checkpoints(rig), before);
 }
 
-static void ids_leave_the_checkpoints_with_their_window(void **state)
+TEST(ids_leave_the_checkpoints_with_their_window)
 {
     struct js_rig *const rig = *state;
     char header[64];
@@ -187,7 +184,7 @@ static void ids_leave_the_checkpoints_with_their_window(void **state)
     assert_in_range(disk_bytes(rig), 1, ALLOWED_BYTES / 64);
 }
 
-static void a_trickle_within_the_slack_costs_no_checkpoint(void **state)
+TEST(a_trickle_within_the_slack_costs_no_checkpoint)
 {
     struct js_rig *const rig = *state;
     make(rig, "S", ",\"max_msgs_per_subject\":1");
@@ -195,7 +192,7 @@ static void a_trickle_within_the_slack_costs_no_checkpoint(void **state)
     assert_int_equal(checkpoints(rig), 0);
 }
 
-static void a_home_without_streams_has_no_timer(void **state)
+TEST(a_home_without_streams_has_no_timer)
 {
     struct js_rig *const rig = *state;
     js_rig_advance(rig, 20 * SECOND_NS);
@@ -212,7 +209,7 @@ static void a_home_without_streams_has_no_timer(void **state)
 }
 
 /* The new log's first file has room for a few of these records only. */
-static void a_small_log_gets_the_records_of_all_streams(void **state)
+TEST(a_small_log_gets_the_records_of_all_streams)
 {
     struct js_rig *const rig = *state;
     char json[4200];
@@ -238,21 +235,4 @@ static void a_small_log_gets_the_records_of_all_streams(void **state)
         }
     }
     assert_int_equal(js_rig_js_account(rig)->stream_count, 24);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(a_purge_frees_the_disk),
-        WITH(expiry_frees_the_disk),
-        WITH(overwrites_free_the_disk),
-        WITH(acks_of_a_work_queue_free_the_disk),
-        WITH(acks_of_an_interest_stream_free_the_disk),
-        WITH(many_streams_free_the_disk_once),
-        WITH(ids_leave_the_checkpoints_with_their_window),
-        WITH(a_trickle_within_the_slack_costs_no_checkpoint),
-        WITH(a_home_without_streams_has_no_timer),
-        WITH(a_small_log_gets_the_records_of_all_streams),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

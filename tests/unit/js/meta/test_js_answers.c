@@ -1,13 +1,9 @@
 /* Each request about a stream of a cluster gets one answer, be it an error. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
+#include "test.h"
 
 #define CREATE "$JS.API.STREAM.CREATE.S"
 #define UPDATE "$JS.API.STREAM.UPDATE.S"
@@ -30,7 +26,7 @@ static uint32_t heard(struct cluster_rig *w, const char *to, const char *wanted)
     return count;
 }
 
-static void changes_at_once(void **state)
+TEST(changes_at_once)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t i = 0; i < 10; i++) {
@@ -52,7 +48,7 @@ static void changes_at_once(void **state)
     cluster_end(w);
 }
 
-static void next_leader_repeats_nothing(void **state)
+TEST(next_leader_repeats_nothing)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t i = 0; i < 3; i++) {
@@ -72,7 +68,7 @@ static void next_leader_repeats_nothing(void **state)
 }
 
 /* Heartbeats come every 100 ms; each round begins at another moment between two. */
-static void no_answer_waits_for_a_heartbeat(void **state)
+TEST(no_answer_waits_for_a_heartbeat)
 {
     static const char *const requests[][2] = {
         { CREATE, STREAM(3) },
@@ -100,7 +96,7 @@ static void no_answer_waits_for_a_heartbeat(void **state)
 }
 
 /* Clients wait for five seconds. */
-static void change_without_a_leader(void **state)
+TEST(change_without_a_leader)
 {
     struct cluster_rig *w = cluster_serve(5);
     cluster_expect(w, CREATE, STREAM(3), MADE);
@@ -113,7 +109,7 @@ static void change_without_a_leader(void **state)
 }
 
 /* The meta leader is cut off when it proposes. */
-static void change_that_is_not_decided(void **state)
+TEST(change_that_is_not_decided)
 {
     struct cluster_rig *w = cluster_serve(3);
     uint32_t leader = cluster_lead(w)->number;
@@ -126,7 +122,7 @@ static void change_that_is_not_decided(void **state)
 }
 
 /* The others get the request while the server leads, and the server gets it afterwards. */
-static void meta_leader_steps_down(void **state)
+TEST(meta_leader_steps_down)
 {
     struct cluster_rig *w = cluster_serve(3);
     struct server *leader = cluster_lead(w);
@@ -149,7 +145,7 @@ static void meta_leader_steps_down(void **state)
 }
 
 /* It serves on until another one leads. Cut off, it gives up after a second. */
-static void meta_leader_ends(void **state)
+TEST(meta_leader_ends)
 {
     for (uint32_t cut = 0; cut < 2; cut++) {
         struct cluster_rig *w = cluster_serve(3);
@@ -172,7 +168,7 @@ static void meta_leader_ends(void **state)
     }
 }
 
-static void only_replica_ends_amid_a_change(void **state)
+TEST(only_replica_ends_amid_a_change)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, CREATE, STREAM(1), MADE);
@@ -215,7 +211,7 @@ static void lose(struct cluster_rig *w, struct server *server, bool removed)
     cluster_run(w, 6000);
 }
 
-static void only_replica_is_lost(void **state)
+TEST(only_replica_is_lost)
 {
     for (uint32_t removed = 0; removed < 2; removed++) {
         struct cluster_rig *w = cluster_serve(3);
@@ -232,7 +228,7 @@ static void only_replica_is_lost(void **state)
     }
 }
 
-static void only_replica_in_memory_begins_anew(void **state)
+TEST(only_replica_in_memory_begins_anew)
 {
     for (uint32_t removed = 0; removed < 2; removed++) {
         struct cluster_rig *w = cluster_serve(3);
@@ -243,7 +239,7 @@ static void only_replica_in_memory_begins_anew(void **state)
 }
 
 /* Both lose their disks; one does and the other is removed; both are removed. On disk the stream waits for a person. */
-static void all_replicas_in_memory_are_lost(void **state)
+TEST(all_replicas_in_memory_are_lost)
 {
     for (uint32_t form = 0; form < 4; form++) {
         struct cluster_rig *w = cluster_serve(5);
@@ -278,7 +274,7 @@ static void all_replicas_in_memory_are_lost(void **state)
 }
 
 /* The meta leader has not noticed that the only server with the tag has lost its disk. */
-static void stream_that_never_began_is_not_lost(void **state)
+TEST(stream_that_never_began_is_not_lost)
 {
     struct cluster_rig *w = cluster_begin(3);
     static const char *const tags[] = { "t0", "t1", "t2" };
@@ -305,7 +301,7 @@ static void stream_that_never_began_is_not_lost(void **state)
 }
 
 /* The meta leader hears of the end of the chosen servers only after the request. */
-static void new_stream_avoids_servers_that_just_died(void **state)
+TEST(new_stream_avoids_servers_that_just_died)
 {
     struct cluster_rig *w = cluster_serve(7);
     struct server *leader = cluster_lead(w);
@@ -330,7 +326,7 @@ static void new_stream_avoids_servers_that_just_died(void **state)
     cluster_end(w);
 }
 
-static void only_a_replica_that_caught_up_tells_its_state(void **state)
+TEST(only_a_replica_that_caught_up_tells_its_state)
 {
     struct cluster_rig *w = cluster_serve(5);
     cluster_expect(w, CREATE, STREAM(3), MADE);
@@ -358,7 +354,7 @@ static void ask_once_it_leads(void *ctx, struct server *server)
     }
 }
 
-static void consumers_in_memory_are_listed_when_all_are_back(void **state)
+TEST(consumers_in_memory_are_listed_when_all_are_back)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, CREATE, IN_MEMORY, MADE);
@@ -375,26 +371,4 @@ static void consumers_in_memory_are_listed_when_all_are_back(void **state)
     cluster_run(w, 5000);
     assert_int_equal(heard(w, "in.names", "\"total\":300,"), 1);
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(changes_at_once),
-        cmocka_unit_test(next_leader_repeats_nothing),
-        cmocka_unit_test(no_answer_waits_for_a_heartbeat),
-        cmocka_unit_test(change_without_a_leader),
-        cmocka_unit_test(change_that_is_not_decided),
-        cmocka_unit_test(meta_leader_steps_down),
-        cmocka_unit_test(meta_leader_ends),
-        cmocka_unit_test(only_replica_ends_amid_a_change),
-        cmocka_unit_test(only_replica_is_lost),
-        cmocka_unit_test(only_a_replica_that_caught_up_tells_its_state),
-        cmocka_unit_test(consumers_in_memory_are_listed_when_all_are_back),
-        cmocka_unit_test(only_replica_in_memory_begins_anew),
-        cmocka_unit_test(all_replicas_in_memory_are_lost),
-        cmocka_unit_test(stream_that_never_began_is_not_lost),
-        cmocka_unit_test(new_stream_avoids_servers_that_just_died),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,7 @@
 /* One server carries out what the meta group decided; the test is the meta group, and the only other servers do not answer. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/lifecycle/lifecycle.h"
 #include "js/meta/assign.h"
@@ -16,6 +11,7 @@
 #include "js/stream/rules.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define SELF "rig"
@@ -79,6 +75,8 @@ static int end(void **state)
     free(world);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 /* Turns for `ms` milliseconds. */
 static void run(struct world *w, uint32_t ms)
@@ -178,7 +176,7 @@ static void publish(struct world *w, uint64_t seq)
 #define THREE "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3}"
 
 /* Made with the record's time, changed, deleted; each is answered once. */
-static void alone(void **state)
+TEST(alone)
 {
     struct world *w = *state;
     apply(w, &(struct record){ .config = ONE, .members = SELF, .first = SELF });
@@ -212,7 +210,7 @@ static void alone(void **state)
 }
 
 /* On a new disk the only replica is not taken for one that was never made. */
-static void disk_lost(void **state)
+TEST(disk_lost)
 {
     struct world *w = *state;
     apply(w, &(struct record){ .config = ONE, .members = SELF, .first = SELF });
@@ -230,7 +228,7 @@ static void disk_lost(void **state)
 }
 
 /* Of three servers two are silent: nobody leads, and nobody is answered. Then this one alone remains. */
-static void first_of_three(void **state)
+TEST(first_of_three)
 {
     struct world *w = *state;
     apply(w, &(struct record){ THREE, SELF " b c", .first = SELF " b c" });
@@ -249,7 +247,7 @@ static void first_of_three(void **state)
 }
 
 /* The stream has changed before this first member heard of it: entries of the log are from before that. */
-static void hears_late(void **state)
+TEST(hears_late)
 {
     struct world *w = *state;
     apply(w, &(struct record){
@@ -266,7 +264,7 @@ static bool votes(struct world *w)
 }
 
 /* The stream moves before this first member heard of it: the other one cannot be elected without it. */
-static void first_member_that_is_leaving(void **state)
+TEST(first_member_that_is_leaving)
 {
     struct world *w = *state;
     apply(w, &(struct record){ THREE, "b c d", SELF, .number = 1, .silent = true });
@@ -279,7 +277,7 @@ static void first_member_that_is_leaving(void **state)
 }
 
 /* After damage only the record that makes a stream shows that this home has had no replica of it. */
-static void damage_and_a_waiting_client(void **state)
+TEST(damage_and_a_waiting_client)
 {
     struct world *w = *state;
     w->rig.js->homes->forgot = true;
@@ -327,7 +325,7 @@ static void turn(struct world *w)
 
 /* A stream that is alone gets others. Meanwhile it takes a message in each turn; all that were
  * acknowledged are there when the power goes after any of them. */
-static void grows(void **state)
+TEST(grows)
 {
     struct world *w = *state;
     uint32_t alone = 0, several = 0;
@@ -364,7 +362,7 @@ static void grows(void **state)
     assert_true(alone > 5 && several == 20);
 }
 
-static void another_stream(void **state)
+TEST(another_stream)
 {
     struct world *w = *state;
     js_rig_make(&w->rig, ONE);
@@ -378,19 +376,4 @@ static void another_stream(void **state)
     js_rig_close(&w->rig);
     open(w);
     publish(w, 2);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(alone, begin, end),
-        cmocka_unit_test_setup_teardown(disk_lost, begin, end),
-        cmocka_unit_test_setup_teardown(first_of_three, begin, end),
-        cmocka_unit_test_setup_teardown(hears_late, begin, end),
-        cmocka_unit_test_setup_teardown(first_member_that_is_leaving, begin, end),
-        cmocka_unit_test_setup_teardown(damage_and_a_waiting_client, begin, end),
-        cmocka_unit_test_setup_teardown(grows, begin, end),
-        cmocka_unit_test_setup_teardown(another_stream, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

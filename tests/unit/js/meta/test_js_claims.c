@@ -1,16 +1,12 @@
 /* What the streams of an account claim: the index says what a look at each stream says. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
 #include "js/meta/claims.h"
 #include "proto/subject.h"
+#include "test.h"
 
 #define NAMES 12u
 #define SUBJECTS_MAX 20u
@@ -67,7 +63,7 @@ static struct rb_js_claimed look_at_each(const struct rb_js_account *account,
     return claimed;
 }
 
-static void as_a_look_at_each(void **state)
+TEST(as_a_look_at_each)
 {
     struct cluster_rig *w = cluster_serve(3);
     struct rb_js_account *account = js_rig_js_account(&cluster_lead(w)->rig);
@@ -96,7 +92,7 @@ static void as_a_look_at_each(void **state)
 }
 
 /* A proposal that is not decided gives its subjects back. */
-static void taken_back(void **state)
+TEST(taken_back)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -124,7 +120,7 @@ static void taken_back(void **state)
     "{\"name\":\"" #name "\",\"num_replicas\":" #replicas ",\"max_bytes\":" #bytes "}"
 
 /* As in nats-server. A message "x" to "s" takes 32 bytes. */
-static void each_replica_counts_towards_the_accounts_limit(void **state)
+TEST(each_replica_counts_towards_the_accounts_limit)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t i = 0; i < 3; i++) {
@@ -142,14 +138,4 @@ static void each_replica_counts_towards_the_accounts_limit(void **state)
     cluster_expect(w, "$JS.API.INFO", "", "\"storage\":192,");
     cluster_expect(w, "s", "xxx", "10002");
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(as_a_look_at_each),
-        cmocka_unit_test(taken_back),
-        cmocka_unit_test(each_replica_counts_towards_the_accounts_limit),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* test_js_locks.c - the shards of a cluster take locks for news, which come about once a second, and
  * for heartbeats in the relay; not for turns or publishes. The linker wraps pthread_mutex_lock(). */
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "relay_rig.h"
+#include "test.h"
 #include "wrap.h"
 
 #define STEP_COUNT 2000u                          /* of a ms, each with a turn of every shard */
@@ -43,6 +39,8 @@ static int end(void **state)
     return 0;
 }
 
+TEST_FIXTURE(begin, end);
+
 /* `publishes`: the stream gets a message in every fourth step; else the client is silent. */
 static uint64_t count_locks(struct world *w, bool publishes)
 {
@@ -73,12 +71,12 @@ static uint32_t count_acks(struct world *w)
 }
 
 /* The least count shows that the wrapper sees the servers' locks. */
-static void idle_turns_take_no_lock(void **state)
+TEST(idle_turns_take_no_lock)
 {
     assert_in_range(count_locks(*state, false), 1, LOCKS_MAX + RELAY_LOCKS);
 }
 
-static void publishes_take_no_lock(void **state)
+TEST(publishes_take_no_lock)
 {
     struct world *w = *state;
     const uint64_t idle = count_locks(w, false);
@@ -86,7 +84,7 @@ static void publishes_take_no_lock(void **state)
     assert_true(count_acks(w) > STEP_COUNT / 5);
 }
 
-static void turns_without_a_leader_take_no_lock(void **state)
+TEST(turns_without_a_leader_take_no_lock)
 {
     struct world *w = *state;
     relay_rig_cut(w, 1, true);
@@ -95,14 +93,4 @@ static void turns_without_a_leader_take_no_lock(void **state)
     node_crash(&w->nodes[2], false);
     relay_rig_run(w, 5 * SECOND);
     assert_in_range(count_locks(w, false), 1, LOCKS_MAX);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(idle_turns_take_no_lock, begin, end),
-        cmocka_unit_test_setup_teardown(publishes_take_no_lock, begin, end),
-        cmocka_unit_test_setup_teardown(turns_without_a_leader_take_no_lock, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,14 @@
 /* The meta group of one server: what it has decided is known to the home of the account, also after a restart; what it has not
  * decided vanishes. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/home/home.h"
 #include "js/leader/leader.h"
 #include "js/meta/meta_inside.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int begin(void **state)
 {
@@ -23,6 +19,8 @@ static int begin(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(begin, js_rig_free);
 
 struct change {
     struct rb_js_proposal proposal;
@@ -69,7 +67,7 @@ static const struct rb_js_assignment *find(struct js_rig *rig, const char *name)
 
 #define RECORD(name, rest) "{\"config\":{\"name\":\"" name "\"},\"members\":[\"other\"]" rest "}"
 
-static void decided(void **state)
+TEST(decided)
 {
     struct js_rig *rig = *state;
     struct change change;
@@ -104,7 +102,7 @@ static void check_all(struct js_rig *rig, uint32_t count)
 }
 
 /* More records than one turn takes, with a power loss, an orderly end and the end of the process. */
-static void restarted(void **state)
+TEST(restarted)
 {
     struct js_rig *rig = *state;
     uint64_t cluster = 0;
@@ -133,7 +131,7 @@ static void restarted(void **state)
 }
 
 /* A server that does not lead has no say. */
-static void refused(void **state)
+TEST(refused)
 {
     struct js_rig *rig = *state;
     struct change change;
@@ -146,7 +144,7 @@ static void refused(void **state)
 }
 
 /* Proposals are answered when the server ends, and count only if they were decided. */
-static void unanswered(void **state)
+TEST(unanswered)
 {
     struct js_rig *rig = *state;
     struct change change;
@@ -163,7 +161,7 @@ static void unanswered(void **state)
 }
 
 /* Clients see neither the stream nor its messages, and servers are not counted by it. */
-static void hidden(void **state)
+TEST(hidden)
 {
     struct js_rig *rig = *state;
     js_rig_lead(rig);
@@ -188,7 +186,7 @@ static void removed(struct rb_js_change *change, struct rb_js_stream *stream,
 }
 
 /* As after a snapshot: the stream has other records than this home was told of. */
-static void rebuilt(void **state)
+TEST(rebuilt)
 {
     struct js_rig *rig = *state;
     struct rb_js_change change = { .done = removed };
@@ -212,7 +210,7 @@ static void rebuilt(void **state)
     decide(rig, RECORD("S7", ""));
 }
 
-static void subjects(void **state)
+TEST_WITH(subjects, NULL, NULL)
 {
     static const char *const names[][2] = { { "A", "S" }, { "$G", "a-b_c" }, { "x.y *>", "S%" } };
     uint8_t subject[RB_JS_RECORD_SUBJECT_MAX], text[RB_JS_RECORD_SUBJECT_MAX];
@@ -235,7 +233,7 @@ static void subjects(void **state)
 }
 
 /* Facts of other servers are input: each part of it, and each changed byte, is read or refused. */
-static void facts(void **state)
+TEST_WITH(facts, NULL, NULL)
 {
     static struct rb_js_facts good, read;
     static uint8_t bytes[RB_JS_FACTS_MAX];
@@ -281,7 +279,7 @@ static void facts(void **state)
     assert_int_equal(rb_js_facts_read(rb_slice_of(bytes + 1, len), &read), RB_ERR_UNSUPPORTED);
 }
 
-static void the_version_rises_after_a_day(void **state)
+TEST(the_version_rises_after_a_day)
 {
     const uint64_t hour_ns = UINT64_C(3600000000000);
     struct js_rig *rig = *state;
@@ -294,20 +292,4 @@ static void the_version_rises_after_a_day(void **state)
     js_rig_open(rig);
     js_rig_lead(rig);
     assert_true(rig->js->meta->identity.raised);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(decided, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(restarted, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(unanswered, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(hidden, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(rebuilt, begin, js_rig_free),
-        cmocka_unit_test(subjects),
-        cmocka_unit_test(facts),
-        cmocka_unit_test_setup_teardown(the_version_rises_after_a_day, begin, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

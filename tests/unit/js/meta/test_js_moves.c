@@ -1,17 +1,13 @@
 /* Streams get other servers while they serve: those in memory, moves that are cancelled, and limits that count them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/stream/stream.h"
 #include "ringbus/msgstage.h"
+#include "test.h"
 
 #define MEMORY(replicas)                                                                           \
     "{\"name\":\"S\",\"subjects\":[\"s.*\"],\"storage\":\"memory\",\"max_msgs_per_subject\":1,"    \
@@ -63,7 +59,7 @@ static void change_between_slices(void *ctx, struct server *server)
     }
 }
 
-static void memory_changes_meanwhile(void **state)
+TEST(memory_changes_meanwhile)
 {
     struct cluster_rig *w = cluster_serve(3);
     uint32_t seq = 0;
@@ -100,7 +96,7 @@ static void memory_changes_meanwhile(void **state)
 }
 
 /* Its server loses power at each step: the stream has all messages or, as any in memory, none; and it gets its replicas. */
-static void memory_loses_power(void **state)
+TEST(memory_loses_power)
 {
     uint32_t kept = 0, rounds = 0;
     for (uint32_t ms = 0; kept < 3; ms += 1 + ms / 20, rounds++) {
@@ -123,7 +119,7 @@ static void memory_loses_power(void **state)
     assert_true(rounds > kept);
 }
 
-static void memory_is_deleted_meanwhile(void **state)
+TEST(memory_is_deleted_meanwhile)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t ms = 0; ms < 40; ms++) {
@@ -141,7 +137,7 @@ static void memory_is_deleted_meanwhile(void **state)
 }
 
 /* Whenever a move is cancelled, the stream ends on the server where it began, with all messages. */
-static void cancelled(void **state)
+TEST(cancelled)
 {
     struct cluster_rig *w = cluster_serve(3);
     char move[64], wanted[32];
@@ -167,7 +163,7 @@ static void cancelled(void **state)
 }
 
 /* What servers say of their replicas is up to two seconds old. */
-static void limit_holds_at_any_time(void **state)
+TEST(limit_holds_at_any_time)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t i = 0; i < 3; i++) {
@@ -196,7 +192,7 @@ static void hold_when_elected(void *ctx, struct server *server)
 }
 
 /* A request that comes after the leader's end is answered, also when the next one is slow to take over. */
-static void answered_during_election(void **state)
+TEST(answered_during_election)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -231,7 +227,7 @@ static void put_large(struct server *server, uint32_t count)
 }
 
 /* Other replicas cannot follow places in this server's files, and neither can this one once it is a replica. */
-static void staging_ends_before_growth(void **state)
+TEST(staging_ends_before_growth)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(1), "\"did_create\":true");
@@ -257,15 +253,4 @@ static void staging_ends_before_growth(void **state)
         assert_int_equal(state_of(&w->servers.server[i]).messages, count);
     }
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(memory_changes_meanwhile),    cmocka_unit_test(memory_loses_power),
-        cmocka_unit_test(memory_is_deleted_meanwhile), cmocka_unit_test(cancelled),
-        cmocka_unit_test(limit_holds_at_any_time),     cmocka_unit_test(answered_during_election),
-        cmocka_unit_test(staging_ends_before_growth),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

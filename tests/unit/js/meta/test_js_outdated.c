@@ -1,12 +1,7 @@
 /* The server where a stream or the cluster began forgets, by damage or an old backup, what became of
  * it. It must not lead a second stream beside the real one, or vote as if it had everything. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
 #include "disk_copy.h"
@@ -14,6 +9,7 @@
 #include "js/meta/meta_inside.h"
 #include "js/replica/peers.h"
 #include "log_pages.h"
+#include "test.h"
 
 #define FIRST_LOG "log/0000000000000001.wal"
 #define MESSAGES 12u
@@ -96,7 +92,7 @@ static bool try_damage(uint32_t from, uint32_t count)
     return begin < end;
 }
 
-static void damage_of_the_growth(void **state)
+TEST(damage_of_the_growth)
 {
     for (uint32_t count = 1; count <= 64; count *= 64) {
         uint32_t from = 0;
@@ -134,7 +130,7 @@ static void try_damage_of_a_founder(uint32_t from)
     cluster_end(w);
 }
 
-static void founder_that_forgot_does_not_vote(void **state)
+TEST(founder_that_forgot_does_not_vote)
 {
     for (uint32_t from = 1; from < 10; from++) {
         try_damage_of_a_founder(from);
@@ -169,7 +165,7 @@ static void grows_and_returns(struct cluster_rig *w, struct server *first)
     cluster_end(w);
 }
 
-static void backup_with_one_replica_joins(void **state)
+TEST(backup_with_one_replica_joins)
 {
     struct cluster_rig *w = cluster_serve(3);
     struct server *first = make(w);
@@ -177,7 +173,7 @@ static void backup_with_one_replica_joins(void **state)
     grows_and_returns(w, first);
 }
 
-static void backup_without_the_stream_joins(void **state)
+TEST(backup_without_the_stream_joins)
 {
     struct cluster_rig *w = cluster_serve(3);
     back_up_all(w);
@@ -185,7 +181,7 @@ static void backup_without_the_stream_joins(void **state)
 }
 
 /* In the backup the stream is a raft group with one voter, which needs nobody to be elected. */
-static void backup_of_a_shrunk_stream_joins(void **state)
+TEST(backup_of_a_shrunk_stream_joins)
 {
     struct cluster_rig *w = cluster_serve(3);
     (void)make(w);
@@ -199,7 +195,7 @@ static void backup_of_a_shrunk_stream_joins(void **state)
 }
 
 /* The meta group has a majority, the stream has none: the old copy may be the last one. */
-static void old_copy_stays_until_the_stream_has_a_leader(void **state)
+TEST(old_copy_stays_until_the_stream_has_a_leader)
 {
     struct cluster_rig *w = cluster_serve(5);
     cluster_run(w, 5000);
@@ -252,7 +248,7 @@ static void waits_for_the_meta_group(const char *config, uint32_t count)
     cluster_end(w);
 }
 
-static void no_stream_leads_before_the_meta_group_confirms_it(void **state)
+TEST(no_stream_leads_before_the_meta_group_confirms_it)
 {
     waits_for_the_meta_group(STREAM(1), 1);
     waits_for_the_meta_group(STREAM(3), 2);
@@ -268,7 +264,7 @@ static void restart_with_backup(struct cluster_rig *w, struct server *server)
 }
 
 /* An empty stream in its place would give the sequences of lost messages to others. */
-static void backup_without_the_only_replica_makes_none(void **state)
+TEST(backup_without_the_only_replica_makes_none)
 {
     struct cluster_rig *w = cluster_serve(3);
     back_up_all(w);
@@ -295,7 +291,7 @@ static struct server *start_from_backup(struct cluster_rig *w)
 }
 
 /* The server votes again before it has learned that it lacks a stream: the meta leader's facts are late. */
-static void backup_that_ends_with_its_vote_makes_no_stream(void **state)
+TEST(backup_that_ends_with_its_vote_makes_no_stream)
 {
     struct cluster_rig *w = cluster_serve(3);
     struct server *first = start_from_backup(w);
@@ -315,7 +311,7 @@ static void backup_that_ends_with_its_vote_makes_no_stream(void **state)
 }
 
 /* The others must go on telling it of its loss while its disk has no trace of that. */
-static void backup_that_ends_before_it_has_noted_the_loss_is_noticed_again(void **state)
+TEST(backup_that_ends_before_it_has_noted_the_loss_is_noticed_again)
 {
     struct cluster_rig *w = cluster_serve(3);
     struct server *first = start_from_backup(w);
@@ -335,7 +331,7 @@ static void backup_that_ends_before_it_has_noted_the_loss_is_noticed_again(void 
 }
 
 /* With eight servers the restored one stays a learner. It ends before it has made a later stream. */
-static void restored_learner_makes_a_later_stream(void **state)
+TEST(restored_learner_makes_a_later_stream)
 {
     struct cluster_rig *w = cluster_serve(8);
     cluster_run(w, 5000);
@@ -366,7 +362,7 @@ static void restored_learner_makes_a_later_stream(void **state)
     cluster_end(w);
 }
 
-static void stream_in_memory_begins_anew(void **state)
+TEST(stream_in_memory_begins_anew)
 {
     struct cluster_rig *w = cluster_serve(3);
     back_up_all(w);
@@ -407,30 +403,10 @@ static void check_deleted(const char *config, bool anew)
     cluster_end(w);
 }
 
-static void deleted_stream_stays_deleted(void **state)
+TEST(deleted_stream_stays_deleted)
 {
     check_deleted(STREAM(3), false);
     check_deleted(STREAM(1), false);
     check_deleted(STREAM(3), true);
     check_deleted(STREAM(1), true);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(damage_of_the_growth),
-        cmocka_unit_test(founder_that_forgot_does_not_vote),
-        cmocka_unit_test(backup_with_one_replica_joins),
-        cmocka_unit_test(backup_of_a_shrunk_stream_joins),
-        cmocka_unit_test(old_copy_stays_until_the_stream_has_a_leader),
-        cmocka_unit_test(no_stream_leads_before_the_meta_group_confirms_it),
-        cmocka_unit_test(backup_without_the_stream_joins),
-        cmocka_unit_test(backup_without_the_only_replica_makes_none),
-        cmocka_unit_test(backup_that_ends_with_its_vote_makes_no_stream),
-        cmocka_unit_test(backup_that_ends_before_it_has_noted_the_loss_is_noticed_again),
-        cmocka_unit_test(restored_learner_makes_a_later_stream),
-        cmocka_unit_test(stream_in_memory_begins_anew),
-        cmocka_unit_test(deleted_stream_stays_deleted),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

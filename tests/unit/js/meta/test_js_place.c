@@ -1,14 +1,10 @@
 /* Replicas go where nats-server would put them, and a refusal says why in its words. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/meta/place.h"
 #include "js/replica/replica.h"
+#include "test.h"
 
 #define SERVERS 5
 #define GIB (INT64_C(1) << 30)
@@ -72,7 +68,7 @@ static const char *placed(struct fixture *f)
 #define expect(f, wanted) assert_string_equal(placed(f), wanted)
 #define NOBODY "10005 no suitable peers for placement"
 
-static void best_first(void **state)
+TEST(best_first)
 {
     struct fixture f;
     begin(&f, 1);
@@ -97,7 +93,7 @@ static void best_first(void **state)
 }
 
 /* Equal servers: not every stream goes to the same one. */
-static void spread(void **state)
+TEST(spread)
 {
     struct fixture f;
     begin(&f, 1);
@@ -116,7 +112,7 @@ static void spread(void **state)
     assert_memory_equal(seen, "xxxxx", SERVERS);
 }
 
-static void tags(void **state)
+TEST(tags)
 {
     struct fixture f;
     begin(&f, 1);
@@ -138,7 +134,7 @@ static void tags(void **state)
     expect(&f, NOBODY ", exclude tag set");
 }
 
-static void unique_tags(void **state)
+TEST(unique_tags)
 {
     struct fixture f;
     begin(&f, 3);
@@ -159,7 +155,7 @@ static void unique_tags(void **state)
     expect(&f, "ab");
 }
 
-static void room(void **state)
+TEST(room)
 {
     struct fixture f;
     begin(&f, 3);
@@ -184,7 +180,7 @@ static void room(void **state)
     expect(&f, "10023 insufficient resources");
 }
 
-static void who_is_there(void **state)
+TEST(who_is_there)
 {
     struct fixture f;
     begin(&f, 3);
@@ -210,7 +206,7 @@ static void who_is_there(void **state)
     expect(&f, NOBODY ", jetstream not enabled in cluster");
 }
 
-static void kept_and_avoided(void **state)
+TEST(kept_and_avoided)
 {
     struct fixture f;
     begin(&f, 3);
@@ -228,7 +224,7 @@ static void kept_and_avoided(void **state)
 }
 
 /* All replicas are in one cluster, though the servers with most room are in two. */
-static void clusters(void **state)
+TEST(clusters)
 {
     struct fixture f;
     begin(&f, 2);
@@ -246,7 +242,7 @@ static void clusters(void **state)
     expect(&f, NOBODY);
 }
 
-static void first_members(void **state)
+TEST(first_members)
 {
     struct fixture f;
     struct rb_arena *arena;
@@ -268,20 +264,4 @@ static void first_members(void **state)
     assert_false(rb_js_first_read(RB_S("0g"), &list));
     assert_false(rb_js_first_read(rb_slice_of(first.ptr, first.len - 2), &list));
     rb_arena_destroy(arena);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(best_first),
-        cmocka_unit_test(spread),
-        cmocka_unit_test(tags),
-        cmocka_unit_test(unique_tags),
-        cmocka_unit_test(room),
-        cmocka_unit_test(who_is_there),
-        cmocka_unit_test(kept_and_avoided),
-        cmocka_unit_test(clusters),
-        cmocka_unit_test(first_members),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

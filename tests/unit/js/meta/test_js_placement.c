@@ -1,13 +1,9 @@
 /* What servers tell each other while they run: lame duck mode, tags, what an account stores, and which groups lack a follower. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
+#include "test.h"
 
 static void create(struct cluster_rig *w, const char *name, const char *more, const char *wanted)
 {
@@ -29,7 +25,7 @@ static void set_tags(struct cluster_rig *w, uint32_t number, const char *tags)
 #define CREATED "\"did_create\":true"
 #define THREE "\"num_replicas\":3"
 
-static void lame_duck_leads_nothing(void **state)
+TEST(lame_duck_leads_nothing)
 {
     static const char *const names[] = { "A", "B", "C", "D", "E", "F" };
     struct cluster_rig *w = cluster_serve(3);
@@ -63,7 +59,7 @@ static void lame_duck_leads_nothing(void **state)
     cluster_end(w);
 }
 
-static void lame_ducks_pass_nothing_around(void **state)
+TEST(lame_ducks_pass_nothing_around)
 {
     struct cluster_rig *w = cluster_serve(3);
     create(w, "S", THREE, CREATED);
@@ -80,7 +76,7 @@ static void lame_ducks_pass_nothing_around(void **state)
     cluster_end(w);
 }
 
-static void tags_change(void **state)
+TEST(tags_change)
 {
     static const char ssd[] = "\"placement\":{\"tags\":[\"ssd\"]}";
     struct cluster_rig *w = cluster_serve(3);
@@ -96,7 +92,7 @@ static void tags_change(void **state)
     cluster_end(w);
 }
 
-static void zone_of_two(void **state)
+TEST(zone_of_two)
 {
     static const char *const zones[] = { "az:a", "az:a", "az:b", "az:c" };
     struct cluster_rig *w = cluster_serve(4);
@@ -167,12 +163,12 @@ static void share_limit(const char *storage)
     cluster_end(w);
 }
 
-static void limit_on_disk(void **state)
+TEST(limit_on_disk)
 {
     share_limit("file");
 }
 
-static void limit_in_memory(void **state)
+TEST(limit_in_memory)
 {
     share_limit("memory");
 }
@@ -187,7 +183,7 @@ static uint32_t incomplete_groups(struct cluster_rig *w, uint32_t number)
     return sum;
 }
 
-static void groups_without_a_follower(void **state)
+TEST(groups_without_a_follower)
 {
     struct cluster_rig *w = cluster_serve(3);
     create(w, "S", THREE, CREATED);
@@ -214,18 +210,4 @@ static void groups_without_a_follower(void **state)
     assert_int_equal(incomplete_groups(w, slow), 1);
     server_hold_disk(&w->servers.server[slow], 0);
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(lame_duck_leads_nothing),
-        cmocka_unit_test(lame_ducks_pass_nothing_around),
-        cmocka_unit_test(tags_change),
-        cmocka_unit_test(zone_of_two),
-        cmocka_unit_test(limit_on_disk),
-        cmocka_unit_test(limit_in_memory),
-        cmocka_unit_test(groups_without_a_follower),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

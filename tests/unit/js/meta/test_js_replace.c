@@ -1,20 +1,16 @@
 /* Which servers have the replicas of a cluster's streams: new ones, those of servers that are to have none, of deleted streams, and of
  * streams from before the cluster. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/stream/stream.h"
+#include "test.h"
 
 /* Streams that are made at once are spread, although no server has told of them yet, and one has some bytes more room. */
-static void spread(void **state)
+TEST(spread)
 {
     struct cluster_rig *w = cluster_serve(3);
     for (uint32_t i = 0; i < 3; i++) {
@@ -47,7 +43,7 @@ static void spread(void **state)
 }
 
 /* The leader places streams by what the others say of themselves: tags, and room. */
-static void facts_count(void **state)
+TEST(facts_count)
 {
     struct cluster_rig *w = cluster_begin(3);
     w->servers.server[1].tags = "ssd eu";
@@ -78,7 +74,7 @@ static void facts_count(void **state)
 }
 
 /* Others take all that they can take, also a stream that has no other replica. Nothing is lost, and no new stream comes. */
-static void emptied(void **state)
+TEST(emptied)
 {
     struct cluster_rig *w = cluster_serve(4);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -113,7 +109,7 @@ static void emptied(void **state)
 }
 
 /* With three servers a stream with three replicas stays where it is. */
-static void not_emptied(void **state)
+TEST(not_emptied)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -132,7 +128,7 @@ static void not_emptied(void **state)
 /* ---- deleted streams ---- */
 
 /* A server that was away neither brings the stream back nor keeps it; until then the cluster remembers it. */
-static void deleted_while_away(void **state)
+TEST(deleted_while_away)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -154,7 +150,7 @@ static void deleted_while_away(void **state)
 }
 
 /* The same, while the next stream of that name is there already. */
-static void made_anew_while_away(void **state)
+TEST(made_anew_while_away)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -177,7 +173,7 @@ static void made_anew_while_away(void **state)
 
 /* The log of a server that was away cannot be completed any more: the others have trimmed theirs. So it gets all records, and
  * forgets streams that were forgotten meanwhile. */
-static void snapshot(void **state)
+TEST(snapshot)
 {
     struct cluster_rig *w = cluster_serve(3);
     uint32_t away = cluster_lead(w)->number == 0 ? 1 : 0;
@@ -246,7 +242,7 @@ static enum rb_js_stream_phase phase_of(struct cluster_rig *w, uint32_t number, 
 
 /* All servers had a stream with the same name. One becomes the cluster's; it cannot be scaled to servers that still have another
  * one, but to a fourth. */
-static void same_name(void **state)
+TEST(same_name)
 {
     static const char *const own[] = { "{\"name\":\"S\",\"subjects\":[\"s\"]}", NULL };
     struct cluster_rig *w = cluster_begin(4);
@@ -274,7 +270,7 @@ static void same_name(void **state)
     cluster_end(w);
 }
 
-static void streams_join(void **state)
+TEST(streams_join)
 {
     static const char *const first[] = { "{\"name\":\"S\",\"subjects\":[\"s\"]}", NULL };
     static const char *const second[] = { "{\"name\":\"T\",\"subjects\":[\"t.*\"]}", NULL };
@@ -333,20 +329,4 @@ static void streams_join(void **state)
     assert_false(
         rb_js_is_among(&cluster_assignment(cluster_lead(w), "W")->doc->members, RB_S("n3")));
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(spread),
-        cmocka_unit_test(facts_count),
-        cmocka_unit_test(emptied),
-        cmocka_unit_test(not_emptied),
-        cmocka_unit_test(deleted_while_away),
-        cmocka_unit_test(made_anew_while_away),
-        cmocka_unit_test(snapshot),
-        cmocka_unit_test(same_name),
-        cmocka_unit_test(streams_join),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,13 @@
 /* Streams whose number of replicas changes while clients use them, on a cluster of three servers. tests/sim/streams has the faults that come
  * at random. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "servers_ask.h"
+#include "test.h"
 
 #define SERVERS 3
 
@@ -40,6 +36,8 @@ static int end(void **state)
     free(w);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 static void expect(struct world *w, const char *request, const char *body, const char *wanted)
 {
@@ -116,7 +114,7 @@ static void take_next(struct world *w, uint32_t seq)
 #define S(replicas) "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":" #replicas "}"
 
 /* Clients publish and consume meanwhile; an acknowledged message is not delivered again. */
-static void scaled(void **state)
+TEST(scaled)
 {
     static const struct {
         const char *config, *wanted;
@@ -155,7 +153,7 @@ static void scaled(void **state)
 
 /* A consumer is on all servers of its stream, however few replicas it asks for: none of its acknowledgements is
  * forgotten with a server. */
-static void consumer_replicas(void **state)
+TEST(consumer_replicas)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", S(3), "\"did_create\":true");
@@ -194,7 +192,7 @@ static void cut_power(struct world *w)
 }
 
 /* With several replicas it loses nothing, not even when all servers stop at once; alone it begins anew. */
-static void in_memory(void **state)
+TEST(in_memory)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", M(3), "\"did_create\":true");
@@ -221,7 +219,7 @@ static void in_memory(void **state)
     "\"explicit\"}}"
 
 /* The only replica is back empty, with the consumers that it had last. */
-static void in_memory_keeps_consumers(void **state)
+TEST(in_memory_keeps_consumers)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", M(1), "\"did_create\":true");
@@ -259,7 +257,7 @@ static struct js_rig *start_alone(struct server *server)
     return &server->rig;
 }
 
-static void back_to_one_server(void **state)
+TEST(back_to_one_server)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", S(3), "\"did_create\":true");
@@ -285,7 +283,7 @@ static void back_to_one_server(void **state)
 }
 
 /* Records keep the configuration with which the first members begin, as long as these may be new. */
-static void first_configuration(void **state)
+TEST(first_configuration)
 {
     struct world *w = *state;
     expect(w, "STREAM.CREATE.S", S(3), "\"did_create\":true");
@@ -307,7 +305,7 @@ static void first_configuration(void **state)
 }
 
 /* One server leads the meta group and the stream, which waits for a new replica. It proposes a deletion that nobody hears of. */
-static void undecided_deletion_removes_nothing(void **state)
+TEST(undecided_deletion_removes_nothing)
 {
     struct world *w = *state;
     struct server *leader = servers_leader(&w->all);
@@ -328,18 +326,4 @@ static void undecided_deletion_removes_nothing(void **state)
     servers_run_for(&w->all, 2000);
     assert_non_null(replica(w, leader->number, "S"));
     check_messages(w, "S", next - 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(scaled, begin, end),
-        cmocka_unit_test_setup_teardown(consumer_replicas, begin, end),
-        cmocka_unit_test_setup_teardown(in_memory, begin, end),
-        cmocka_unit_test_setup_teardown(in_memory_keeps_consumers, begin, end),
-        cmocka_unit_test_setup_teardown(back_to_one_server, begin, end),
-        cmocka_unit_test_setup_teardown(first_configuration, begin, end),
-        cmocka_unit_test_setup_teardown(undecided_deletion_removes_nothing, begin, end),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* A cluster and a stream go on without a majority, also when the server that is left loses power meanwhile. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
+#include "test.h"
 
 static void allow(struct cluster_rig *w, uint32_t number, uint32_t quorum)
 {
@@ -47,7 +43,7 @@ static void expect_whole_again(struct cluster_rig *w)
 }
 
 /* A rescue that a crash has undone is asked for again. */
-static void power_goes_meanwhile(void **state)
+TEST(power_goes_meanwhile)
 {
     uint32_t undone = 0, done = 0;
     for (uint32_t ms = 0; done < 12; ms++) {
@@ -77,7 +73,7 @@ static void power_goes_meanwhile(void **state)
     assert_true(undone > 0);
 }
 
-static void needs_its_quorum(void **state)
+TEST(needs_its_quorum)
 {
     struct cluster_rig *w = lose_two();
     uint64_t cluster = cluster_status(w, 0).cluster;
@@ -96,7 +92,7 @@ static void needs_its_quorum(void **state)
 }
 
 /* The two that return are a majority of both former groups. */
-static void returning_servers_never_lead(void **state)
+TEST(returning_servers_never_lead)
 {
     struct cluster_rig *w = lose_two();
     allow(w, 0, 1);
@@ -125,7 +121,7 @@ static void returning_servers_never_lead(void **state)
 }
 
 /* The meta group drops a learner that is away. Its streams go on without it only when a person removes it. */
-static void absent_learner_can_be_removed(void **state)
+TEST(absent_learner_can_be_removed)
 {
     struct cluster_rig *w = cluster_serve(8);
     uint32_t learner = 0;
@@ -201,7 +197,7 @@ static bool goes_on(const char *config, uint32_t replicas, uint32_t count, enum 
     return leads;
 }
 
-static void one_of_two_is_enough(void **state)
+TEST(one_of_two_is_enough)
 {
     assert_true(goes_on(STREAM(2), 2, 1, WIPED));
     assert_true(goes_on(STREAM(2), 2, 1, REMOVED));
@@ -209,13 +205,13 @@ static void one_of_two_is_enough(void **state)
     assert_false(goes_on(STREAM(2), 2, 1, AWAY));
 }
 
-static void one_of_three_needs_a_decision(void **state)
+TEST(one_of_three_needs_a_decision)
 {
     assert_true(goes_on(STREAM(3), 3, 2, REMOVED));
     assert_false(goes_on(STREAM(3), 3, 2, WIPED));
 }
 
-static void in_memory_it_goes_on_with_what_is_left(void **state)
+TEST(in_memory_it_goes_on_with_what_is_left)
 {
     static const char config[] =
         "{\"name\":\"S\",\"subjects\":[\"s\"],\"num_replicas\":3,\"storage\":\"memory\"}";
@@ -223,7 +219,7 @@ static void in_memory_it_goes_on_with_what_is_left(void **state)
     assert_false(goes_on(config, 3, 2, AWAY));
 }
 
-static void one_of_two_servers_is_enough(void **state)
+TEST(one_of_two_servers_is_enough)
 {
     struct cluster_rig *w = cluster_serve(2);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(2), "\"did_create\":true");
@@ -239,19 +235,4 @@ static void one_of_two_servers_is_enough(void **state)
     assert_int_equal(cluster_replicas(w, "S", 2, UINT32_MAX), 2);
     assert_int_equal(cluster_voters(w), 2);
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(power_goes_meanwhile),
-        cmocka_unit_test(needs_its_quorum),
-        cmocka_unit_test(returning_servers_never_lead),
-        cmocka_unit_test(absent_learner_can_be_removed),
-        cmocka_unit_test(one_of_two_is_enough),
-        cmocka_unit_test(one_of_three_needs_a_decision),
-        cmocka_unit_test(in_memory_it_goes_on_with_what_is_left),
-        cmocka_unit_test(one_of_two_servers_is_enough),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,21 +1,17 @@
 /* Servers of a cluster, each with a whole JetStream: which clusters come to be, and who belongs to them. tests/sim/meta has the faults
  * that come at random. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "cluster_rig.h"
 #include "js/states.h"
+#include "test.h"
 
 /* ---- how a cluster begins ---- */
 
 /* Two of three are a majority, and yet found nothing: the third may have everything. */
-static void all_found_it(void **state)
+TEST(all_found_it)
 {
     struct cluster_rig *w = cluster_begin(3);
     cluster_hold(w, 2);
@@ -34,7 +30,7 @@ static void all_found_it(void **state)
 }
 
 /* Two of three lost their disks. They wait for the third, which still knows everything but is no majority. */
-static void majority_lost(void **state)
+TEST(majority_lost)
 {
     struct cluster_rig *w = cluster_begin(3);
     cluster_decide(w, NOWHERE("S"));
@@ -73,7 +69,7 @@ static void check_routes(const uint32_t routes[3])
 }
 
 /* Not each configuration has to name all others. */
-static void any_routes(void **state)
+TEST(any_routes)
 {
     static const uint32_t routes[][3] = {
         { 2, 4, 1 }, /* a ring */ { 0, 1, 1 }, { 2, 0, 2 }, { 7, 1, 1 }, { 0, 1, 2 },
@@ -84,7 +80,7 @@ static void any_routes(void **state)
 }
 
 /* A server that no other has to know first lost its disk: it does not found a cluster of its own. */
-static void first_lost_its_disk(void **state)
+TEST(first_lost_its_disk)
 {
     struct cluster_rig *w = cluster_begin(3);
     w->servers.routes[0] = 0;
@@ -100,7 +96,7 @@ static void first_lost_its_disk(void **state)
 }
 
 /* A server without its disk gets all records, and votes: then the cluster bears the loss of another one. */
-static void disk_lost(void **state)
+TEST(disk_lost)
 {
     struct cluster_rig *w = cluster_begin(3);
     cluster_decide(w, NOWHERE("S"));
@@ -150,7 +146,7 @@ static struct cluster_rig *lose_the_seed(void)
     return w;
 }
 
-static void empty_seed_gives_way(void **state)
+TEST(empty_seed_gives_way)
 {
     struct cluster_rig *w = lose_the_seed();
     start_others(w);
@@ -164,7 +160,7 @@ static void empty_seed_gives_way(void **state)
     cluster_end(w);
 }
 
-static void seed_with_a_stream_stays_apart(void **state)
+TEST(seed_with_a_stream_stays_apart)
 {
     struct cluster_rig *w = lose_the_seed();
     uint64_t cluster = cluster_status(w, 0).cluster;
@@ -177,7 +173,7 @@ static void seed_with_a_stream_stays_apart(void **state)
     cluster_end(w);
 }
 
-static void one_of_two_empty_clusters_gives_way(void **state)
+TEST(one_of_two_empty_clusters_gives_way)
 {
     struct cluster_rig *w = cluster_begin(2);
     w->servers.routes[0] = w->servers.routes[1] = 0;
@@ -199,7 +195,7 @@ static bool is_healthy(struct cluster_rig *w, uint32_t number)
            rb_js_feed_servers(w->servers.server[number].rig.feed, &self, 1) == 1 && self.current;
 }
 
-static void healthy_servers_can_lose_the_seed(void **state)
+TEST(healthy_servers_can_lose_the_seed)
 {
     struct cluster_rig *w = cluster_begin(3);
     start_seed_alone(w);
@@ -245,13 +241,13 @@ static void rename_third(struct cluster_rig *w, const char *former)
     cluster_end(w);
 }
 
-static void another_name_is_refused(void **state)
+TEST(another_name_is_refused)
 {
     rename_third(serve_a_message(), "the server \"n3\"");
 }
 
 /* As in a store of release 0.2.0. */
-static void another_name_is_refused_without_its_record(void **state)
+TEST(another_name_is_refused_without_its_record)
 {
     struct cluster_rig *w = serve_a_message();
     struct server *server = &w->servers.server[2];
@@ -271,7 +267,7 @@ static void another_name_is_refused_without_its_record(void **state)
 /* ---- who belongs to it ---- */
 
 /* Seven of eight vote. One that is gone for good gives its place to another after ten minutes, not earlier. */
-static void seven_vote(void **state)
+TEST(seven_vote)
 {
     struct cluster_rig *w = cluster_begin(8);
     cluster_lead(w);
@@ -298,7 +294,7 @@ static void seven_vote(void **state)
 }
 
 /* Nine servers, of which the seven founders with votes are mostly in one zone, whichever they are. */
-static void voters_are_spread_over_zones(void **state)
+TEST(voters_are_spread_over_zones)
 {
     static const char *const zones[] = { "rack:1 az:a", "az:b", "az:c" };
     struct cluster_rig *w = cluster_begin(9);
@@ -328,7 +324,7 @@ static void voters_are_spread_over_zones(void **state)
     cluster_end(w);
 }
 
-static void names_that_are_gone_make_room(void **state)
+TEST(names_that_are_gone_make_room)
 {
     struct cluster_rig *w = cluster_begin(2);
     struct server *first = &w->servers.server[0];
@@ -372,18 +368,18 @@ static void removed(bool is_up)
     cluster_end(w);
 }
 
-static void removed_while_down(void **state)
+TEST(removed_while_down)
 {
     removed(false);
 }
 
-static void removed_while_up(void **state)
+TEST(removed_while_up)
 {
     removed(true);
 }
 
 /* With three servers nobody can take the place. A new server does, also the same one with another disk. */
-static void replaced_later(void **state)
+TEST(replaced_later)
 {
     struct cluster_rig *w = cluster_serve(3);
     cluster_expect(w, "$JS.API.STREAM.CREATE.S", STREAM(3), "\"did_create\":true");
@@ -410,28 +406,4 @@ static void replaced_later(void **state)
     cluster_run(w, 5000);
     assert_int_equal(cluster_voters(w), 3);
     cluster_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(all_found_it),
-        cmocka_unit_test(majority_lost),
-        cmocka_unit_test(any_routes),
-        cmocka_unit_test(first_lost_its_disk),
-        cmocka_unit_test(disk_lost),
-        cmocka_unit_test(seven_vote),
-        cmocka_unit_test(removed_while_down),
-        cmocka_unit_test(removed_while_up),
-        cmocka_unit_test(replaced_later),
-        cmocka_unit_test(voters_are_spread_over_zones),
-        cmocka_unit_test(names_that_are_gone_make_room),
-        cmocka_unit_test(empty_seed_gives_way),
-        cmocka_unit_test(seed_with_a_stream_stays_apart),
-        cmocka_unit_test(one_of_two_empty_clusters_gives_way),
-        cmocka_unit_test(healthy_servers_can_lose_the_seed),
-        cmocka_unit_test(another_name_is_refused),
-        cmocka_unit_test(another_name_is_refused_without_its_record),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* Frames between homes: what was written is read, and nothing else is. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/group/command.h"
 #include "js/replica/bundle.h"
 #include "js/replica/frame.h"
+#include "test.h"
 
 static struct rb_js_message message;
 static uint8_t bytes[4096];
@@ -55,7 +51,7 @@ static size_t make_frame(uint8_t type, uint32_t entry_count)
     return RB_JS_FRAME_HEAD_BYTES + frame.payload.len;
 }
 
-static void gives_back_what_was_written(void **state)
+TEST(gives_back_what_was_written)
 {
     struct rb_js_frame frame;
     size_t len = make_frame(RB_COMMAND_PUBLISH, 1);
@@ -87,7 +83,7 @@ static void gives_back_what_was_written(void **state)
     assert_ptr_equal(reader.at, reader.end);
 }
 
-static void refuses_each_flipped_bit(void **state)
+TEST(refuses_each_flipped_bit)
 {
     struct rb_js_frame frame;
     size_t len = make_frame(RB_COMMAND_PUBLISH, 1);
@@ -103,7 +99,7 @@ static void refuses_each_flipped_bit(void **state)
 }
 
 /* This server could not apply it, and must not put it into its log. */
-static void refuses_an_unknown_command(void **state)
+TEST(refuses_an_unknown_command)
 {
     struct rb_js_frame frame;
     size_t len = make_frame(200, 1);
@@ -112,7 +108,7 @@ static void refuses_an_unknown_command(void **state)
     assert_int_equal(rb_js_message_read(&reader, &message), RB_ERR_CORRUPT);
 }
 
-static void refuses_more_entries_than_there_are(void **state)
+TEST(refuses_more_entries_than_there_are)
 {
     struct rb_js_frame frame;
     for (uint32_t count = 2; count != 0; count *= 2) {
@@ -140,7 +136,7 @@ static enum rb_err read_bundle(size_t len, struct rb_js_pulse *pulse, struct rb_
     return err == RB_OK ? rb_js_bundle_read_parcel(&reader, parcel) : err;
 }
 
-static void a_bundle_gives_back_what_was_written(void **state)
+TEST(a_bundle_gives_back_what_was_written)
 {
     const struct rb_js_pulse written = { 1, 2, { [0] = 3, [RB_JS_SUMS - 1] = 4 }, 5, 6, 7, 8 };
     struct rb_js_pulse pulse;
@@ -154,7 +150,7 @@ static void a_bundle_gives_back_what_was_written(void **state)
                 parcel.haste == RB_JS_HASTE_BUSY && rb_slice_equal(parcel.frame, RB_S("note")));
 }
 
-static void refuses_a_short_bundle_and_unknown_values(void **state)
+TEST(refuses_a_short_bundle_and_unknown_values)
 {
     static const uint8_t wrong[][2] = {
         { 0, 64 }, { 1, 64 }, { 2, RB_CHANNEL_SNAPSHOTS }, { 2, RB_CHANNEL_COUNT }, { 3, 3 },
@@ -173,17 +169,4 @@ static void refuses_a_short_bundle_and_unknown_values(void **state)
         bytes[RB_JS_BUNDLE_HEAD_BYTES + wrong[i][0]] = wrong[i][1];
         assert_int_equal(read_bundle(len, &pulse, &parcel), RB_ERR_CORRUPT);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(gives_back_what_was_written),
-        cmocka_unit_test(refuses_each_flipped_bit),
-        cmocka_unit_test(refuses_an_unknown_command),
-        cmocka_unit_test(refuses_more_entries_than_there_are),
-        cmocka_unit_test(a_bundle_gives_back_what_was_written),
-        cmocka_unit_test(refuses_a_short_bundle_and_unknown_values),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

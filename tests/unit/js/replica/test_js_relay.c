@@ -1,18 +1,14 @@
 /* The relay, in whole servers: what replication costs at 2, 8 and 64 shards, and homes that hang.
  * With RB_COUNTS set it prints the counts. */
 #include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "js/api/api_inside.h"
 #include "limit.h"
 #include "relay_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define ALL RELAY_RIG_SERVERS
 
@@ -134,13 +130,13 @@ static void compare_with_two(uint32_t shards, uint32_t streams)
     }
 }
 
-static void eight_shards_cost_as_much_as_two(void **state)
+TEST(eight_shards_cost_as_much_as_two)
 {
     compare_with_two(8, 24);
 }
 
 /* It does not depend on time, but takes too long for the gate. */
-static void timed_sixty_four_shards_cost_as_much_as_two(void **state)
+TEST(timed_sixty_four_shards_cost_as_much_as_two)
 {
     compare_with_two(64, 200);
 }
@@ -176,7 +172,7 @@ static void hang(struct world *w, uint32_t server, uint32_t home)
     await_quiet(w);
 }
 
-static void a_home_that_hangs_loses_its_leads_and_no_other_does(void **state)
+TEST(a_home_that_hangs_loses_its_leads_and_no_other_does)
 {
     struct world *w = begin_unequal();
     hang(w, 0, 3);
@@ -193,7 +189,7 @@ static uint32_t stream_beside_home_0(struct world *w)
     return stream;
 }
 
-static void a_resting_home_whose_disk_is_silent_gives_its_leads_away(void **state)
+TEST(a_resting_home_whose_disk_is_silent_gives_its_leads_away)
 {
     char subject[16];
     struct world *w = begin_unequal();
@@ -211,7 +207,7 @@ static void a_resting_home_whose_disk_is_silent_gives_its_leads_away(void **stat
 }
 
 /* No publish waits for the relay's pace, or for a link. */
-static void only_a_busy_home_has_links_of_its_own(void **state)
+TEST(only_a_busy_home_has_links_of_its_own)
 {
     char subject[16];
     struct world *w = begin_unequal();
@@ -228,17 +224,4 @@ static void only_a_busy_home_has_links_of_its_own(void **state)
     assert_in_range(relay_rig_counts(w, ALL).links, 1, 6 * 3);
     relay_rig_request(w, subject, "x");
     relay_rig_end(w);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(eight_shards_cost_as_much_as_two),
-        cmocka_unit_test(timed_sixty_four_shards_cost_as_much_as_two),
-        cmocka_unit_test(a_home_that_hangs_loses_its_leads_and_no_other_does),
-        cmocka_unit_test(a_resting_home_whose_disk_is_silent_gives_its_leads_away),
-        cmocka_unit_test(only_a_busy_home_has_links_of_its_own),
-    };
-    SELECT_TESTS();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* Groups of several members, over the homes of the simulator (tests/sim/voters): the rules for clients,
  * one by one. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "homes.h"
+#include "test.h"
 
 static struct totals totals;
 static char failure[256];
@@ -93,7 +89,7 @@ static enum rb_err publish(struct group *group)
 }
 
 /* With one follower's disk held back the other one suffices; with both nothing is acknowledged. */
-static void a_majority_must_have_it_on_disk(void **state)
+TEST(a_majority_must_have_it_on_disk)
 {
     struct world *world = make(3, false);
     struct group *leader = leader_of(world);
@@ -112,7 +108,7 @@ static void a_majority_must_have_it_on_disk(void **state)
     end(world);
 }
 
-static void a_follower_refuses_and_names_the_leader(void **state)
+TEST(a_follower_refuses_and_names_the_leader)
 {
     struct world *world = make(3, false);
     struct group *leader = leader_of(world);
@@ -129,7 +125,7 @@ static void a_follower_refuses_and_names_the_leader(void **state)
 }
 
 /* Longer than a frame of the lanes: it goes in pieces. */
-static void a_long_command_arrives(void **state)
+TEST(a_long_command_arrives)
 {
     struct world *world = make(3, true);
     struct group *leader = leader_of(world);
@@ -149,7 +145,7 @@ static void a_long_command_arrives(void **state)
 }
 
 /* What the leader cannot commit is removed by the next one, and its proposer hears so. */
-static void a_removed_command_is_told(void **state)
+TEST(a_removed_command_is_told)
 {
     struct world *world = make(3, false);
     struct group *old = leader_of(world);
@@ -173,7 +169,7 @@ static void a_removed_command_is_told(void **state)
 }
 
 /* Publishes are refused when a majority has no room; what frees space is not. */
-static void full_disks_refuse_only_growth(void **state)
+TEST(full_disks_refuse_only_growth)
 {
     struct world *world = make(3, false);
     struct group *leader = leader_of(world);
@@ -203,7 +199,7 @@ static void full_disks_refuse_only_growth(void **state)
 }
 
 /* Its followers have everything, so one of them goes on within a few seconds. */
-static void a_hanging_disk_gives_the_lead_away(void **state)
+TEST(a_hanging_disk_gives_the_lead_away)
 {
     struct world *world = make(3, false);
     struct group *old = leader_of(world);
@@ -219,7 +215,7 @@ static void a_hanging_disk_gives_the_lead_away(void **state)
 }
 
 /* Its log still takes entries, but its owner refuses messages. */
-static void a_disk_with_only_its_reserve_gives_the_lead_away(void **state)
+TEST(a_disk_with_only_its_reserve_gives_the_lead_away)
 {
     struct world *world = make(3, false);
     struct group *old = leader_of(world);
@@ -264,7 +260,7 @@ static void expect_time(struct world *world, const int64_t errors[3], int64_t er
     }
 }
 
-static void time_is_the_median_of_the_clocks(void **state)
+TEST(time_is_the_median_of_the_clocks)
 {
     struct world *world = make(3, false);
     struct home *home = &world->homes[0];
@@ -280,7 +276,7 @@ static void time_is_the_median_of_the_clocks(void **state)
 
 /* After a start each group reads its entries from the log, and they share a few readers. A quiet
  * group gets no message that would give it another turn. */
-static void groups_that_wait_for_a_reader_get_one(void **state)
+TEST(groups_that_wait_for_a_reader_get_one)
 {
     struct world *world = make_groups(3, GROUPS_MAX, false);
     struct home *home = &world->homes[0];
@@ -313,20 +309,4 @@ static void groups_that_wait_for_a_reader_get_one(void **state)
     rb_js_peers_stats(home->peers, &stats);
     assert_in_range(stats.reads, GROUPS_MAX / 2, 3 * GROUPS_MAX);
     end(world);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(a_majority_must_have_it_on_disk),
-        cmocka_unit_test(a_follower_refuses_and_names_the_leader),
-        cmocka_unit_test(a_long_command_arrives),
-        cmocka_unit_test(a_removed_command_is_told),
-        cmocka_unit_test(full_disks_refuse_only_growth),
-        cmocka_unit_test(a_hanging_disk_gives_the_lead_away),
-        cmocka_unit_test(a_disk_with_only_its_reserve_gives_the_lead_away),
-        cmocka_unit_test(time_is_the_median_of_the_clocks),
-        cmocka_unit_test(groups_that_wait_for_a_reader_get_one),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

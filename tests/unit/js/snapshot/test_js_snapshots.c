@@ -1,19 +1,15 @@
 /* Replicas that get the whole store of another one: when the logs don't have what they missed. tests/sim/streams has the faults that
  * come at random. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/meta/meta_inside.h"
 #include "js/snapshot/inside.h"
 #include "ringbus/msgmend.h"
 #include "servers_ask.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define SERVERS 3
 #define MESSAGES 60u
@@ -45,6 +41,8 @@ static int end(void **state)
     free(w);
     return 0;
 }
+
+TEST_FIXTURE(begin, end);
 
 static struct rb_js_stream *replica(struct server *server)
 {
@@ -139,7 +137,7 @@ static bool came_as_snapshot(struct server *server)
 }
 
 /* A server was away so long that no log has what it missed. Messages and consumers come, removed ones go. */
-static void was_away(void **state)
+TEST(was_away)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -191,7 +189,7 @@ static void count_reading(void *ctx, struct server *server)
 }
 
 /* The ids of the snapshot are read in slices, and the replica's own are freed so. */
-static void many_ids(void **state)
+TEST(many_ids)
 {
     struct world *w = *state;
     publish_ids(w, 1);
@@ -212,7 +210,7 @@ static void many_ids(void **state)
 }
 
 /* The server that sends ends, and comes back much later: the next leader sends another snapshot. */
-static void sender_ends(void **state)
+TEST(sender_ends)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -236,7 +234,7 @@ static void sender_ends(void **state)
 }
 
 /* Links break again and again: the copy goes on where it was. */
-static void links_break(void **state)
+TEST(links_break)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -314,19 +312,19 @@ static void another_round(struct world *w, bool erases)
     check_whole(w, away, 21 * MESSAGES - erases);
 }
 
-static void log_goes_on(void **state)
+TEST(log_goes_on)
 {
     another_round(*state, false);
 }
 
 /* The file with the erased message comes again: its text must not stay in the copy. */
-static void log_goes_on_and_erases(void **state)
+TEST(log_goes_on_and_erases)
 {
     another_round(*state, true);
 }
 
 /* Pieces that are late are not asked for again: after a pause each of them crosses the link once. */
-static void pause_repeats_nothing(void **state)
+TEST(pause_repeats_nothing)
 {
     struct world *w = *state;
     const struct rb_js_receiving *receiving;
@@ -351,7 +349,7 @@ static void pause_repeats_nothing(void **state)
 }
 
 /* The records of the meta group come the same way: a server learns which streams there are. */
-static void records(void **state)
+TEST(records)
 {
     struct world *w = *state;
     struct server *away = follower(w);
@@ -396,7 +394,7 @@ static void flip(struct server *server, uint64_t at)
 }
 
 /* Each replica has damage in another message: each gets it from the others, also the leader. */
-static void flipped_bits(void **state)
+TEST(flipped_bits)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -424,7 +422,7 @@ static void flipped_bits(void **state)
 }
 
 /* A replica sends a snapshot without knowing of its damage. The copy is whole even so: a third one has the message. */
-static void damaged_source(void **state)
+TEST(damaged_source)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -444,7 +442,7 @@ static void damaged_source(void **state)
 }
 
 /* The same message is damaged everywhere: readers are told, instead of waiting forever. */
-static void damaged_everywhere(void **state)
+TEST(damaged_everywhere)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -513,18 +511,18 @@ static void logs_heal(struct world *w, uint32_t count, bool block)
     }
 }
 
-static void two_logs_damaged(void **state)
+TEST(two_logs_damaged)
 {
     logs_heal(*state, 2, false);
 }
 
-static void all_logs_lose_a_block(void **state)
+TEST(all_logs_lose_a_block)
 {
     logs_heal(*state, SERVERS, true);
 }
 
 /* No sequence is given out again unless a person decides so. */
-static void entry_damaged_everywhere(void **state)
+TEST(entry_damaged_everywhere)
 {
     struct world *w = *state;
     damage_logs(w, (const char *const[]){ "s.30", "s.30", "s.30" }, SERVERS, false);
@@ -535,7 +533,7 @@ static void entry_damaged_everywhere(void **state)
 }
 
 /* Only the leader had the entry, so nobody was told of it: the others go on without it. */
-static void uncommitted_entry_damaged(void **state)
+TEST(uncommitted_entry_damaged)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -562,7 +560,7 @@ static void uncommitted_entry_damaged(void **state)
 }
 
 /* The store knows of the damage before the stream is opened as a replica. */
-static void damage_found_before_the_group_opens(void **state)
+TEST(damage_found_before_the_group_opens)
 {
     struct world *w = *state;
     struct server *server = follower(w);
@@ -635,34 +633,34 @@ static void is_repaired(struct world *w, bool leads, enum harm kind)
     }
 }
 
-static void file_missing(void **state)
+TEST(file_missing)
 {
     is_repaired(*state, false, NO_FILE);
 }
 
-static void file_of_leader_missing(void **state)
+TEST(file_of_leader_missing)
 {
     is_repaired(*state, true, NO_FILE);
 }
 
-static void checkpoints_damaged(void **state)
+TEST(checkpoints_damaged)
 {
     is_repaired(*state, false, NO_CHECKPOINT);
 }
 
 /* The other checkpoint and the log have everything. */
-static void checkpoint_torn(void **state)
+TEST(checkpoint_torn)
 {
     is_repaired(*state, false, TORN_CHECKPOINT);
 }
 
-static void directory_empty(void **state)
+TEST(directory_empty)
 {
     is_repaired(*state, true, NOTHING_LEFT);
 }
 
 /* Two of three replicas lack files: the third leads, and both get a snapshot of it. */
-static void two_lack_files(void **state)
+TEST(two_lack_files)
 {
     struct world *w = *state;
     publish(w, 1);
@@ -730,7 +728,7 @@ static size_t stored_term_ends(struct server *server)
     return ends.len / RB_JS_TERM_END_BYTES;
 }
 
-static void only_copy_is_not_applied(void **state)
+TEST(only_copy_is_not_applied)
 {
     struct world *w = *state;
     struct server *const away = only_copy_in_a_log(w);
@@ -757,7 +755,7 @@ static struct rb_js_receiving *make_snapshot_large(struct world *w, struct serve
     return receiving;
 }
 
-static void only_copy_and_a_large_snapshot(void **state)
+TEST(only_copy_and_a_large_snapshot)
 {
     struct world *w = *state;
     struct server *const away = only_copy_in_a_log(w);
@@ -767,7 +765,7 @@ static void only_copy_and_a_large_snapshot(void **state)
 }
 
 /* The others still do not know of their damage. */
-static void only_copy_and_a_second_large_snapshot(void **state)
+TEST(only_copy_and_a_second_large_snapshot)
 {
     struct world *w = *state;
     struct server *const away = only_copy_in_a_log(w);
@@ -789,7 +787,7 @@ static void only_copy_and_a_second_large_snapshot(void **state)
 }
 
 /* The switch gives up the old store and the entries, so the copy must have the message on its disk by then. */
-static void only_copy_outlives_a_power_cut(void **state)
+TEST(only_copy_outlives_a_power_cut)
 {
     struct world *w = *state;
     struct server *const away = only_copy_in_a_log(w);
@@ -802,7 +800,7 @@ static void only_copy_outlives_a_power_cut(void **state)
 }
 
 /* The last entry is a purge that no majority had. It is not applied, although its term has committed ones. */
-static void only_copy_before_an_uncommitted_purge(void **state)
+TEST(only_copy_before_an_uncommitted_purge)
 {
     struct world *w = *state;
     struct server *const away = servers_stream_leader(&w->all, "S");
@@ -839,7 +837,7 @@ static struct rb_slice write_piece(struct frame *frame)
     return rb_slice_of(bytes, head + 2 * RB_DISK_ALIGN);
 }
 
-static void frames_are_read(void **state)
+TEST_WITH(frames_are_read, NULL, NULL)
 {
     struct frame frame, read;
     struct rb_slice piece = write_piece(&frame);
@@ -861,7 +859,7 @@ static void write_and_refuse(struct frame frame)
 }
 
 /* Files are written only into the snapshot's directory, and only where they have pages. */
-static void bad_pieces(void **state)
+TEST_WITH(bad_pieces, NULL, NULL)
 {
     struct frame good;
     (void)write_piece(&good);
@@ -899,7 +897,7 @@ static void bad_pieces(void **state)
 }
 
 /* Heartbeats tell such a replica of no commit that it lacks. */
-static void no_direct_get_before_the_snapshot(void **state)
+TEST(no_direct_get_before_the_snapshot)
 {
     struct world *w = *state;
     servers_expect(
@@ -924,41 +922,4 @@ static void no_direct_get_before_the_snapshot(void **state)
     server_hold_disk(away, 0);
     servers_run_for(&w->all, 5000);
     assert_true(came_as_snapshot(away) && replica(away)->reads);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(was_away, begin, end),
-        cmocka_unit_test_setup_teardown(no_direct_get_before_the_snapshot, begin, end),
-        cmocka_unit_test_setup_teardown(many_ids, begin, end),
-        cmocka_unit_test_setup_teardown(sender_ends, begin, end),
-        cmocka_unit_test_setup_teardown(links_break, begin, end),
-        cmocka_unit_test_setup_teardown(log_goes_on, begin, end),
-        cmocka_unit_test_setup_teardown(log_goes_on_and_erases, begin, end),
-        cmocka_unit_test_setup_teardown(pause_repeats_nothing, begin, end),
-        cmocka_unit_test_setup_teardown(records, begin, end),
-        cmocka_unit_test_setup_teardown(flipped_bits, begin, end),
-        cmocka_unit_test_setup_teardown(damaged_source, begin, end),
-        cmocka_unit_test_setup_teardown(damaged_everywhere, begin, end),
-        cmocka_unit_test_setup_teardown(two_logs_damaged, begin, end),
-        cmocka_unit_test_setup_teardown(all_logs_lose_a_block, begin, end),
-        cmocka_unit_test_setup_teardown(entry_damaged_everywhere, begin, end),
-        cmocka_unit_test_setup_teardown(uncommitted_entry_damaged, begin, end),
-        cmocka_unit_test_setup_teardown(damage_found_before_the_group_opens, begin, end),
-        cmocka_unit_test_setup_teardown(file_missing, begin, end),
-        cmocka_unit_test_setup_teardown(file_of_leader_missing, begin, end),
-        cmocka_unit_test_setup_teardown(checkpoints_damaged, begin, end),
-        cmocka_unit_test_setup_teardown(checkpoint_torn, begin, end),
-        cmocka_unit_test_setup_teardown(directory_empty, begin, end),
-        cmocka_unit_test_setup_teardown(two_lack_files, begin, end),
-        cmocka_unit_test_setup_teardown(only_copy_is_not_applied, begin, end),
-        cmocka_unit_test_setup_teardown(only_copy_and_a_large_snapshot, begin, end),
-        cmocka_unit_test_setup_teardown(only_copy_and_a_second_large_snapshot, begin, end),
-        cmocka_unit_test_setup_teardown(only_copy_outlives_a_power_cut, begin, end),
-        cmocka_unit_test_setup_teardown(only_copy_before_an_uncommitted_purge, begin, end),
-        cmocka_unit_test(frames_are_read),
-        cmocka_unit_test(bad_pieces),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

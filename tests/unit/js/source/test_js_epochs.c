@@ -1,15 +1,11 @@
 /* Epochs: what two lists say about a history, and when a stream begins one. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/leader/leader.h"
 #include "js/source/source.h"
 #include "js/state/places.h"
 #include "js_rig.h"
+#include "test.h"
 
 /* Each letter is an id, and the digit behind it the sequence before that epoch. */
 static struct rb_js_epochs list(const char *text)
@@ -30,7 +26,7 @@ static void expect_fork(const char *of_copy, const char *of_origin, uint64_t sha
     assert_int_equal(fork.foreign_seq, foreign_seq);
 }
 
-static void the_newest_common_epoch_decides(void **state)
+TEST(the_newest_common_epoch_decides)
 {
     expect_fork("a0b3", "a0b3c8", 8, 9);   /* a restart, or a copy of a running server */
     expect_fork("a0b3c5", "a0b3d5", 5, 6); /* a copy of a stopped server */
@@ -40,7 +36,7 @@ static void the_newest_common_epoch_decides(void **state)
     expect_fork("a0b3c5", "a0b3", 3, 6);   /* an image of the origin's memory */
 }
 
-static void lists_without_a_common_epoch_prove_no_repeat(void **state)
+TEST(lists_without_a_common_epoch_prove_no_repeat)
 {
     expect_fork("", "a0", 0, 0);
     expect_fork("a0", "", 0, 0);
@@ -49,7 +45,7 @@ static void lists_without_a_common_epoch_prove_no_repeat(void **state)
                 3); /* it has forgotten a and b */
 }
 
-static void malformed_text_has_no_epochs(void **state)
+TEST(malformed_text_has_no_epochs)
 {
     const struct rb_js_epochs good = list("a0b3");
     char text[RB_JS_EPOCHS_TEXT_BYTES], zeroes[2 * RB_JS_EPOCHS_BYTES + 24];
@@ -65,7 +61,7 @@ static void malformed_text_has_no_epochs(void **state)
 }
 
 /* Release 0.3.0 saves the epochs as it found them, whatever it has stored since. */
-static void a_checkpoint_with_another_clock_has_no_epochs(void **state)
+TEST(a_checkpoint_with_another_clock_has_no_epochs)
 {
     const struct rb_js_epochs epochs = list("a0b3");
     for (uint64_t clock_ns = 7; clock_ns <= 8; clock_ns++) {
@@ -87,7 +83,7 @@ static void a_checkpoint_with_another_clock_has_no_epochs(void **state)
     }
 }
 
-static void each_start_with_a_message_begins_an_epoch(void **state)
+TEST_WITH(each_start_with_a_message_begins_an_epoch, NULL, js_rig_free)
 {
     struct js_rig *rig = *state = js_rig_new(31);
     js_rig_make(rig, "{\"name\":\"O\"}");
@@ -107,16 +103,4 @@ static void each_start_with_a_message_begins_an_epoch(void **state)
     assert_int_equal(last.len, 4 * RB_JS_EPOCH_BYTES);
     assert_int_equal(rb_js_epochs_compare(&first, &last).shared_seq, 2);
     assert_int_equal(rb_js_epochs_compare(&last, &last).shared_seq, 6);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_newest_common_epoch_decides),
-        cmocka_unit_test(lists_without_a_common_epoch_prove_no_repeat),
-        cmocka_unit_test(malformed_text_has_no_epochs),
-        cmocka_unit_test(a_checkpoint_with_another_clock_has_no_epochs),
-        cmocka_unit_test_teardown(each_start_with_a_message_begins_an_epoch, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* Mirrors and sources: what they hold is what their origins held, once each and in order, whatever happened meanwhile. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -18,6 +14,8 @@ static int setup(void **state)
     *state = js_rig_new(23);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void publish(struct js_rig *rig, const char *subject, uint32_t from, uint32_t count)
 {
@@ -86,7 +84,7 @@ static void expect_info(struct js_rig *rig, const char *name, const char *wanted
     }
 }
 
-static void mirrors(void **state)
+TEST(mirrors)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -106,7 +104,7 @@ static void mirrors(void **state)
     assert_null(js_rig_request(rig, "M", NULL, "it has no subjects"));
 }
 
-static void headers(void **state)
+TEST(headers)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -123,7 +121,7 @@ static void headers(void **state)
 }
 
 /* The machine loses its power again and again while messages are on their way. */
-static void crashes(void **state)
+TEST(crashes)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -156,7 +154,7 @@ static void crashes(void **state)
     assert_int_equal(state_of(rig, "C").last_seq, sent);
 }
 
-static void refused_for_want_of_room(void **state)
+TEST(refused_for_want_of_room)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -175,7 +173,7 @@ static void refused_for_want_of_room(void **state)
     expect_bodies(rig, "S", 10);
 }
 
-static void origins_come_and_go(void **state)
+TEST(origins_come_and_go)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"S\",\"sources\":[{\"name\":\"O\"}]}");
@@ -195,7 +193,7 @@ static void origins_come_and_go(void **state)
     expect_info(rig, "O", "\"consumer_count\":0");
 }
 
-static void queues_are_emptied(void **state)
+TEST(queues_are_emptied)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"W\",\"subjects\":[\"w.>\"],\"retention\":\"workqueue\"}");
@@ -226,7 +224,7 @@ static void ack_next(struct js_rig *rig)
 }
 
 /* A job stays until the worker and each copy have it. Copies count against no limit. */
-static void queues_serve_a_worker_and_copies(void **state)
+TEST(queues_serve_a_worker_and_copies)
 {
     struct js_rig *rig = *state;
     js_rig_make(
@@ -257,7 +255,7 @@ static void queues_serve_a_worker_and_copies(void **state)
     assert_int_equal(state_of(rig, "W").messages, 1);
 }
 
-static void rollups_are_copied_and_remove_nothing(void **state)
+TEST(rollups_are_copied_and_remove_nothing)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"],\"allow_rollup_hdrs\":true}");
@@ -270,7 +268,7 @@ static void rollups_are_copied_and_remove_nothing(void **state)
 }
 
 /* The mirror cannot give a sequence to two messages. A later one it can take. */
-static void mirror_of_a_stream_made_again(void **state)
+TEST(mirror_of_a_stream_made_again)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -304,7 +302,7 @@ static void make_consumer(struct js_rig *rig, const char *name, const char *ack_
 }
 
 /* Durable consumers that somebody made for them: set back, listened to, confirmed, and left alone in the end. */
-static void consumers_made_by_others(void **state)
+TEST(consumers_made_by_others)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"],\"retention\":\"interest\"}");
@@ -338,7 +336,7 @@ static void consumers_made_by_others(void **state)
 }
 
 /* A consumer with a long heartbeat is not reset for the silence between two of them. */
-static void consumer_with_a_long_heartbeat(void **state)
+TEST(consumer_with_a_long_heartbeat)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -357,7 +355,7 @@ static void consumer_with_a_long_heartbeat(void **state)
 }
 
 /* One that does not wait for the copy would lose what is under way. */
-static void consumers_that_do_not_confirm(void **state)
+TEST(consumers_that_do_not_confirm)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -375,7 +373,7 @@ static void consumers_that_do_not_confirm(void **state)
 }
 
 /* A reset does not refuse another incarnation, it only names it. */
-static void consumer_of_a_stream_made_again(void **state)
+TEST(consumer_of_a_stream_made_again)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o.>\"]}");
@@ -394,7 +392,7 @@ static void consumer_of_a_stream_made_again(void **state)
 }
 
 /* Until the last shard has recovered, no origin can answer, and that is no fault of the origin. */
-static void slow_start(void **state)
+TEST(slow_start)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"M\",\"mirror\":{\"name\":\"O\"}}");
@@ -414,7 +412,7 @@ static void slow_start(void **state)
     assert_false(js_rig_logged(rig, "does not answer"));
 }
 
-static void promotion(void **state)
+TEST(promotion)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -436,7 +434,7 @@ static void promotion(void **state)
 }
 
 /* A mirror that takes over goes on where its origin was, also when there was nothing to copy. */
-static void emptied(void **state)
+TEST(emptied)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -455,7 +453,7 @@ static void emptied(void **state)
 }
 
 /* An origin that says nothing is asked again after 5 s. */
-static void silent_origin(void **state)
+TEST(silent_origin)
 {
     struct js_rig *rig = *state;
     js_rig_listen(rig, "far.>");
@@ -467,7 +465,7 @@ static void silent_origin(void **state)
     assert_int_equal(js_rig_heard(rig, NULL), 2);
 }
 
-static void rules(void **state)
+TEST(rules)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -496,7 +494,7 @@ static void rules(void **state)
 
 /* A stream with many sources goes at once; its sources follow over many turns, and none leaves its
  * consumer behind. */
-static void many_sources_end_in_slices(void **state)
+TEST(many_sources_end_in_slices)
 {
     enum { SOURCES = 800 };
     struct js_rig *rig = *state;
@@ -521,30 +519,4 @@ static void many_sources_end_in_slices(void **state)
     js_rig_settle(rig);
     js_rig_advance(rig, SECOND_NS);
     assert_int_equal(origin->consumer_map.count, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(mirrors, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(headers, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(crashes, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused_for_want_of_room, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(origins_come_and_go, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(queues_are_emptied, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers_made_by_others, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumer_with_a_long_heartbeat, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers_that_do_not_confirm, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumer_of_a_stream_made_again, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(queues_serve_a_worker_and_copies, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(rollups_are_copied_and_remove_nothing, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(mirror_of_a_stream_made_again, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(slow_start, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(promotion, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(emptied, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(silent_origin, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(many_sources_end_in_slices, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,14 @@
 /* Mirrors and sources of an origin that the test plays: it is made anew, goes back to a backup, has a wrong clock, is
  * slow, and admits only some forms of requests. What the copy confirms, it has. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/source/source_inside.h"
 #include "js/state/publish.h"
 #include "js/state/state.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define ORIGIN "{\"name\":\"O\",\"external\":{\"api\":\"far\",\"deliver\":\"back\"}}"
@@ -48,6 +44,8 @@ static int teardown(void **state)
 {
     return js_rig_free((void **)&((struct origin *)*state)->rig);
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static const struct js_rig_message *last_request(const struct js_rig *rig)
 {
@@ -166,7 +164,7 @@ static struct origin *copy_ten_and_go_back(void **state, const char *config, uin
     return o;
 }
 
-static void repeats_are_confirmed_when_the_position_proves_them(void **state)
+TEST(repeats_are_confirmed_when_the_position_proves_them)
 {
     struct origin *o = copy_ten(state, SOURCE);
     o->clock_s = 1; /* it has started without a clock */
@@ -178,7 +176,7 @@ static void repeats_are_confirmed_when_the_position_proves_them(void **state)
     assert_int_equal(count(o), 11);
 }
 
-static void source_goes_back_with_its_origin(void **state)
+TEST(source_goes_back_with_its_origin)
 {
     struct origin *o = copy_ten_and_go_back(state, SOURCE, 4);
     grant(o);
@@ -198,7 +196,7 @@ static void source_goes_back_with_its_origin(void **state)
 }
 
 /* Even the times are those of the messages before, as with a clock that is always behind. */
-static void a_foreign_epoch_is_new_whatever_its_messages_look_like(void **state)
+TEST(a_foreign_epoch_is_new_whatever_its_messages_look_like)
 {
     struct origin *o = copy_ten_and_go_back(state, SOURCE, 6);
     grant(o);
@@ -207,7 +205,7 @@ static void a_foreign_epoch_is_new_whatever_its_messages_look_like(void **state)
     assert_int_equal(count(o), 4);
 }
 
-static void an_origin_with_limits_is_read_from_the_foreign_epoch(void **state)
+TEST(an_origin_with_limits_is_read_from_the_foreign_epoch)
 {
     ((struct origin *)*state)->ack_policy = "none";
     struct origin *o = copy_ten_and_go_back(state, SOURCE, 6);
@@ -220,7 +218,7 @@ static void an_origin_with_limits_is_read_from_the_foreign_epoch(void **state)
     assert_int_equal(count(o), 2);
 }
 
-static void emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch(void **state)
+TEST(emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch)
 {
     struct origin *o = copy_ten_and_go_back(state, MIRROR, 6);
     grant(o);
@@ -231,7 +229,7 @@ static void emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch(voi
     expect_info(o, "another history");
 }
 
-static void another_epoch_in_a_heartbeat_makes_the_source_ask(void **state)
+TEST(another_epoch_in_a_heartbeat_makes_the_source_ask)
 {
     const struct rb_slice beat = RB_S("NATS/1.0 100 Idle Heartbeat\r\nNats-Consumer-Stalled: "
                                       "$JS.FC.test\r\nRingbus-Stream-Epoch: 72\r\n\r\n");
@@ -247,7 +245,7 @@ static void another_epoch_in_a_heartbeat_makes_the_source_ask(void **state)
     }
 }
 
-static void a_counter_is_tried_with_its_total(void **state)
+TEST(a_counter_is_tried_with_its_total)
 {
     struct js_rig *rig = ((struct origin *)*state)->rig;
     const struct rb_slice header = RB_S("NATS/1.0\r\nNats-Incr: +1\r\n\r\n");
@@ -266,7 +264,7 @@ static void a_counter_is_tried_with_its_total(void **state)
 }
 
 /* The origin goes back by one message, so soon that the source keeps its consumer. */
-static void another_message_with_the_last_numbers_is_no_copy(void **state)
+TEST(another_message_with_the_last_numbers_is_no_copy)
 {
     struct origin *o = *state;
     js_rig_make(o->rig, SOURCE);
@@ -281,7 +279,7 @@ static void another_message_with_the_last_numbers_is_no_copy(void **state)
 }
 
 /* Here the server is the origin. Its first deliveries could be lost, and the next ones fit the copy's numbers. */
-static void a_restarted_origin_shows_its_position_before_it_delivers(void **state)
+TEST(a_restarted_origin_shows_its_position_before_it_delivers)
 {
     struct js_rig *rig = ((struct origin *)*state)->rig;
     char request[128];
@@ -310,7 +308,7 @@ static void a_restarted_origin_shows_its_position_before_it_delivers(void **stat
 }
 
 /* The commands for 5 to 10 are refused. That for 11 names position 10, which the copy still has from before. */
-static void a_refusal_is_not_passed_by_way_of_the_former_position(void **state)
+TEST(a_refusal_is_not_passed_by_way_of_the_former_position)
 {
     struct origin *o = copy_ten(state, SOURCE);
     assert_true(js_rig_update(
@@ -327,7 +325,7 @@ static void a_refusal_is_not_passed_by_way_of_the_former_position(void **state)
     expect_info(o, "the stream refuses the next message: message size exceeds maximum allowed");
 }
 
-static void messages_from_a_clock_that_is_behind_count_as_new(void **state)
+TEST(messages_from_a_clock_that_is_behind_count_as_new)
 {
     struct origin *o = copy_ten(state, SOURCE);
     o->clock_s = 28;
@@ -353,7 +351,7 @@ static void deliver_in_doubt(struct origin *o)
 }
 
 /* An origin without epochs has started from an old copy with that copy's time, and its clock is right by now. */
-static void messages_from_a_clock_that_was_behind_count_as_new(void **state)
+TEST(messages_from_a_clock_that_was_behind_count_as_new)
 {
     ((struct origin *)*state)->has_ids = true;
     struct origin *o = copy_ten(state, SOURCE);
@@ -363,7 +361,7 @@ static void messages_from_a_clock_that_was_behind_count_as_new(void **state)
     assert_int_equal(count(o), 13);
 }
 
-static void equal_content_without_ids_is_no_proof(void **state)
+TEST(equal_content_without_ids_is_no_proof)
 {
     struct origin *o = copy_ten(state, SOURCE);
     deliver_in_doubt(o);
@@ -371,7 +369,7 @@ static void equal_content_without_ids_is_no_proof(void **state)
     assert_int_equal(count(o), 13);
 }
 
-static void messages_that_the_stream_has_removed_have_no_proof(void **state)
+TEST(messages_that_the_stream_has_removed_have_no_proof)
 {
     struct origin *o = copy_ten(state, SOURCE);
     js_rig_expect(o->rig, "$JS.API.STREAM.MSG.DELETE.C", NULL, "{\"seq\":6}", "\"success\":true");
@@ -381,7 +379,7 @@ static void messages_that_the_stream_has_removed_have_no_proof(void **state)
 }
 
 /* They lie behind more of the stream than a turn reads. */
-static void the_backlog_of_an_old_copy_is_found_in_the_stream(void **state)
+TEST(the_backlog_of_an_old_copy_is_found_in_the_stream)
 {
     struct origin *o = *state;
     o->has_ids = true;
@@ -399,7 +397,7 @@ static void the_backlog_of_an_old_copy_is_found_in_the_stream(void **state)
     assert_int_equal(count(o), 2510);
 }
 
-static void a_heartbeat_does_not_end_the_wait_for_a_proof(void **state)
+TEST(a_heartbeat_does_not_end_the_wait_for_a_proof)
 {
     const struct rb_slice beat = RB_S("NATS/1.0 100 Idle Heartbeat\r\n\r\n");
     struct origin *o = copy_ten(state, SOURCE);
@@ -412,7 +410,7 @@ static void a_heartbeat_does_not_end_the_wait_for_a_proof(void **state)
     assert_int_equal(count(o), 1);
 }
 
-static void emptied_mirror_confirms_nothing_without_proof(void **state)
+TEST(emptied_mirror_confirms_nothing_without_proof)
 {
     struct origin *o = copy_ten(state, MIRROR);
     js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
@@ -435,7 +433,7 @@ static struct origin *copy_ten_without_times(void **state, const char *config)
     return o;
 }
 
-static void a_position_without_time_hides_no_other_messages(void **state)
+TEST(a_position_without_time_hides_no_other_messages)
 {
     struct origin *o = copy_ten_without_times(state, SOURCE);
     o->body = "new";
@@ -444,7 +442,7 @@ static void a_position_without_time_hides_no_other_messages(void **state)
     assert_int_equal(count(o), 13);
 }
 
-static void a_position_without_time_repeats_no_finished_job(void **state)
+TEST(a_position_without_time_repeats_no_finished_job)
 {
     struct origin *o = copy_ten_without_times(state, SOURCE);
     js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
@@ -463,7 +461,7 @@ static void a_position_without_time_repeats_no_finished_job(void **state)
 }
 
 /* The stream stores other messages, and its server restarts, long before the origin is heard again. */
-static void a_position_without_time_does_not_grow_younger(void **state)
+TEST(a_position_without_time_does_not_grow_younger)
 {
     struct origin *o = *state;
     copy_ten_without_times(state, BESIDE_A_SUBJECT);
@@ -512,23 +510,23 @@ static uint64_t copied_after_an_upgrade(void **state, uint32_t removed_count, bo
     return count(o) - before;
 }
 
-static void other_inputs_hide_no_new_messages(void **state)
+TEST(other_inputs_hide_no_new_messages)
 {
     assert_int_equal(copied_after_an_upgrade(state, 10, true), 3);
 }
 
-static void other_inputs_hide_no_new_messages_with_equal_content(void **state)
+TEST(other_inputs_hide_no_new_messages_with_equal_content)
 {
     assert_int_equal(copied_after_an_upgrade(state, 1, true), 3);
 }
 
-static void a_later_copy_proves_the_repeats_beside_other_inputs(void **state)
+TEST(a_later_copy_proves_the_repeats_beside_other_inputs)
 {
     assert_int_equal(copied_after_an_upgrade(state, 9, false), 0);
 }
 
 /* Its clock is right by now, but not its message with the position's sequence. */
-static void an_earlier_message_at_the_position_shows_a_wrong_clock(void **state)
+TEST(an_earlier_message_at_the_position_shows_a_wrong_clock)
 {
     struct origin *o = copy_ten(state, SOURCE);
     grant(o);
@@ -547,7 +545,7 @@ static void another_origin_needs_proof(struct origin *o, uint32_t time_s)
     assert_int_equal(confirmed(o), 0);
 }
 
-static void a_restored_origin_repeats_nothing(void **state)
+TEST(a_restored_origin_repeats_nothing)
 {
     struct origin *o = copy_ten(state, SOURCE);
     another_origin_needs_proof(o, 28);
@@ -556,7 +554,7 @@ static void a_restored_origin_repeats_nothing(void **state)
     assert_int_equal(count(o), 11);
 }
 
-static void a_new_origin_is_copied_whatever_its_times(void **state)
+TEST(a_new_origin_is_copied_whatever_its_times)
 {
     struct origin *o = copy_ten(state, SOURCE);
     another_origin_needs_proof(o, 1);
@@ -567,7 +565,7 @@ static void a_new_origin_is_copied_whatever_its_times(void **state)
     assert_int_equal(count(o), 12);
 }
 
-static void mirror_stops_at_another_history(void **state)
+TEST(mirror_stops_at_another_history)
 {
     struct origin *o = copy_ten(state, MIRROR);
     grant(o);
@@ -580,7 +578,7 @@ static void mirror_stops_at_another_history(void **state)
     expect_info(o, "the origin has another history up to sequence 10");
 }
 
-static void emptied_mirror_stops_at_a_new_origin(void **state)
+TEST(emptied_mirror_stops_at_a_new_origin)
 {
     struct origin *o = copy_ten(state, MIRROR);
     js_rig_expect(o->rig, "$JS.API.STREAM.PURGE.C", NULL, "", "\"purged\":10");
@@ -589,7 +587,7 @@ static void emptied_mirror_stops_at_a_new_origin(void **state)
     expect_info(o, "another history");
 }
 
-static void start_by_time_never_passes_a_message(void **state)
+TEST(start_by_time_never_passes_a_message)
 {
     ((struct origin *)*state)->ack_policy = "none";
     struct origin *o = copy_ten(state, SOURCE);
@@ -600,7 +598,7 @@ static void start_by_time_never_passes_a_message(void **state)
     assert_non_null(strstr(o->request, "\"opt_start_seq\":11"));
 }
 
-static void all_forms_of_a_request_are_tried(void **state)
+TEST(all_forms_of_a_request_are_tried)
 {
     struct origin *o = *state;
     static const char *const forms[][2] = { { "far.CONSUMER.CREATE.O", "$JSC.R." },
@@ -623,7 +621,7 @@ static void all_forms_of_a_request_are_tried(void **state)
 }
 
 /* A consumer whose answer came late gets no listener, and the next one more time. */
-static void a_late_answer_makes_the_source_patient(void **state)
+TEST(a_late_answer_makes_the_source_patient)
 {
     struct origin *o = *state;
     js_rig_make(o->rig, SOURCE);
@@ -641,7 +639,7 @@ static void a_late_answer_makes_the_source_patient(void **state)
     assert_null(last_request(o->rig));
 }
 
-static void requests_do_not_count_as_activity(void **state)
+TEST(requests_do_not_count_as_activity)
 {
     struct origin *o = *state;
     js_rig_make(o->rig, MIRROR);
@@ -654,45 +652,4 @@ static void requests_do_not_count_as_activity(void **state)
     js_rig_advance(o->rig, 30 * SECOND_NS);
     expect_info(o, "\"active\":300");
     expect_info(o, "the origin does not answer");
-}
-
-#define WITH(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(repeats_are_confirmed_when_the_position_proves_them),
-        WITH(source_goes_back_with_its_origin),
-        WITH(a_foreign_epoch_is_new_whatever_its_messages_look_like),
-        WITH(an_origin_with_limits_is_read_from_the_foreign_epoch),
-        WITH(emptied_mirror_confirms_the_backlog_and_stops_at_a_foreign_epoch),
-        WITH(another_epoch_in_a_heartbeat_makes_the_source_ask),
-        WITH(a_counter_is_tried_with_its_total),
-        WITH(equal_content_without_ids_is_no_proof),
-        WITH(a_position_without_time_does_not_grow_younger),
-        WITH(other_inputs_hide_no_new_messages),
-        WITH(other_inputs_hide_no_new_messages_with_equal_content),
-        WITH(a_later_copy_proves_the_repeats_beside_other_inputs),
-        WITH(another_message_with_the_last_numbers_is_no_copy),
-        WITH(a_restarted_origin_shows_its_position_before_it_delivers),
-        WITH(a_refusal_is_not_passed_by_way_of_the_former_position),
-        WITH(messages_from_a_clock_that_is_behind_count_as_new),
-        WITH(messages_from_a_clock_that_was_behind_count_as_new),
-        WITH(messages_that_the_stream_has_removed_have_no_proof),
-        WITH(the_backlog_of_an_old_copy_is_found_in_the_stream),
-        WITH(a_heartbeat_does_not_end_the_wait_for_a_proof),
-        WITH(emptied_mirror_confirms_nothing_without_proof),
-        WITH(a_position_without_time_hides_no_other_messages),
-        WITH(a_position_without_time_repeats_no_finished_job),
-        WITH(an_earlier_message_at_the_position_shows_a_wrong_clock),
-        WITH(a_restored_origin_repeats_nothing),
-        WITH(a_new_origin_is_copied_whatever_its_times),
-        WITH(mirror_stops_at_another_history),
-        WITH(emptied_mirror_stops_at_a_new_origin),
-        WITH(start_by_time_never_passes_a_message),
-        WITH(all_forms_of_a_request_are_tried),
-        WITH(a_late_answer_makes_the_source_patient),
-        WITH(requests_do_not_count_as_activity),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

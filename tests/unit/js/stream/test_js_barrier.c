@@ -1,16 +1,12 @@
 /* Requests see what came before them, also when nobody waited for an answer to that. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/stream/barrier.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 static int make(void **state, const char *storage)
 {
@@ -33,6 +29,8 @@ static int setup(void **state)
 {
     return make(state, "file");
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static int setup_memory(void **state)
 {
@@ -61,7 +59,7 @@ static void behind_a_publish(struct js_rig *rig, const char *request, const char
     }
 }
 
-static void requests_see_what_was_published_before(void **state)
+TEST(requests_see_what_was_published_before)
 {
     struct js_rig *rig = *state;
     behind_a_publish(rig, "STREAM.INFO.S", "", "\"messages\":1,");
@@ -76,8 +74,13 @@ static void requests_see_what_was_published_before(void **state)
     behind_a_publish(rig, "CONSUMER.MSG.NEXT.S.c", "{\"no_wait\":true}", "new");
 }
 
+TEST_WITH(requests_see_what_was_published_before_in_memory, setup_memory, js_rig_free)
+{
+    requests_see_what_was_published_before(state);
+}
+
 /* None of these waits for the one before. */
-static void requests_see_each_other_in_order(void **state)
+TEST(requests_see_each_other_in_order)
 {
     static const char *const sent[][3] = {
         { "STREAM.INFO.S", "", "\"messages\":1," },
@@ -109,7 +112,7 @@ static void requests_see_each_other_in_order(void **state)
 }
 
 /* Somebody publishes in every turn, so that something is always under way. */
-static void later_publishes_are_not_waited_for(void **state)
+TEST(later_publishes_are_not_waited_for)
 {
     static const char *const requests[] = { "STREAM.INFO.S", "STREAM.LIST", "DIRECT.GET.S.s" };
     struct js_rig *rig = *state;
@@ -134,7 +137,7 @@ static void later_publishes_are_not_waited_for(void **state)
 }
 
 /* What waits for a stream that is deleted before its turn comes is told that. */
-static void streams_may_go_meanwhile(void **state)
+TEST(streams_may_go_meanwhile)
 {
     struct js_rig *rig = *state;
     js_rig_begin(rig);
@@ -159,7 +162,7 @@ static void streams_may_go_meanwhile(void **state)
 }
 
 /* A disk that writes nothing does not keep anybody from looking. */
-static void stuck_disks_hold_nobody_for_long(void **state)
+TEST(stuck_disks_hold_nobody_for_long)
 {
     struct js_rig *rig = *state;
     rb_sim_disk_hold(rig->disk, true);
@@ -177,7 +180,7 @@ static void stuck_disks_hold_nobody_for_long(void **state)
 }
 
 /* Beyond the bound requests are answered from what is applied; those that wait go with their account. */
-static void waiting_is_bounded(void **state)
+TEST(waiting_is_bounded)
 {
     struct js_rig *rig = *state;
     js_rig_begin(rig);
@@ -188,19 +191,4 @@ static void waiting_is_bounded(void **state)
     assert_int_equal(rig->js->deferred_count, RB_JS_DEFERRED_MAX);
     assert_int_equal(js_rig_heard(rig, "in"), 3);
     js_rig_close(rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(requests_see_what_was_published_before, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(requests_see_what_was_published_before, setup_memory,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(requests_see_each_other_in_order, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(later_publishes_are_not_waited_for, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(streams_may_go_meanwhile, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(stuck_disks_hold_nobody_for_long, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(waiting_is_bounded, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

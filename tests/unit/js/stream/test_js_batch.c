@@ -1,15 +1,11 @@
 /* Batches: all or nothing, what breaks one, and what their publisher is told. The bytes were taken from nats-server. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/lifecycle/checkpoint.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define CREATE "{\"name\":\"B\",\"subjects\":[\"b.>\"],\"allow_atomic\":true,\"max_msg_size\":600}"
 #define ERR(status, code, text)                                                                    \
@@ -23,6 +19,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static const char *send(struct js_rig *rig, const char *id, unsigned sequence, const char *more)
 {
@@ -39,7 +37,7 @@ static uint64_t messages(struct js_rig *rig)
     return store.messages;
 }
 
-static void all_or_nothing(void **state)
+TEST(all_or_nothing)
 {
     struct js_rig *rig = *state;
     assert_string_equal(send(rig, "one", 1, ""), "");
@@ -64,7 +62,7 @@ static void all_or_nothing(void **state)
 }
 
 /* Each in the first message of a batch of two: refused when it commits, and nothing is stored. */
-static void refused_at_commit(void **state)
+TEST(refused_at_commit)
 {
     struct js_rig *rig = *state;
     char big[1024] = "X: ";
@@ -106,7 +104,7 @@ static void refused_at_commit(void **state)
     }
 }
 
-static void broken(void **state)
+TEST(broken)
 {
     struct js_rig *rig = *state;
     js_rig_listen(rig, "$JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.B");
@@ -149,7 +147,7 @@ static void broken(void **state)
     assert_int_equal(rig->shared.batches, 0);
 }
 
-static void limits(void **state)
+TEST(limits)
 {
     struct js_rig *rig = *state;
     rig->settings.batch_inflight_per_stream = 2;
@@ -189,7 +187,7 @@ static uint64_t long_messages(struct js_rig *rig)
 #define LONG "{\"name\":\"L\",\"subjects\":[\"l\"],\"allow_atomic\":true}"
 
 /* Checkpoints come between its parts, and the power fails after more and more turns. */
-static void long_batch_is_whole_or_absent(void **state)
+TEST(long_batch_is_whole_or_absent)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, LONG);
@@ -211,7 +209,7 @@ static void long_batch_is_whole_or_absent(void **state)
     assert_int_equal(long_messages(rig), before + 300);
 }
 
-static void batch_counts_whole_against_limits(void **state)
+TEST(batch_counts_whole_against_limits)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, LONG);
@@ -226,17 +224,4 @@ static void batch_counts_whole_against_limits(void **state)
     assert_non_null(strstr(js_rig_nth(rig, "in", 0)->body, "\"err_code\":10023"));
     assert_non_null(strstr(js_rig_nth(rig, "in", 1)->body, "\"err_code\":10002"));
     assert_int_equal(long_messages(rig), 9);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(all_or_nothing, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused_at_commit, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(broken, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(long_batch_is_whole_or_absent, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(batch_counts_whole_against_limits, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

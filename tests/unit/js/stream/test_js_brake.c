@@ -1,12 +1,7 @@
 /* Clients that publish faster than the disk writes are held back, on whatever shard they are, and always go on: when it has written enough,
  * stands still, fails, or when the stream goes. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/conn/conn.h"
 #include "core/deliver/deliver.h"
@@ -14,6 +9,7 @@
 #include "js/home/home.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define SHARDS 3
 #define FAR_SHARD 2
@@ -70,6 +66,8 @@ static int teardown(void **state)
     free(f);
     return result;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 /* A message of the client, which is connected to the home (0) or to FAR_SHARD. */
 static void publish(struct fixture *f, uint32_t shard)
@@ -139,12 +137,12 @@ static void flood(struct fixture *f, uint32_t shard)
     assert_int_equal(f->woken[0], 0);
 }
 
-static void flood_from_the_same_shard(void **state)
+TEST(flood_from_the_same_shard)
 {
     flood(*state, 0);
 }
 
-static void flood_from_another_shard(void **state)
+TEST(flood_from_another_shard)
 {
     flood(*state, FAR_SHARD);
 }
@@ -155,7 +153,7 @@ static void expect_open(struct fixture *f)
     assert_int_equal(f->woken[FAR_SHARD], 1);
 }
 
-static void the_stream_goes(void **state)
+TEST(the_stream_goes)
 {
     struct fixture *f = *state;
     until_held(f, FAR_SHARD);
@@ -167,7 +165,7 @@ static void the_stream_goes(void **state)
     assert_null(js_rig_stream(f->rig, "S"));
 }
 
-static void the_log_fails(void **state)
+TEST(the_log_fails)
 {
     struct fixture *f = *state;
     rb_sim_disk_fail_next(f->rig->disk, RB_DISK_WRITE, RB_ERR_IO);
@@ -180,7 +178,7 @@ static void the_log_fails(void **state)
     expect_open(f);
 }
 
-static void the_server_stops(void **state)
+TEST(the_server_stops)
 {
     struct fixture *f = *state;
     until_held(f, FAR_SHARD);
@@ -190,7 +188,7 @@ static void the_server_stops(void **state)
 }
 
 /* Nobody waits for ever: what is too much is refused, until the disk writes again. */
-static void the_disk_stands_still(void **state)
+TEST(the_disk_stands_still)
 {
     struct fixture *f = *state;
     until_held(f, FAR_SHARD);
@@ -220,7 +218,7 @@ static void the_disk_stands_still(void **state)
 }
 
 /* Small messages: their number is what would be refused. */
-static void many_small_ones(void **state)
+TEST(many_small_ones)
 {
     struct fixture *f = *state;
     struct rb_js_group *group = &js_rig_stream(f->rig, "S")->group;
@@ -238,7 +236,7 @@ static void many_small_ones(void **state)
 }
 
 /* Chunks of zeroes begin alike, so the leader verifies them. The log has room for all. */
-static void put_outruns_its_verification(void **state)
+TEST(put_outruns_its_verification)
 {
     static const uint8_t body[128 << 10];
     struct fixture *f = *state;
@@ -260,19 +258,4 @@ static void put_outruns_its_verification(void **state)
     assert_int_not_equal(rb_gates_ask(f->gates, FAR_SHARD, CID), 0);
     js_rig_settle(f->rig);
     assert_int_equal(rb_gates_ask(f->gates, FAR_SHARD, CID), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(flood_from_the_same_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(flood_from_another_shard, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_stream_goes, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_log_fails, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_server_stops, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_disk_stands_still, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_small_ones, setup, teardown),
-        cmocka_unit_test_setup_teardown(put_outruns_its_verification, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,9 @@
 /* When the streams of a home write their checkpoints. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <cmocka.h>
 
 #include "js_rig.h"
+#include "test.h"
 
 #define STREAMS 8u
 #define BURST 500u
@@ -34,7 +30,7 @@ static uint64_t publish(struct js_rig *rig, uint32_t count)
 }
 
 /* No stream logs enough for a checkpoint of its own, and each entry takes memory. */
-static void many_streams_keep_the_log_short_together(void **state)
+TEST(many_streams_keep_the_log_short_together)
 {
     (void)state;
     char config[80];
@@ -54,7 +50,7 @@ static void many_streams_keep_the_log_short_together(void **state)
 }
 
 /* A filtered purge logs one short entry, and changes pages all over the index. */
-static void a_pause_frees_the_pages_that_a_purge_changed(void **state)
+TEST(a_pause_frees_the_pages_that_a_purge_changed)
 {
     (void)state;
     const uint64_t limit_bytes = 1U << 20;
@@ -78,13 +74,4 @@ static void a_pause_frees_the_pages_that_a_purge_changed(void **state)
     js_rig_close(rig);
     js_rig_deinit(rig);
     free(rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(many_streams_keep_the_log_short_together),
-        cmocka_unit_test(a_pause_frees_the_pages_that_a_purge_changed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,23 +1,21 @@
 /* Counters: arithmetic on numbers of any size, what is stored and told, what survives restarts and deletions. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/doc/decimal.h"
 #include "js/state/state.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
     *state = js_rig_new(11);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void check_sum(const char *a, const char *b, const char *sum, const char *difference)
 {
@@ -33,7 +31,7 @@ static void check_sum(const char *a, const char *b, const char *sum, const char 
     assert_memory_equal(out, difference, len);
 }
 
-static void decimals(void **state)
+TEST_WITH(decimals, NULL, NULL)
 {
     check_sum("0", "0", "0", "0");
     check_sum("+5", "-5", "0", "10");
@@ -53,7 +51,7 @@ static void decimals(void **state)
     assert_false(rb_decimal_valid(RB_S(" 1")));
 }
 
-static void counts(void **state)
+TEST(counts)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -74,7 +72,7 @@ static void counts(void **state)
     js_rig_expect(rig, "d.x", "Nats-Incr: 1\r\n", "", "\"err_code\":10168");
 }
 
-static void large_numbers(void **state)
+TEST(large_numbers)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -89,7 +87,7 @@ static void large_numbers(void **state)
     js_rig_expect(rig, "c.x", "Nats-Incr: 1\r\n", "", wanted);
 }
 
-static void survives(void **state)
+TEST(survives)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -104,7 +102,7 @@ static void survives(void **state)
     js_rig_expect(rig, "c.x", "Nats-Incr: 2\r\n", "", "\"seq\":4,\"val\":\"2\"");
 }
 
-static void deletions(void **state)
+TEST(deletions)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -125,7 +123,7 @@ static void deletions(void **state)
 }
 
 /* The second request sees what the first one did, so the total comes from the message that is left. */
-static void deleted_at_once(void **state)
+TEST(deleted_at_once)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -142,7 +140,7 @@ static void deleted_at_once(void **state)
 }
 
 /* Totals of subjects that a purge emptied go with the next messages, a few with each. */
-static void purged_subjects(void **state)
+TEST(purged_subjects)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true}");
@@ -165,7 +163,7 @@ static void purged_subjects(void **state)
     js_rig_expect(rig, "c.x", "Nats-Incr: 1\r\n", "", "\"val\":\"501\"");
 }
 
-static void batches(void **state)
+TEST(batches)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"C\",\"subjects\":[\"c.>\"],\"allow_msg_counter\":true,"
@@ -188,7 +186,7 @@ static void batches(void **state)
     js_rig_expect(rig, "c.x", "Nats-Incr: 1\r\n", "", "\"seq\":4,\"val\":\"5\"");
 }
 
-static void rules(void **state)
+TEST(rules)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -228,7 +226,7 @@ static void apply_without_memory(void *owner, const struct rb_command *command, 
 }
 
 /* Without memory nobody knows what a message of another counter adds. The next start does. */
-static void refused_memory(void **state)
+TEST(refused_memory)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"O\",\"subjects\":[\"o\"],\"allow_msg_counter\":true}");
@@ -245,21 +243,4 @@ static void refused_memory(void **state)
     js_rig_open(rig);
     js_rig_advance(rig, UINT64_C(1000000000));
     js_rig_expect(rig, "$JS.API.DIRECT.GET.C", NULL, "{\"last_by_subj\":\"o\"}", "{\"val\":\"8\"}");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(decimals),
-        cmocka_unit_test_setup_teardown(counts, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(large_numbers, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(survives, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(deletions, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(deleted_at_once, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(purged_subjects, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(batches, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused_memory, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

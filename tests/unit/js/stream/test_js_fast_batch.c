@@ -1,15 +1,11 @@
 /* Fast batches: what their publisher is told, and that nothing is stored behind a gap. The bytes were taken from nats-server. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define CREATE "{\"name\":\"F\",\"subjects\":[\"f.>\"],\"allow_batched\":true,\"max_msg_size\":900}"
 #define ERR(status, code, text)                                                                    \
@@ -31,6 +27,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 /* Sends one message of a batch `tag`: "<id>.<flow>.<mode>". Not settled. */
 static void send(struct js_rig *rig, const char *tag, unsigned sequence, enum operation operation,
@@ -74,7 +72,7 @@ static uint64_t messages(struct js_rig *rig)
     return store.messages;
 }
 
-static void both_ends(void **state)
+TEST(both_ends)
 {
     struct js_rig *rig = *state;
     assert_string_equal(ask(rig, "a.2.fail", 1, FIRST, NULL),
@@ -93,7 +91,7 @@ static void both_ends(void **state)
 }
 
 /* Until the log has it, nobody is told that a message is stored; the end waits, too. */
-static void told_when_durable(void **state)
+TEST(told_when_durable)
 {
     struct js_rig *rig = *state;
     send(rig, "a.1.fail", 1, FIRST, NULL);
@@ -107,7 +105,7 @@ static void told_when_durable(void **state)
     assert_string_equal(last->body, "{\"stream\":\"F\",\"seq\":2,\"batch\":\"a\",\"count\":2}");
 }
 
-static void gaps(void **state)
+TEST(gaps)
 {
     struct js_rig *rig = *state;
     send(rig, "a.9.fail", 1, FIRST, NULL);
@@ -134,7 +132,7 @@ static void gaps(void **state)
 }
 
 /* All at once: what is behind the refused message is in the log already, and must not be stored. */
-static void nothing_behind_an_error(void **state)
+TEST(nothing_behind_an_error)
 {
     struct js_rig *rig = *state;
     send(rig, "a.100.fail", 1, FIRST, NULL);
@@ -169,7 +167,7 @@ static void nothing_behind_an_error(void **state)
 }
 
 /* A checkpoint between the refused message and what depends on it: which was refused is in it. */
-static void refused_in_checkpoint(void **state)
+TEST(refused_in_checkpoint)
 {
     struct js_rig *rig = *state;
     send(rig, "a.9.fail", 1, FIRST, NULL);
@@ -196,7 +194,7 @@ static void refused_in_checkpoint(void **state)
     fail();
 }
 
-static void duplicates(void **state)
+TEST(duplicates)
 {
     struct js_rig *rig = *state;
     assert_string_equal(ask(rig, "a.1.fail", 1, LAST, "Nats-Msg-Id: n\r\n"),
@@ -214,7 +212,7 @@ static void duplicates(void **state)
     assert_int_equal(messages(rig), 2);
 }
 
-static void pings(void **state)
+TEST(pings)
 {
     struct js_rig *rig = *state;
     assert_string_equal(ask(rig, "a.9.fail", 1, PING, NULL), UNKNOWN "\n");
@@ -227,7 +225,7 @@ static void pings(void **state)
                         "{\"type\":\"ack\",\"seq\":9,\"msgs\":9}\n");
 }
 
-static void limits_and_silence(void **state)
+TEST(limits_and_silence)
 {
     struct js_rig *rig = *state;
     char tag[32];
@@ -250,7 +248,7 @@ static void limits_and_silence(void **state)
     assert_int_equal(atomic_load(&rig->shared.fast_batches), 0);
 }
 
-static void bad_subjects(void **state)
+TEST(bad_subjects)
 {
     struct js_rig *rig = *state;
     static const char *const replies[] = {
@@ -275,7 +273,7 @@ static void bad_subjects(void **state)
 }
 
 /* Whatever is open or on its way when the server goes: nothing is lost that was told, nothing stays. */
-static void gone_with_the_server(void **state)
+TEST(gone_with_the_server)
 {
     struct js_rig *rig = *state;
     send(rig, "a.1.fail", 1, FIRST, NULL);
@@ -297,7 +295,7 @@ static void gone_with_the_server(void **state)
     assert_int_equal(atomic_load(&rig->shared.fast_batches), 0);
 }
 
-static void switched_off(void **state)
+TEST(switched_off)
 {
     struct js_rig *rig = *state;
     send(rig, "a.1.fail", 1, FIRST, NULL);
@@ -308,22 +306,4 @@ static void switched_off(void **state)
     assert_string_equal(ask(rig, "a.1.fail", 2, NEXT, NULL),
                         ERR(400, 10205, "batch publish is disabled") "\n");
     assert_int_equal(messages(rig), 1);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(both_ends, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(told_when_durable, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(gaps, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(nothing_behind_an_error, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(refused_in_checkpoint, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(duplicates, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(pings, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits_and_silence, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(bad_subjects, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(gone_with_the_server, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(switched_off, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

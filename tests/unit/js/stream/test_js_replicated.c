@@ -1,13 +1,8 @@
 /* A replica of a stream is never taken for a stream of its own: not before its group has written anything, not on a server
  * without a cluster, and not by whoever asks a home that follows. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "json/doc.h"
 #include "js/group/saved.h"
@@ -19,6 +14,7 @@
 #include "js/stream/rules.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define FILE_STREAM "{\"name\":\"S\",\"subjects\":[\"s.>\"],\"num_replicas\":3}"
@@ -42,6 +38,8 @@ static int begin(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(begin, js_rig_free);
 
 struct making {
     struct rb_js_change change;
@@ -88,7 +86,7 @@ static uint16_t make_now(struct js_rig *rig, const char *json, uint32_t members)
     return making.code;
 }
 
-static void refused(void **state)
+TEST(refused)
 {
     struct js_rig *rig = *state;
     assert_int_equal(make_now(rig, FILE_STREAM, 3), 0);
@@ -100,7 +98,7 @@ static void refused(void **state)
 }
 
 /* With itself as a majority it serves, and goes on after a restart. */
-static void majority(void **state)
+TEST(majority)
 {
     struct js_rig *rig = *state;
     assert_int_equal(make_now(rig, FILE_STREAM, 1), 0);
@@ -122,7 +120,7 @@ static void majority(void **state)
 }
 
 /* A replica never forgets what it confirmed, whatever the stream or the server allow; the messages still count as memory. */
-static void durable(void **state)
+TEST(durable)
 {
     struct js_rig *rig = *state;
     js_rig_close(rig);
@@ -147,7 +145,7 @@ static void durable(void **state)
 }
 
 /* Alone among three it follows for ever, and can be closed. */
-static void minority(void **state)
+TEST(minority)
 {
     struct js_rig *rig = *state;
     assert_int_equal(make_now(rig, FILE_STREAM, 3), 0);
@@ -165,7 +163,7 @@ static void minority(void **state)
 }
 
 /* The power goes after each turn of its creation. */
-static void half_made(void **state)
+TEST(half_made)
 {
     struct js_rig *rig = *state;
     uint32_t there = 0, missing = 0;
@@ -196,7 +194,7 @@ static void half_made(void **state)
 }
 
 /* When the log has lost the record, the checkpoint has it whole. */
-static void record_in_checkpoint(void **state)
+TEST(record_in_checkpoint)
 {
     struct js_rig *rig = *state;
     assert_int_equal(make_now(rig, FILE_STREAM, 3), 0);
@@ -221,7 +219,7 @@ static void record_in_checkpoint(void **state)
 }
 
 /* The home's own number: the same after every end, another one with another disk, and not 0 before a crash can take it back. */
-static void incarnation(void **state)
+TEST(incarnation)
 {
     struct js_rig *rig = *state;
     struct rb_js_peers_options drawing = others;
@@ -252,18 +250,4 @@ static void incarnation(void **state)
     js_rig_cut(rig, true);
     js_rig_open(rig);
     assert_int_equal(rig->js->incarnation, drawn);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(refused, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(majority, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(durable, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(minority, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(half_made, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(record_in_checkpoint, begin, js_rig_free),
-        cmocka_unit_test_setup_teardown(incarnation, begin, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,10 @@
 /* Retention with consumers, through the API: what an ack, a deletion or an update removes, and what stays. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
@@ -17,6 +13,8 @@ static int setup(void **state)
     *state = rig;
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void api(struct js_rig *rig, const char *subject, const char *body)
 {
@@ -74,7 +72,7 @@ static void publish(struct js_rig *rig, const char *subject, int count)
     js_rig_settle(rig);
 }
 
-static void work_queue(void **state)
+TEST(work_queue)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.W",
@@ -91,7 +89,7 @@ static void work_queue(void **state)
     assert_int_equal(messages(rig, "W"), 0);
 }
 
-static void interest(void **state)
+TEST(interest)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.I",
@@ -118,7 +116,7 @@ static void interest(void **state)
 }
 
 /* Another filter: what only the old one wanted goes, but for what waits for its ack. */
-static void interest_of_another_filter(void **state)
+TEST(interest_of_another_filter)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.I",
@@ -144,7 +142,7 @@ static void interest_of_another_filter(void **state)
     assert_int_equal(messages(rig, "I"), 3);
 }
 
-static void limits_become_interest(void **state)
+TEST(limits_become_interest)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.>\"]}");
@@ -159,7 +157,7 @@ static void limits_become_interest(void **state)
 }
 
 /* Where a consumer without acks is, the log learns only once a second; when interest begins to count, at once. */
-static void limits_become_interest_in_between(void **state)
+TEST(limits_become_interest_in_between)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.>\"]}");
@@ -181,7 +179,7 @@ static void limits_become_interest_in_between(void **state)
 }
 
 /* The log knows nothing of what a consumer in memory did, until interest begins to count. */
-static void limits_become_interest_for_one_in_memory(void **state)
+TEST(limits_become_interest_for_one_in_memory)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.>\"]}");
@@ -206,7 +204,7 @@ static void limits_become_interest_for_one_in_memory(void **state)
 }
 
 /* A checkpoint has only what the log has, so closing logs the place. */
-static void a_close_keeps_the_place(void **state)
+TEST(a_close_keeps_the_place)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.L", "{\"name\":\"L\",\"subjects\":[\"l.>\"]}");
@@ -223,7 +221,7 @@ static void a_close_keeps_the_place(void **state)
 }
 
 /* Consumers hear of what limits and purges take. */
-static void consumers_are_told(void **state)
+TEST(consumers_are_told)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"subjects\":[\"t.>\"],\"max_msgs\":4}");
@@ -243,7 +241,7 @@ static void consumers_are_told(void **state)
 }
 
 /* The answer names all consumers that a lower limit leaves no room for. */
-static void all_violations_are_named(void **state)
+TEST(all_violations_are_named)
 {
     struct js_rig *rig = *state;
     api(rig, "$JS.API.STREAM.CREATE.T", "{\"name\":\"T\",\"subjects\":[\"t.>\"]}");
@@ -257,21 +255,4 @@ static void all_violations_are_named(void **state)
                                      "\"consumer_limits\":{\"max_ack_pending\":5}}");
     assert_non_null(strstr(got, "violates consumers: consumer-100, consumer-101,"));
     assert_non_null(strstr(got, "consumer-158, consumer-159\""));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(work_queue, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(interest, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(interest_of_another_filter, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits_become_interest, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits_become_interest_in_between, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits_become_interest_for_one_in_memory, setup,
-                                        js_rig_free),
-        cmocka_unit_test_setup_teardown(a_close_keeps_the_place, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(consumers_are_told, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(all_violations_are_named, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,14 @@
 /* A stream that follows applies what another one leads: it comes to the same state, and nobody
  * hears of it. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/consumer/consumer.h"
 #include "js/lifecycle/lifecycle.h"
 #include "js/state/state.h"
 #include "js_rig.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 #define FOOTER_BYTES 24 /* of a stream's state, and the account's name: they differ */
@@ -198,7 +194,7 @@ static void leave_alone(struct pair *pair)
     assert_int_equal(pair->heard, 1); /* what was published just now */
 }
 
-static void follow(void **state)
+TEST(follow)
 {
     static const char *const storages[] = { "memory", "file" };
     for (size_t i = 0; i < 2; i++) {
@@ -234,7 +230,7 @@ static void follow(void **state)
 }
 
 /* What a consumer was sent ahead of the log decides nothing: the message goes when the log says so, on each replica. */
-static void interest_by_the_log(void **state)
+TEST(interest_by_the_log)
 {
     struct pair *pair = make("{\"name\":\"S\",\"subjects\":[\"s.>\"],\"storage\":\"memory\","
                              "\"retention\":\"interest\"}");
@@ -272,7 +268,7 @@ static uint32_t heard_line(const struct js_rig *rig, const char *to, const char 
 }
 
 /* One that loses the lead says so and is silent; one that takes it continues from the log. */
-static void the_lead_comes_and_goes(void **state)
+TEST(the_lead_comes_and_goes)
 {
     struct js_rig *rig = js_rig_new(7);
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"]}");
@@ -309,12 +305,4 @@ static void the_lead_comes_and_goes(void **state)
     assert_int_equal(heard_line(rig, "pulled", "third"), 1);
     void *rig_state = rig;
     js_rig_free(&rig_state);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = { cmocka_unit_test(follow),
-                                        cmocka_unit_test(interest_by_the_log),
-                                        cmocka_unit_test(the_lead_comes_and_goes) };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,7 @@
 /* Schedules: when they are due, in every zone; what they produce, and what a restart or a replacement makes of them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/api/api_inside.h"
 #include "js/doc/cron.h"
@@ -15,6 +10,7 @@
 #include "js/state/state.h"
 #include "js_rig.h"
 #include "base/time_text.h"
+#include "test.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -23,6 +19,8 @@ static int setup(void **state)
     *state = js_rig_new(31);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static uint64_t time_of(const char *text)
 {
@@ -48,7 +46,7 @@ static void expect_next(struct rb_zones *zones, const char *pattern, const char 
     }
 }
 
-static void cron_patterns(void **state)
+TEST_WITH(cron_patterns, NULL, NULL)
 {
     static const char *const good[] = {
         "* * * * * *",     "0 0 0 29 2 *",      "*/5 10-20/3 1/2 ? * *",
@@ -89,7 +87,7 @@ static void cron_patterns(void **state)
     }
 }
 
-static void cron_times(void **state)
+TEST_WITH(cron_times, NULL, NULL)
 {
     struct rb_budget budget = { 0 };
     struct rb_zones zones;
@@ -139,7 +137,7 @@ static uint64_t count_of(struct js_rig *rig, const char *subject)
                : 0;
 }
 
-static void once(void **state)
+TEST(once)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -165,7 +163,7 @@ static void once(void **state)
     rb_out_deinit(&base64);
 }
 
-static void repeats(void **state)
+TEST(repeats)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -196,7 +194,7 @@ static void repeats(void **state)
 }
 
 /* A client's message on its subject ends a schedule, and so does one that another schedule produced. */
-static void replaced_only_by_a_clients_message(void **state)
+TEST(replaced_only_by_a_clients_message)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -217,7 +215,7 @@ static void replaced_only_by_a_clients_message(void **state)
     assert_int_equal(count_of(rig, "c.t"), 0);
 }
 
-static void sources_of_bodies(void **state)
+TEST(sources_of_bodies)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -237,7 +235,7 @@ static void sources_of_bodies(void **state)
     assert_int_equal(count_of(rig, "c.t"), 1); /* it went with its message */
 }
 
-static void rules(void **state)
+TEST(rules)
 {
     struct js_rig *rig = *state;
     make(rig);
@@ -271,7 +269,7 @@ static void rules(void **state)
 #define MANY 3000u
 
 /* They are saved, armed and freed in slices, and each one fires once. */
-static void many(void **state)
+TEST(many)
 {
     struct js_rig *rig = *state;
     char subject[16];
@@ -308,19 +306,4 @@ static void many(void **state)
     js_rig_advance(rig, 5 * SECOND_NS);
     assert_int_equal(count_of(rig, "c.t"), MANY);
     assert_int_equal(stream->state->schedules.map.count, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(cron_patterns),
-        cmocka_unit_test(cron_times),
-        cmocka_unit_test_setup_teardown(once, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(repeats, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(replaced_only_by_a_clients_message, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(sources_of_bodies, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(rules, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(many, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

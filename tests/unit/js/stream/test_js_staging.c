@@ -1,19 +1,15 @@
 /* Large messages that go to their segment first, with only their place in the log. tests/sim/js has the faults that come at
  * random. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/lifecycle/lifecycle.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
 #include "ringbus/msgstage.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define BODY_BYTES 40000u
 #define BURST 12u
@@ -99,6 +95,8 @@ static int end(void **state)
     return 0;
 }
 
+TEST_FIXTURE(begin, end);
+
 static enum rb_err check_one(struct world *w, uint32_t seq)
 {
     struct rb_message message;
@@ -159,7 +157,7 @@ static const char *slot_name(struct world *w, int slot, char name[256])
     return name;
 }
 
-static void bodies_are_written_once(void **state)
+TEST(bodies_are_written_once)
 {
     struct world *w = *state;
     char name[256];
@@ -179,7 +177,7 @@ static void bodies_are_written_once(void **state)
 }
 
 /* It would wait for three writes in a row. */
-static void a_publisher_that_waits_is_not_staged(void **state)
+TEST(a_publisher_that_waits_is_not_staged)
 {
     struct world *w = *state;
     for (uint32_t i = 0; i < 100; i++) {
@@ -193,7 +191,7 @@ static void a_publisher_that_waits_is_not_staged(void **state)
     check_all(w, 0);
 }
 
-static void power_cut_at_each_turn(void **state)
+TEST_WITH(power_cut_at_each_turn, NULL, NULL)
 {
     bool all = false;
     for (uint32_t turns = 0; !all; turns++) {
@@ -222,7 +220,7 @@ static void power_cut_at_each_turn(void **state)
 }
 
 /* The sequences of those behind it were guessed wrongly. */
-static void a_refused_message_between(void **state)
+TEST(a_refused_message_between)
 {
     struct world *w = *state;
     publish(w, BURST);
@@ -243,7 +241,7 @@ static void a_refused_message_between(void **state)
     assert_int_equal(copies_of(w, 999, name, &offset), 0);
 }
 
-static void a_failing_disk_means_the_log(void **state)
+TEST_WITH(a_failing_disk_means_the_log, NULL, NULL)
 {
     static const enum rb_disk_kind kinds[] = { RB_DISK_WRITE, RB_DISK_SYNC, RB_DISK_OPEN,
                                                RB_DISK_SYNC_DIRECTORY };
@@ -262,7 +260,7 @@ static void a_failing_disk_means_the_log(void **state)
     }
 }
 
-static void a_damaged_body_costs_only_itself(void **state)
+TEST(a_damaged_body_costs_only_itself)
 {
     struct world *w = *state;
     char name[256];
@@ -282,7 +280,7 @@ static void a_damaged_body_costs_only_itself(void **state)
     assert_int_equal(check_one(w, seq), RB_ERR_CORRUPT);
 }
 
-static void an_erased_body_is_no_damage(void **state)
+TEST(an_erased_body_is_no_damage)
 {
     struct world *w = *state;
     char name[256], request[32];
@@ -301,7 +299,7 @@ static void an_erased_body_is_no_damage(void **state)
 }
 
 /* The other checkpoint knows none of the newer files, and the opening sets them aside. */
-static void one_damaged_checkpoint_loses_nothing(void **state)
+TEST_WITH(one_damaged_checkpoint_loses_nothing, NULL, NULL)
 {
     for (int slot = 0; slot < 2; slot++) {
         struct world *w = begin_world(7);
@@ -327,7 +325,7 @@ static bool has_version(struct world *w, char names[2][256], uint8_t version)
 }
 
 /* Earlier versions must refuse the store while the log names places, and can open it afterwards. */
-static void checkpoints_say_when_it_is_over(void **state)
+TEST_WITH(checkpoints_say_when_it_is_over, NULL, NULL)
 {
     for (int how = 0; how < 3; how++) {
         struct world *w = begin_world(9);
@@ -354,7 +352,7 @@ static void checkpoints_say_when_it_is_over(void **state)
     }
 }
 
-static void deleted_or_closed_meanwhile(void **state)
+TEST_WITH(deleted_or_closed_meanwhile, NULL, NULL)
 {
     for (uint32_t turns = 0; turns < 40; turns++) {
         struct world *w = begin_world(11);
@@ -379,21 +377,4 @@ static void deleted_or_closed_meanwhile(void **state)
         }
         end_world(w);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(bodies_are_written_once, begin, end),
-        cmocka_unit_test_setup_teardown(a_publisher_that_waits_is_not_staged, begin, end),
-        cmocka_unit_test(power_cut_at_each_turn),
-        cmocka_unit_test_setup_teardown(a_refused_message_between, begin, end),
-        cmocka_unit_test(a_failing_disk_means_the_log),
-        cmocka_unit_test_setup_teardown(a_damaged_body_costs_only_itself, begin, end),
-        cmocka_unit_test_setup_teardown(an_erased_body_is_no_damage, begin, end),
-        cmocka_unit_test(one_damaged_checkpoint_loses_nothing),
-        cmocka_unit_test(checkpoints_say_when_it_is_over),
-        cmocka_unit_test(deleted_or_closed_meanwhile),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

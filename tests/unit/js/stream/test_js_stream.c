@@ -1,23 +1,21 @@
 /* Streams: what each published message becomes, in the order of the checks, and what the
  * publisher is told, byte for byte. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/home/home.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
     *state = js_rig_new(7);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static void expect(struct js_rig *rig, const char *subject, const char *headers, const char *body,
                    const char *wanted)
@@ -34,7 +32,7 @@ static void expect(struct js_rig *rig, const char *subject, const char *headers,
     "{\"error\":{\"code\":" #status ",\"err_code\":" #code ",\"description\":\"" text              \
     "\"},\"stream\":\"" name "\",\"seq\":0}"
 
-static void plain_messages(void **state)
+TEST(plain_messages)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"]}");
@@ -48,7 +46,7 @@ static void plain_messages(void **state)
 }
 
 /* Every check alone; the expected bytes were taken from nats-server. */
-static void refusals(void **state)
+TEST(refusals)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"P1\",\"subjects\":[\"p1.>\"]}");
@@ -117,7 +115,7 @@ static void refusals(void **state)
 }
 
 /* A message that breaks two rules is told of the one that comes first. */
-static void order_of_checks(void **state)
+TEST(order_of_checks)
 {
     struct js_rig *rig = *state;
     static const struct {
@@ -158,7 +156,7 @@ static void order_of_checks(void **state)
     expect(rig, "o", NULL, big, ERR("O", 400, 10054, "message size exceeds maximum allowed"));
 }
 
-static void lifetimes_and_rollups(void **state)
+TEST(lifetimes_and_rollups)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"P3\",\"subjects\":[\"p3.>\"],\"allow_msg_ttl\":true,"
@@ -210,7 +208,7 @@ static uint64_t messages_of(struct js_rig *rig, const char *name, uint64_t *ret_
     return store.messages;
 }
 
-static void limits(void **state)
+TEST(limits)
 {
     struct js_rig *rig = *state;
     uint64_t first;
@@ -254,7 +252,7 @@ static void limits(void **state)
 }
 
 /* Lowered limits: a stream that refuses new messages keeps its old ones, until it may discard them. */
-static void lowered_limits(void **state)
+TEST(lowered_limits)
 {
     static const char *const lowered[] = { "\"max_msgs\":4", "\"max_bytes\":199" };
     static const char *const refusals[] = { "maximum messages exceeded", "maximum bytes exceeded" };
@@ -295,7 +293,7 @@ static void lowered_limits(void **state)
 }
 
 /* Updates in logs of release 0.1.0 have no flag: there the stream lost what exceeded its limits, and later commands rely on it. */
-static void old_updates_trim(void **state)
+TEST(old_updates_trim)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"N\",\"subjects\":[\"n\"],\"discard\":\"new\"}");
@@ -314,7 +312,7 @@ static void old_updates_trim(void **state)
     assert_int_equal(messages_of(rig, "N", NULL), 4);
 }
 
-static void account_and_server_limits(void **state)
+TEST(account_and_server_limits)
 {
     struct js_rig *rig = *state;
     rig->limits.max_storage = 200;
@@ -335,7 +333,7 @@ static void account_and_server_limits(void **state)
     assert_int_equal(rig->shared.storage, 6 * 33);
 }
 
-static void dedup_window(void **state)
+TEST(dedup_window)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"D\",\"subjects\":[\"d\"],\"duplicate_window\":1000000000}");
@@ -349,7 +347,7 @@ static void dedup_window(void **state)
     assert_int_equal(rig->js->pools.used_count, 1); /* the id of the last message */
 }
 
-static void max_age(void **state)
+TEST(max_age)
 {
     struct js_rig *rig = *state;
     uint64_t first;
@@ -369,7 +367,7 @@ static void max_age(void **state)
 }
 
 /* A shorter max_age is in force when the update is answered. */
-static void lowered_max_age(void **state)
+TEST(lowered_max_age)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"M\",\"subjects\":[\"m\"],\"duplicate_window\":1000000000}");
@@ -383,7 +381,7 @@ static void lowered_max_age(void **state)
 }
 
 /* However many messages are due at a time, they go without a pause. */
-static void expiry_keeps_up(void **state)
+TEST(expiry_keeps_up)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"M\",\"subjects\":[\"m\"],\"max_age\":1000000000,"
@@ -399,7 +397,7 @@ static void expiry_keeps_up(void **state)
     assert_int_equal(messages_of(rig, "M", NULL), 0);
 }
 
-static void delete_markers(void **state)
+TEST(delete_markers)
 {
     struct js_rig *rig = *state;
     js_rig_make(
@@ -423,7 +421,7 @@ static void delete_markers(void **state)
     assert_int_equal(messages_of(rig, "K", NULL), 0); /* a marker leaves none */
 }
 
-static void interest_without_consumers(void **state)
+TEST(interest_without_consumers)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"I\",\"subjects\":[\"i\"],\"retention\":\"interest\"}");
@@ -433,7 +431,7 @@ static void interest_without_consumers(void **state)
     assert_int_equal(messages_of(rig, "I", NULL), 0);
 }
 
-static void transforms_and_republish(void **state)
+TEST(transforms_and_republish)
 {
     struct js_rig *rig = *state;
     js_rig_make(
@@ -455,7 +453,7 @@ static void transforms_and_republish(void **state)
     assert_non_null(strstr((const char *)message->payload, "Nats-Last-Sequence: 1\r\n\r\nagain"));
 }
 
-static void headers_are_cleaned(void **state)
+TEST(headers_are_cleaned)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"H\",\"subjects\":[\"h\"]}");
@@ -474,7 +472,7 @@ static void headers_are_cleaned(void **state)
     assert_int_equal(message.payload.len, 4);
 }
 
-static void first_sequence_and_domain(void **state)
+TEST(first_sequence_and_domain)
 {
     struct js_rig *rig = *state;
     rig->settings.domain = RB_S("dom");
@@ -488,7 +486,7 @@ static void first_sequence_and_domain(void **state)
     assert_int_equal(messages_of(rig, "N", NULL), 1);
 }
 
-static void memory_streams(void **state)
+TEST(memory_streams)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"V\",\"subjects\":[\"v\"],\"storage\":\"memory\"}");
@@ -499,7 +497,7 @@ static void memory_streams(void **state)
     assert_null(js_rig_stream(rig, "V")); /* as in nats-server */
 }
 
-static void life(void **state)
+TEST(life)
 {
     struct js_rig *rig = *state;
     struct rb_js_error error;
@@ -529,7 +527,7 @@ static void life(void **state)
 }
 
 /* Too much waits: 429 with a status line, and the message is not stored. */
-static void too_many_wait(void **state)
+TEST(too_many_wait)
 {
     struct js_rig *rig = *state;
     rig->settings.max_buffered_msgs = 3;
@@ -560,7 +558,7 @@ static bool not_taken(struct js_rig *rig, const char *subject)
 }
 
 /* Of clients on other shards: those on this one hear of no responders anyway. The hash is that of account "A". */
-static void acks_for_nobody(void **state)
+TEST(acks_for_nobody)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s\"]}");
@@ -608,7 +606,7 @@ static void pass_holding_stores(struct js_rig *rig, struct held_ops *held, uint3
 }
 
 /* What the disk is too slow for waits in memory instead of being refused. */
-static void stores_that_are_behind(void **state)
+TEST(stores_that_are_behind)
 {
     static const uint8_t body[32 << 10];
     struct js_rig *rig = *state;
@@ -635,33 +633,4 @@ static void stores_that_are_behind(void **state)
     js_rig_advance(rig, 1000000000);
     assert_int_equal(js_rig_heard(rig, "acks"), 3);
     assert_string_equal(js_rig_nth(rig, "acks", 2)->body, "{\"stream\":\"S\",\"seq\":3}");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(plain_messages, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(acks_for_nobody, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(refusals, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(order_of_checks, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(lifetimes_and_rollups, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(limits, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(lowered_limits, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(old_updates_trim, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(account_and_server_limits, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(dedup_window, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(max_age, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(lowered_max_age, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(expiry_keeps_up, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(delete_markers, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(interest_without_consumers, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(transforms_and_republish, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(headers_are_cleaned, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(first_sequence_and_domain, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(memory_streams, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(life, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(too_many_wait, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(stores_that_are_behind, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,13 @@
 /* Messages that leave a stream many at a time go in slices: other streams go on, what follows waits, and a crash in between leaves
  * nothing half done. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/consumer/consumer.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define MESSAGES 2000
 #define SUBJECTS 50
@@ -110,7 +106,7 @@ static bool go_half_way(struct js_rig *rig)
     return rb_js_group_suspended(group);
 }
 
-static void slices(void **state)
+TEST(slices)
 {
     uint32_t earlier = 0; /* the other stream stored its message */
     for (size_t work = 0; work < sizeof(works) / sizeof(works[0]); work++) {
@@ -149,7 +145,7 @@ static void slices(void **state)
     assert_true(earlier > 8);
 }
 
-static void cuts(void **state)
+TEST(cuts)
 {
     for (size_t work = 0; work < sizeof(works) / sizeof(works[0]); work++) {
         struct js_rig *rig = js_rig_new(work + 1);
@@ -166,7 +162,7 @@ static void cuts(void **state)
 }
 
 /* Consumers learn of a purge in slices, and a monitor page may ask for them by name between two. */
-static void lists_of_consumers_meanwhile(void **state)
+TEST(lists_of_consumers_meanwhile)
 {
     enum { CONSUMERS = 9 };
     struct js_rig *rig = js_rig_new(1);
@@ -189,14 +185,4 @@ static void lists_of_consumers_meanwhile(void **state)
     }
     void *given = rig;
     js_rig_free(&given);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(slices),
-        cmocka_unit_test(cuts),
-        cmocka_unit_test(lists_of_consumers_meanwhile),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

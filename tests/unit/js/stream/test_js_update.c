@@ -1,21 +1,19 @@
 /* Changes of a stream that is served: deleted messages, purges, and subjects that no other stream
  * may have. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
-#include <stdint.h>
-#include <cmocka.h>
 
 #include "js/leader/leader.h"
 #include "js/stream/stream.h"
 #include "js_rig.h"
+#include "test.h"
 
 static int setup(void **state)
 {
     *state = js_rig_new(7);
     return 0;
 }
+
+TEST_FIXTURE(setup, js_rig_free);
 
 static struct rb_js_outcome last_outcome;
 
@@ -44,7 +42,7 @@ static uint64_t purge(struct js_rig *rig, const char *name, const char *filter, 
 }
 
 /* Whoever may purge can use up all sequences: the stream refuses messages then, and goes on. */
-static void sequences_end(void **state)
+TEST(sequences_end)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"END\",\"subjects\":[\"end\"]}");
@@ -58,7 +56,7 @@ static void sequences_end(void **state)
     assert_non_null(js_rig_stream(rig, "END"));
 }
 
-static void deletes_and_purges(void **state)
+TEST(deletes_and_purges)
 {
     struct js_rig *rig = *state;
     struct rb_msgstore_state left;
@@ -93,7 +91,7 @@ static void expect_taken(struct js_rig *rig, const char *json)
 }
 
 /* Also after streams changed or went. */
-static void subjects_belong_to_one_stream(void **state)
+TEST(subjects_belong_to_one_stream)
 {
     struct js_rig *rig = *state;
     js_rig_make(rig, "{\"name\":\"T1\",\"subjects\":[\"t.a.*\"]}");
@@ -112,7 +110,7 @@ static void subjects_belong_to_one_stream(void **state)
 }
 
 /* Of two lists the shorter one is looked up in the longer one, whichever is the new stream's. */
-static void long_lists_of_subjects_are_compared(void **state)
+TEST(long_lists_of_subjects_are_compared)
 {
     struct js_rig *rig = *state;
     char many[2048], more[2048];
@@ -133,15 +131,4 @@ static void long_lists_of_subjects_are_compared(void **state)
     expect_taken(rig, more);
     (void)snprintf(more + len, sizeof(more) - len, ",\"l.e\"]}");
     js_rig_make(rig, more);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(sequences_end, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(deletes_and_purges, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(subjects_belong_to_one_stream, setup, js_rig_free),
-        cmocka_unit_test_setup_teardown(long_lists_of_subjects_are_compared, setup, js_rig_free),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,6 @@
 /* test_mqtt_senders.c - a stream's table of senders, when it has as many as MQTT clients bring. */
 #include "js/state/senders.h"
-
-#include <setjmp.h>
-#include <stdarg.h>
-
-#include <cmocka.h>
+#include "test.h"
 
 #define SLICE_STEPS 1000u
 
@@ -40,7 +36,7 @@ static void free_all(struct rb_js_senders *table)
 }
 
 /* All replicas have to forget the same one, also those that have loaded the table. */
-static void the_longest_silent_is_forgotten(void **state)
+TEST(the_longest_silent_is_forgotten)
 {
     static const uint64_t lasts[] = { 0, 11, 0, 12, 0, 10 };
     struct rb_js_senders table = { 0 };
@@ -60,7 +56,7 @@ static void the_longest_silent_is_forgotten(void **state)
     free_all(&table);
 }
 
-static void a_sender_is_kept_until_it_ends(void **state)
+TEST(a_sender_is_kept_until_it_ends)
 {
     const uint64_t count = RB_JS_SENDERS_MAX + 3;
     struct rb_js_senders table = { 0 };
@@ -82,13 +78,4 @@ static void a_sender_is_kept_until_it_ends(void **state)
     assert_true(rb_js_senders_note(&table, &budget, count, 8, 20)); /* nobody would end it again */
     assert_int_equal(table.lists[RB_JS_KEPT].by_id.count, 1);
     free_all(&table);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_longest_silent_is_forgotten),
-        cmocka_unit_test(a_sender_is_kept_until_it_ends),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,12 @@
 /* The command line: Go's rules for flags, what each flag sets, what is refused. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/options.h"
 #include "server/config/config.h"
+#include "test.h"
 
 #define WORDS_MAX 24
 
@@ -50,7 +45,7 @@ static void expect_bad(const char *line, const char *wanted)
     assert_non_null(strstr(output + strlen(output) + 1, "Usage: ringbus [options]"));
 }
 
-static void nothing_given_means_defaults(void **state)
+TEST(nothing_given_means_defaults)
 {
     (void)state;
     struct rb_config defaults;
@@ -62,7 +57,7 @@ static void nothing_given_means_defaults(void **state)
     expect("ringbus --", RB_ARGS_RUN, "");
 }
 
-static void every_flag_has_its_effect(void **state)
+TEST(every_flag_has_its_effect)
 {
     (void)state;
     expect("bin/ringbus -a h --port=5 -n n1 -client_advertise a:6 -P p -l l -D -V -T=false "
@@ -85,7 +80,7 @@ static void every_flag_has_its_effect(void **state)
     assert_string_equal(config.token, "t");
 }
 
-static void aliases(void **state)
+TEST(aliases)
 {
     (void)state;
     expect("ringbus --addr a1 --net a2 -server_name s -pid p -log l -DVV", RB_ARGS_RUN, "");
@@ -102,7 +97,7 @@ static void aliases(void **state)
     assert_true(config.debug && config.trace && config.trace_verbose);
 }
 
-static void values_may_begin_with_a_dash(void **state)
+TEST(values_may_begin_with_a_dash)
 {
     (void)state;
     expect("ringbus -p -1", RB_ARGS_RUN, "");
@@ -115,7 +110,7 @@ static void values_may_begin_with_a_dash(void **state)
     assert_int_equal(config.port, 4222);
 }
 
-static void booleans_take_values_with_an_equals_sign_only(void **state)
+TEST(booleans_take_values_with_an_equals_sign_only)
 {
     (void)state;
     expect("ringbus -D=false -V=T", RB_ARGS_RUN, "");
@@ -126,7 +121,7 @@ static void booleans_take_values_with_an_equals_sign_only(void **state)
     expect_bad("ringbus -D=", "invalid boolean value \"\" for -D: parse error\n");
 }
 
-static void bad_flags_show_the_usage(void **state)
+TEST(bad_flags_show_the_usage)
 {
     (void)state;
     expect_bad("ringbus -foo", "flag provided but not defined: -foo\n");
@@ -140,7 +135,7 @@ static void bad_flags_show_the_usage(void **state)
     expect_bad("ringbus -=", "bad flag syntax: -=\n");
 }
 
-static void words_after_the_flags(void **state)
+TEST(words_after_the_flags)
 {
     (void)state;
     expect("ringbus foo -p 1", RB_ARGS_EXIT_FAIL, "ringbus: unrecognized command: \"foo\"\n");
@@ -151,7 +146,7 @@ static void words_after_the_flags(void **state)
     assert_non_null(strstr(output, "Usage: nats-server [options]"));
 }
 
-static void versions(void **state)
+TEST(versions)
 {
     (void)state;
     static const char own[] = "ringbus: v" RB_VERSION " (compatible with nats-server v2.15.3)\n";
@@ -163,7 +158,7 @@ static void versions(void **state)
     expect("ringbus -v=false", RB_ARGS_RUN, "");
 }
 
-static void flags_of_the_cluster(void **state)
+TEST(flags_of_the_cluster)
 {
     expect("ringbus --cluster nats://u:p%40@h:-1 --routes nats://a:1,nats://x:y@b:2 --cluster_name "
            "n --cluster_advertise c:3 --no_advertise --connect_retries 4",
@@ -185,7 +180,7 @@ static void flags_of_the_cluster(void **state)
     assert_false(config.lists->cluster->set || config.lists->cluster->no_advertise);
 }
 
-static void flags_of_the_cluster_that_are_refused(void **state)
+TEST(flags_of_the_cluster_that_are_refused)
 {
     static const struct {
         const char *flags, *problem;
@@ -211,7 +206,7 @@ static void flags_of_the_cluster_that_are_refused(void **state)
     }
 }
 
-static void flags_of_the_cluster_come_over_the_file(void **state)
+TEST(flags_of_the_cluster_come_over_the_file)
 {
     char path[] = "/tmp/ringbus-args-XXXXXX", line[256], error[RB_CONFIG_ERROR_MAX];
     int fd = mkstemp(path);
@@ -246,7 +241,7 @@ static void flags_of_the_cluster_come_over_the_file(void **state)
     unlink(path);
 }
 
-static void flags_of_jetstream(void **state)
+TEST(flags_of_jetstream)
 {
     (void)state;
     expect("ringbus -p 1", RB_ARGS_RUN, "");
@@ -260,7 +255,7 @@ static void flags_of_jetstream(void **state)
     assert_string_equal(config.jetstream.store_dir, "/y");
 }
 
-static void flags_of_monitor_log_and_files(void **state)
+TEST(flags_of_monitor_log_and_files)
 {
     (void)state;
     expect("ringbus -m 8222 -s -r udp://h:1 -ports_file_dir d -log_size_limit 100", RB_ARGS_RUN,
@@ -277,7 +272,7 @@ static void flags_of_monitor_log_and_files(void **state)
            "ringbus: can't specify both HTTP (1) and HTTPs (2) ports\n");
 }
 
-static void tls_flags(void **state)
+TEST(tls_flags)
 {
     (void)state;
     expect("ringbus -tls", RB_ARGS_EXIT_FAIL,
@@ -294,7 +289,7 @@ static void tls_flags(void **state)
     assert_non_null(strstr(output, "cert_file"));
 }
 
-static void signals_are_passed_on_before_the_file_is_read(void **state)
+TEST(signals_are_passed_on_before_the_file_is_read)
 {
     (void)state;
     expect("ringbus -c /no/such --signal ldm=12*", RB_ARGS_SIGNAL, "ldm=12*");
@@ -302,7 +297,7 @@ static void signals_are_passed_on_before_the_file_is_read(void **state)
     expect("ringbus -signal=reopen=/run/p.pid", RB_ARGS_SIGNAL, "reopen=/run/p.pid");
 }
 
-static void values_are_checked(void **state)
+TEST(values_are_checked)
 {
     (void)state;
     expect("ringbus -p 99999", RB_ARGS_EXIT_FAIL,
@@ -333,6 +328,8 @@ static int remove_file(void **state)
     return unlink(path);
 }
 
+TEST_GROUP(.setup = make_file, .teardown = remove_file);
+
 static void write_file(const char *text)
 {
     FILE *file = fopen(path, "w");
@@ -348,7 +345,7 @@ static enum rb_args_action parse_with_file(const char *program, const char *flag
     return parse(line);
 }
 
-static void flags_lie_over_the_file(void **state)
+TEST(flags_lie_over_the_file)
 {
     (void)state;
     write_file("port: 1000\ndebug: true\nserver_name: filed\n");
@@ -360,7 +357,7 @@ static void flags_lie_over_the_file(void **state)
     assert_int_equal(strlen(config.config_digest), 7 + 64);
 }
 
-static void check_mode(void **state)
+TEST(check_mode)
 {
     (void)state;
     char wanted[256];
@@ -382,7 +379,7 @@ static void check_mode(void **state)
            "ringbus: open no/such.conf: no such file or directory\n");
 }
 
-static void check_mode_compares_with_the_next_file(void **state)
+TEST(check_mode_compares_with_the_next_file)
 {
     (void)state;
     char now[sizeof(path)], wanted[512];
@@ -408,7 +405,7 @@ static void check_mode_compares_with_the_next_file(void **state)
     unlink(now);
 }
 
-static void warnings_pass_but_not_in_check_mode(void **state)
+TEST(warnings_pass_but_not_in_check_mode)
 {
     (void)state;
     char wanted[256];
@@ -424,7 +421,7 @@ static void warnings_pass_but_not_in_check_mode(void **state)
 }
 
 /* -user is over the file's token, -auth over the file's user; over users it cannot lie. */
-static void login_flags_over_the_file(void **state)
+TEST(login_flags_over_the_file)
 {
     (void)state;
     write_file("authorization {token: t}\n");
@@ -440,7 +437,7 @@ static void login_flags_over_the_file(void **state)
     assert_string_equal(output, "ringbus: Can not have a token and a users array\n");
 }
 
-static void a_reload_lays_the_flags_over_the_new_file(void **state)
+TEST(a_reload_lays_the_flags_over_the_new_file)
 {
     (void)state;
     struct rb_config reloaded;
@@ -463,7 +460,7 @@ static void a_reload_lays_the_flags_over_the_new_file(void **state)
     rb_config_deinit(&reloaded);
 }
 
-static void a_reload_that_fails_says_why(void **state)
+TEST(a_reload_that_fails_says_why)
 {
     (void)state;
     struct rb_config reloaded;
@@ -483,7 +480,7 @@ static void a_reload_that_fails_says_why(void **state)
                         "can only reload config when a file is provided using -c or --config");
 }
 
-static void refusals_leave_the_configuration(void **state)
+TEST(refusals_leave_the_configuration)
 {
     (void)state;
     struct rb_config defaults;
@@ -493,35 +490,4 @@ static void refusals_leave_the_configuration(void **state)
     assert_string_equal(
         output, "ringbus: max_payload (10485760) cannot be higher than max_pending (1048576)\n");
     assert_memory_equal(&config, &defaults, sizeof(config));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_given_means_defaults),
-        cmocka_unit_test(every_flag_has_its_effect),
-        cmocka_unit_test(aliases),
-        cmocka_unit_test(values_may_begin_with_a_dash),
-        cmocka_unit_test(booleans_take_values_with_an_equals_sign_only),
-        cmocka_unit_test(bad_flags_show_the_usage),
-        cmocka_unit_test(words_after_the_flags),
-        cmocka_unit_test(versions),
-        cmocka_unit_test(flags_of_the_cluster),
-        cmocka_unit_test(flags_of_the_cluster_that_are_refused),
-        cmocka_unit_test(flags_of_the_cluster_come_over_the_file),
-        cmocka_unit_test(values_are_checked),
-        cmocka_unit_test(flags_of_monitor_log_and_files),
-        cmocka_unit_test(flags_of_jetstream),
-        cmocka_unit_test(tls_flags),
-        cmocka_unit_test(signals_are_passed_on_before_the_file_is_read),
-        cmocka_unit_test(login_flags_over_the_file),
-        cmocka_unit_test(a_reload_lays_the_flags_over_the_new_file),
-        cmocka_unit_test(a_reload_that_fails_says_why),
-        cmocka_unit_test(flags_lie_over_the_file),
-        cmocka_unit_test(check_mode),
-        cmocka_unit_test(check_mode_compares_with_the_next_file),
-        cmocka_unit_test(warnings_pass_but_not_in_check_mode),
-        cmocka_unit_test(refusals_leave_the_configuration),
-    };
-    return cmocka_run_group_tests(tests, make_file, remove_file);
 }

@@ -1,17 +1,12 @@
 /* The configuration grammar: what nats-server 2.15 reads, as what, and what it refuses. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "server/grammar/conf.h"
+#include "test.h"
 
 #define ERROR_MAX 1024
 
@@ -85,7 +80,7 @@ static void expect_error(const char *text, const char *wanted)
     assert_null(conf.arena);
 }
 
-static void numbers_have_units(void **state)
+TEST(numbers_have_units)
 {
     (void)state;
     expect_int("a: 1m", 1000000);
@@ -102,7 +97,7 @@ static void numbers_have_units(void **state)
     expect_int("a: -9223372036854775808", INT64_MIN);
 }
 
-static void numbers_out_of_range_are_refused(void **state)
+TEST(numbers_out_of_range_are_refused)
 {
     (void)state;
     expect_error("a: 9223372036854775808",
@@ -111,7 +106,7 @@ static void numbers_out_of_range_are_refused(void **state)
     expect_error("a: 8eb", "integer '8eb' is out of the range (t.conf:1:6)");
 }
 
-static void what_only_begins_like_a_number_is_text(void **state)
+TEST(what_only_begins_like_a_number_is_text)
 {
     (void)state;
     expect_text("a: 2s", "2s");
@@ -127,7 +122,7 @@ static void what_only_begins_like_a_number_is_text(void **state)
     expect_text("a: \"1024\"", "1024");
 }
 
-static void floats_and_dates(void **state)
+TEST(floats_and_dates)
 {
     (void)state;
     struct rb_conf conf = parse("a: -1.5\nb: 2016-05-04T18:53:41Z\n");
@@ -142,7 +137,7 @@ static void floats_and_dates(void **state)
     expect_error("a: .5", "Parse error on line 1: 'Floats must start with a digit' (t.conf:1:3)");
 }
 
-static void booleans_are_bare_words(void **state)
+TEST(booleans_are_bare_words)
 {
     (void)state;
     static const char *const yes[] = { "a: true", "a: YES", "a: On" };
@@ -160,7 +155,7 @@ static void booleans_are_bare_words(void **state)
     expect_text("a: onx", "onx");
 }
 
-static void text_forms(void **state)
+TEST(text_forms)
 {
     (void)state;
     expect_text("a: \"x\\ty\\x41\\\"\"", "x\ty\x41\"");
@@ -182,7 +177,7 @@ static void text_forms(void **state)
                  "Parse error on line 2: 'Unexpected EOF processing block.' (t.conf:2:1)");
 }
 
-static void separators(void **state)
+TEST(separators)
 {
     (void)state;
     expect_same("a 1\nb = 2, c: 3; d\t4", "a: 1\nb: 2\nc: 3\nd: 4\n");
@@ -206,7 +201,7 @@ static void separators(void **state)
                  "Parse error on line 2: 'Expected value but found new line' (t.conf:1:2)");
 }
 
-static void nothing_is_dropped_in_silence(void **state)
+TEST(nothing_is_dropped_in_silence)
 {
     (void)state;
     expect_error("a {b}\n}", "Parse error on line 2: 'Expected a map value, but got '}' instead.' "
@@ -217,14 +212,14 @@ static void nothing_is_dropped_in_silence(void **state)
                           "with '//' or '#'' (t.conf:1:0)");
 }
 
-static void repeated_keys_replace(void **state)
+TEST(repeated_keys_replace)
 {
     (void)state;
     expect_same("a {b: 1}\na {c: 2}", "a {c: 2}");
     expect_same("a: 1\nb: 2\na: 3", "a: 3\nb: 2");
 }
 
-static void variables_look_outwards_then_at_the_environment(void **state)
+TEST(variables_look_outwards_then_at_the_environment)
 {
     (void)state;
     setenv("RB_TEST_FIVE", "5", 1);
@@ -248,7 +243,7 @@ static void variables_look_outwards_then_at_the_environment(void **state)
                  "reference cycle for 'RB_TEST_SELF' (RB_TEST_SELF:1:13)");
 }
 
-static void used_variables_are_marked(void **state)
+TEST(used_variables_are_marked)
 {
     (void)state;
     struct rb_conf conf = parse("x: 3\ny: 4\na: $x");
@@ -258,7 +253,7 @@ static void used_variables_are_marked(void **state)
 }
 
 /* The tree must not point into the environment or the caller's text. */
-static void the_tree_owns_its_text(void **state)
+TEST(the_tree_owns_its_text)
 {
     (void)state;
     char text[] = "a: $RB_TEST_OWN\nb: word\n";
@@ -274,7 +269,7 @@ static void the_tree_owns_its_text(void **state)
     rb_conf_deinit(&conf);
 }
 
-static void positions_are_those_of_nats_server(void **state)
+TEST(positions_are_those_of_nats_server)
 {
     (void)state;
     struct rb_conf conf = parse("a: 1;b: 2\n  c: 3\n\"d\": 4\n");
@@ -289,7 +284,7 @@ static void positions_are_those_of_nats_server(void **state)
     rb_conf_deinit(&conf);
 }
 
-static void depth_is_bounded(void **state)
+TEST(depth_is_bounded)
 {
     (void)state;
     char text[4 * RB_CONF_DEPTH_MAX + 32] = "a: ";
@@ -313,7 +308,7 @@ static void depth_is_bounded(void **state)
 }
 
 /* Each variable doubles the one before: the tree would have 2^30 values if it were walked. */
-static void variables_cannot_multiply_without_bound(void **state)
+TEST(variables_cannot_multiply_without_bound)
 {
     (void)state;
     char text[4096] = "v0: [x, y]\n", line[64];
@@ -328,7 +323,7 @@ static void variables_cannot_multiply_without_bound(void **state)
     assert_string_equal(error, "configuration has more than 4194304 values");
 }
 
-static void digests_are_those_of_nats_server(void **state)
+TEST(digests_are_those_of_nats_server)
 {
     (void)state;
     /* printed by nats-server -t */
@@ -387,7 +382,9 @@ static int remove_folder(void **state)
     return failed;
 }
 
-static void includes_are_relative_to_their_file(void **state)
+TEST_GROUP(.setup = make_folder, .teardown = remove_folder);
+
+TEST(includes_are_relative_to_their_file)
 {
     (void)state;
     char path[256], error[ERROR_MAX];
@@ -408,7 +405,7 @@ static void includes_are_relative_to_their_file(void **state)
     rb_conf_deinit(&conf);
 }
 
-static void includes_do_not_see_outer_variables(void **state)
+TEST(includes_do_not_see_outer_variables)
 {
     (void)state;
     char path[256], error[ERROR_MAX];
@@ -422,7 +419,7 @@ static void includes_do_not_see_outer_variables(void **state)
                            "on line 1 can not be found"));
 }
 
-static void includes_end(void **state)
+TEST(includes_end)
 {
     (void)state;
     char path[256], error[ERROR_MAX];
@@ -433,7 +430,7 @@ static void includes_end(void **state)
     assert_non_null(strstr(error, "it includes itself ("));
 }
 
-static void missing_files_are_named(void **state)
+TEST(missing_files_are_named)
 {
     (void)state;
     char error[ERROR_MAX];
@@ -446,7 +443,7 @@ static void missing_files_are_named(void **state)
                  "directory (t.conf:1:20)");
 }
 
-static void includes_by_absolute_path(void **state)
+TEST(includes_by_absolute_path)
 {
     (void)state;
     char text[1200], here[1000], error[ERROR_MAX];
@@ -461,7 +458,7 @@ static void includes_by_absolute_path(void **state)
 }
 
 /* The place and the reason are whole, however long the names before them are. */
-static void long_names_do_not_cut_the_reason(void **state)
+TEST(long_names_do_not_cut_the_reason)
 {
     (void)state;
     char text[1600], name[1200], error[8192];
@@ -494,7 +491,7 @@ static void expect_blank(const char *blank)
     expect_same(text, clean);
 }
 
-static void blanks_beyond_ascii_are_blanks(void **state)
+TEST(blanks_beyond_ascii_are_blanks)
 {
     (void)state;
     static const char *const blanks[] = {
@@ -530,7 +527,7 @@ static void expect_warning(const char *text, const char *a, const char *wanted)
     rb_conf_deinit(&conf);
 }
 
-static void characters_without_width_are_no_part_of_words(void **state)
+TEST(characters_without_width_are_no_part_of_words)
 {
     (void)state;
     static const char *const marks[] = { "\xe2\x80\x8b", "\xe2\x80\x8d", "\xe2\x81\xa0",
@@ -552,7 +549,7 @@ static void characters_without_width_are_no_part_of_words(void **state)
         "quotes");
 }
 
-static void typographic_quotes_are_quotes(void **state)
+TEST(typographic_quotes_are_quotes)
 {
     (void)state;
     expect_text("a: \xe2\x80\x9cx y\\t\xe2\x80\x9d", "x y\t");
@@ -580,7 +577,7 @@ static void typographic_quotes_are_quotes(void **state)
         "not with a straight quote.' (t.conf:3:5)");
 }
 
-static void line_ends(void **state)
+TEST(line_ends)
 {
     (void)state;
     static const char *const ends[] = { "\r", "\r\n", "\n\n", "\xe2\x80\xa8", "\xe2\x80\xa9" };
@@ -599,7 +596,7 @@ static void line_ends(void **state)
 }
 
 /* Release 0.1.0 took such files, so the text stays as it is. */
-static void bytes_that_are_no_utf8_give_a_warning(void **state)
+TEST(bytes_that_are_no_utf8_give_a_warning)
 {
     (void)state;
     static const struct {
@@ -651,7 +648,7 @@ static void expect_utf16(bool big, bool mark)
     assert_string_equal(error, "t.conf is damaged UTF-16 text; save it as UTF-8");
 }
 
-static void encodings_of_files(void **state)
+TEST(encodings_of_files)
 {
     (void)state;
     expect_same("\xef\xbb\xbf# c\na: 1", "a: 1");
@@ -662,39 +659,4 @@ static void encodings_of_files(void **state)
     expect_utf16(true, true);
     expect_utf16(false, false);
     expect_utf16(true, false);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(numbers_have_units),
-        cmocka_unit_test(numbers_out_of_range_are_refused),
-        cmocka_unit_test(what_only_begins_like_a_number_is_text),
-        cmocka_unit_test(floats_and_dates),
-        cmocka_unit_test(booleans_are_bare_words),
-        cmocka_unit_test(text_forms),
-        cmocka_unit_test(separators),
-        cmocka_unit_test(nothing_is_dropped_in_silence),
-        cmocka_unit_test(repeated_keys_replace),
-        cmocka_unit_test(variables_look_outwards_then_at_the_environment),
-        cmocka_unit_test(used_variables_are_marked),
-        cmocka_unit_test(the_tree_owns_its_text),
-        cmocka_unit_test(positions_are_those_of_nats_server),
-        cmocka_unit_test(depth_is_bounded),
-        cmocka_unit_test(variables_cannot_multiply_without_bound),
-        cmocka_unit_test(digests_are_those_of_nats_server),
-        cmocka_unit_test(includes_are_relative_to_their_file),
-        cmocka_unit_test(includes_do_not_see_outer_variables),
-        cmocka_unit_test(includes_end),
-        cmocka_unit_test(missing_files_are_named),
-        cmocka_unit_test(includes_by_absolute_path),
-        cmocka_unit_test(long_names_do_not_cut_the_reason),
-        cmocka_unit_test(blanks_beyond_ascii_are_blanks),
-        cmocka_unit_test(characters_without_width_are_no_part_of_words),
-        cmocka_unit_test(typographic_quotes_are_quotes),
-        cmocka_unit_test(line_ends),
-        cmocka_unit_test(bytes_that_are_no_utf8_give_a_warning),
-        cmocka_unit_test(encodings_of_files),
-    };
-    return cmocka_run_group_tests(tests, make_folder, remove_folder);
 }

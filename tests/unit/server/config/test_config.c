@@ -1,18 +1,15 @@
 /* test_config.c - options: their effect, the values they accept, and errors. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/bounds.h"
 #include "config_rig.h"
 #include "server/config/config.h"
+#include "test.h"
 
-static void defaults_are_those_of_nats_server(void **state)
+TEST_FIXTURE(NULL, give_back);
+
+TEST(defaults_are_those_of_nats_server)
 {
     (void)state;
     struct rb_config config = load("");
@@ -32,7 +29,7 @@ static void defaults_are_those_of_nats_server(void **state)
     assert_string_equal(config.transport, "uring");
 }
 
-static void every_option_has_its_effect(void **state)
+TEST(every_option_has_its_effect)
 {
     (void)state;
     struct rb_config config = load(
@@ -65,7 +62,7 @@ static void every_option_has_its_effect(void **state)
     assert_int_equal(config.memory_budget_bytes, 1 << 30);
 }
 
-static void aliases_and_case(void **state)
+TEST(aliases_and_case)
 {
     (void)state;
     struct rb_config config = load("Net: h\nLOGFILE: l\npidfile: p\nmax_conn: 1\nmax_subs: 2\n"
@@ -81,7 +78,7 @@ static void aliases_and_case(void **state)
     assert_string_equal(config.pass, "w");
 }
 
-static void listen_forms(void **state)
+TEST(listen_forms)
 {
     (void)state;
     struct rb_config config = load("listen: 127.0.0.1:-1");
@@ -106,7 +103,7 @@ static void listen_forms(void **state)
     expect_error("listen: \"h:-2\"", "t.conf:1:0: port -2 is not between -1 and 65535");
 }
 
-static void zero_and_below(void **state)
+TEST(zero_and_below)
 {
     (void)state;
     struct rb_config config = load("max_connections: 0\nmax_subs: -1\nmax_traced_msg_len: -1\n"
@@ -125,7 +122,7 @@ static void zero_and_below(void **state)
     expect_error("ping_interval: \"-5s\"", "t.conf:1:0: ping_interval value can not be negative");
 }
 
-static void durations(void **state)
+TEST(durations)
 {
     (void)state;
     assert_int_equal(load("ping_interval: \"1.5h\"").ping_interval_ns, 5400 * SECOND_NS);
@@ -146,7 +143,7 @@ static void durations(void **state)
                  "t.conf:1:0: error parsing ping_interval: time: invalid duration \"9999999h\"");
 }
 
-static void bare_seconds_warn(void **state)
+TEST(bare_seconds_warn)
 {
     (void)state;
     struct rb_config config;
@@ -166,7 +163,7 @@ static void bare_seconds_warn(void **state)
                  "t.conf:2:1: \"ping_interval\" takes a whole number, not true or false");
 }
 
-static void wrong_types(void **state)
+TEST(wrong_types)
 {
     (void)state;
     expect_error("port: abc", "t.conf:1:0: \"port\" takes a whole number, not a text");
@@ -183,7 +180,7 @@ static void wrong_types(void **state)
     expect_error("host: \"a\\x00b\"", "t.conf:1:0: host contains a zero byte");
 }
 
-static void authorization(void **state)
+TEST(authorization)
 {
     (void)state;
     struct rb_config config = load("authorization {user: u, pass: p, timeout: 0.5}");
@@ -206,7 +203,7 @@ static void authorization(void **state)
     expect_error("authorization {bla: 1}", "t.conf:1:15: unknown field \"bla\"");
 }
 
-static void long_auth_timeouts_warn(void **state)
+TEST(long_auth_timeouts_warn)
 {
     (void)state;
     struct rb_config config;
@@ -224,7 +221,7 @@ static void long_auth_timeouts_warn(void **state)
 
 /* An option that nats-server knows and ringbus does not support is refused as such, not as a typing
  * error. */
-static void known_options_are_refused_by_name(void **state)
+TEST(known_options_are_refused_by_name)
 {
     (void)state;
     expect_error("feature_flags {x: 1}",
@@ -238,7 +235,7 @@ static void known_options_are_refused_by_name(void **state)
 }
 
 /* Empty blocks, which templates leave for a feature that is off, switch nothing on. */
-static void empty_values_of_refused_options_are_fine(void **state)
+TEST(empty_values_of_refused_options_are_fine)
 {
     (void)state;
     (void)load("cluster {}\nleafnodes {remotes: [], port: 0}\ngateway {name: \"\"}\nmqtt {}\n"
@@ -250,7 +247,7 @@ static void empty_values_of_refused_options_are_fine(void **state)
 }
 
 /* A variable with the name of an option beside the users that refer to it. */
-static void passwords_without_a_user_do_not_exclude_users(void **state)
+TEST(passwords_without_a_user_do_not_exclude_users)
 {
     (void)state;
     struct rb_config config =
@@ -262,7 +259,7 @@ static void passwords_without_a_user_do_not_exclude_users(void **state)
                  "t.conf:1:0: Can not have a single user/pass and a users array");
 }
 
-static void unknown_fields_unless_variables(void **state)
+TEST(unknown_fields_unless_variables)
 {
     (void)state;
     expect_error("foo: 1\nbar {x: 2}\n",
@@ -270,7 +267,7 @@ static void unknown_fields_unless_variables(void **state)
     assert_int_equal(load("my_port: 4300\nport: $my_port").port, 4300);
 }
 
-static void own_options_have_ranges(void **state)
+TEST(own_options_have_ranges)
 {
     (void)state;
     expect_error("shards: 0", "t.conf:1:0: shards 0 is not between 1 and 64");
@@ -279,7 +276,7 @@ static void own_options_have_ranges(void **state)
     assert_int_equal(load("shards: 64").shards, RB_SHARDS_MAX);
 }
 
-static void text_that_does_not_fit_is_refused(void **state)
+TEST(text_that_does_not_fit_is_refused)
 {
     (void)state;
     char text[RB_CONFIG_TEXT_MAX + 64], name[RB_CONFIG_TEXT_MAX + 1];
@@ -292,7 +289,7 @@ static void text_that_does_not_fit_is_refused(void **state)
     expect_error("server_name: \"a b\"", "t.conf:1:0: server name cannot contain spaces");
 }
 
-static void many_errors_fit_the_buffer(void **state)
+TEST(many_errors_fit_the_buffer)
 {
     (void)state;
     static char text[32768];
@@ -312,7 +309,7 @@ static void many_errors_fit_the_buffer(void **state)
 }
 
 /* Values lose their middle, places and reasons nothing. */
-static void long_values_do_not_cut_the_reason(void **state)
+TEST(long_values_do_not_cut_the_reason)
 {
     (void)state;
     static char value[6000], text[16384], path[1200];
@@ -337,7 +334,7 @@ static void long_values_do_not_cut_the_reason(void **state)
     }
 }
 
-static void rules_between_options(void **state)
+TEST(rules_between_options)
 {
     (void)state;
     char error[RB_CONFIG_ERROR_MAX];
@@ -364,7 +361,7 @@ static void expect_conflict(const char *text, const char *wanted)
     }
 }
 
-static void more_rules_between_options(void **state)
+TEST(more_rules_between_options)
 {
     (void)state;
     char error[RB_CONFIG_ERROR_MAX];
@@ -399,7 +396,7 @@ static void more_rules_between_options(void **state)
 }
 
 /* The options that came after the first ones, each with a value that is not its default. */
-static void every_later_option_has_its_effect(void **state)
+TEST(every_later_option_has_its_effect)
 {
     (void)state;
     struct rb_config config =
@@ -437,7 +434,7 @@ static void every_later_option_has_its_effect(void **state)
     assert_int_equal(config.log_size_limit, 0);
 }
 
-static void later_options_are_checked(void **state)
+TEST(later_options_are_checked)
 {
     (void)state;
     expect_error("server_tags: 5", "t.conf:1:0: error parsing tags: unsupported type int64");
@@ -464,7 +461,7 @@ static void later_options_are_checked(void **state)
 }
 
 /* A file may switch features off that ringbus does not have. */
-static void off_is_accepted(void **state)
+TEST(off_is_accepted)
 {
     (void)state;
     (void)load("jetstream: false\ndisable_sublist_cache: false\nprof_port: 0\nocsp: false\n"
@@ -475,7 +472,7 @@ static void off_is_accepted(void **state)
 }
 
 /* A text from outside must not make us read files or the environment. */
-static void closed_texts_read_nothing_else(void **state)
+TEST(closed_texts_read_nothing_else)
 {
     (void)state;
     struct rb_config config;
@@ -497,7 +494,7 @@ static void closed_texts_read_nothing_else(void **state)
 }
 
 /* Programs fill the struct themselves and seal it. */
-static void a_configuration_without_text_can_be_sealed(void **state)
+TEST(a_configuration_without_text_can_be_sealed)
 {
     (void)state;
     struct rb_config config, copy;
@@ -523,7 +520,7 @@ static void a_configuration_without_text_can_be_sealed(void **state)
     rb_config_deinit(&config);
 }
 
-static void the_file_and_its_digest_are_kept(void **state)
+TEST(the_file_and_its_digest_are_kept)
 {
     (void)state;
     struct rb_config config = load("port: 4222\n");
@@ -533,37 +530,4 @@ static void the_file_and_its_digest_are_kept(void **state)
     char error[RB_CONFIG_ERROR_MAX];
     assert_int_equal(rb_config_load_file(&config, "no/such.conf", error), RB_ERR_INVALID);
     assert_string_equal(error, "open no/such.conf: no such file or directory");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_teardown(defaults_are_those_of_nats_server, give_back),
-        cmocka_unit_test_teardown(every_option_has_its_effect, give_back),
-        cmocka_unit_test_teardown(aliases_and_case, give_back),
-        cmocka_unit_test_teardown(listen_forms, give_back),
-        cmocka_unit_test_teardown(zero_and_below, give_back),
-        cmocka_unit_test_teardown(durations, give_back),
-        cmocka_unit_test_teardown(bare_seconds_warn, give_back),
-        cmocka_unit_test_teardown(wrong_types, give_back),
-        cmocka_unit_test_teardown(authorization, give_back),
-        cmocka_unit_test_teardown(long_auth_timeouts_warn, give_back),
-        cmocka_unit_test_teardown(known_options_are_refused_by_name, give_back),
-        cmocka_unit_test_teardown(empty_values_of_refused_options_are_fine, give_back),
-        cmocka_unit_test_teardown(passwords_without_a_user_do_not_exclude_users, give_back),
-        cmocka_unit_test_teardown(unknown_fields_unless_variables, give_back),
-        cmocka_unit_test_teardown(own_options_have_ranges, give_back),
-        cmocka_unit_test_teardown(text_that_does_not_fit_is_refused, give_back),
-        cmocka_unit_test_teardown(many_errors_fit_the_buffer, give_back),
-        cmocka_unit_test_teardown(long_values_do_not_cut_the_reason, give_back),
-        cmocka_unit_test_teardown(rules_between_options, give_back),
-        cmocka_unit_test_teardown(more_rules_between_options, give_back),
-        cmocka_unit_test_teardown(every_later_option_has_its_effect, give_back),
-        cmocka_unit_test_teardown(later_options_are_checked, give_back),
-        cmocka_unit_test_teardown(off_is_accepted, give_back),
-        cmocka_unit_test_teardown(closed_texts_read_nothing_else, give_back),
-        cmocka_unit_test_teardown(a_configuration_without_text_can_be_sealed, give_back),
-        cmocka_unit_test_teardown(the_file_and_its_digest_are_kept, give_back),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

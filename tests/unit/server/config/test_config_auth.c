@@ -1,15 +1,10 @@
 /* Accounts, users, permissions, exports, imports, mappings: what becomes of them, and what is refused. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "server/config/config.h"
+#include "test.h"
 
 #define SECOND_NS 1000000000ll
 #define USER_KEY "UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4"
@@ -26,6 +21,8 @@ static int give_back(void **state)
     rb_config_deinit(&config);
     return 0;
 }
+
+TEST_FIXTURE(NULL, give_back);
 
 static const struct rb_policy *load(const char *text)
 {
@@ -59,7 +56,7 @@ static void is(struct rb_slice slice, const char *wanted)
     }
 }
 
-static void the_two_accounts_are_always_there(void **state)
+TEST(the_two_accounts_are_always_there)
 {
     (void)state;
     const struct rb_policy *policy = load("");
@@ -74,7 +71,7 @@ static void the_two_accounts_are_always_there(void **state)
     assert_int_equal(policy->system_account, -1);
 }
 
-static void accounts_have_their_places(void **state)
+TEST(accounts_have_their_places)
 {
     (void)state;
     const struct rb_policy *policy =
@@ -98,7 +95,7 @@ static void accounts_have_their_places(void **state)
     assert_int_equal(policy->accounts[2].limits.leafnodes, -1);
 }
 
-static void accounts_have_jetstream(void **state)
+TEST(accounts_have_jetstream)
 {
     (void)state;
     assert_null(load("accounts {A: {jetstream: disabled}}")->accounts[2].jetstream);
@@ -121,7 +118,7 @@ static void accounts_have_jetstream(void **state)
     assert_int_equal(js->storage_max_stream_bytes, 7);
 }
 
-static void accounts_are_checked(void **state)
+TEST(accounts_are_checked)
 {
     (void)state;
     expect_error("accounts {\"$G\": {}}", "t.conf:1:11: \"$G\" is a Reserved Account");
@@ -145,7 +142,7 @@ static void accounts_are_checked(void **state)
     expect_error("system_account: 5", "t.conf:1:0: system account name must be a string");
 }
 
-static void users_and_nkeys(void **state)
+TEST(users_and_nkeys)
 {
     (void)state;
     const struct rb_policy *policy =
@@ -169,7 +166,7 @@ static void users_and_nkeys(void **state)
     assert_int_equal(load("")->login.no_auth_user, -1);
 }
 
-static void users_are_checked(void **state)
+TEST(users_are_checked)
 {
     (void)state;
     expect_error("authorization {users: [c]}",
@@ -211,7 +208,7 @@ static void users_are_checked(void **state)
 }
 
 /* Refusals must name the wrong thing, and never show a password. */
-static void errors_hold_no_secrets(void **state)
+TEST(errors_hold_no_secrets)
 {
     (void)state;
     struct rb_config other;
@@ -231,7 +228,7 @@ static void errors_hold_no_secrets(void **state)
     }
 }
 
-static void permission_lists(void **state)
+TEST(permission_lists)
 {
     (void)state;
     const struct rb_policy *policy = load(
@@ -276,7 +273,7 @@ static void permission_lists(void **state)
     assert_null(policy->users[1].permissions); /* defaults are of their own block only */
 }
 
-static void permission_lists_are_checked(void **state)
+TEST(permission_lists_are_checked)
 {
     (void)state;
     static const struct {
@@ -310,7 +307,7 @@ static void permission_lists_are_checked(void **state)
     }
 }
 
-static void logins_and_timeouts(void **state)
+TEST(logins_and_timeouts)
 {
     (void)state;
     const struct rb_policy *policy = load("authorization {user: u, pass: p, timeout: 5}");
@@ -331,7 +328,7 @@ static void logins_and_timeouts(void **state)
     expect_error("proxies 5", "t.conf:1:0: expected proxies to be a map/struct, got int64");
 }
 
-static void exports(void **state)
+TEST(exports)
 {
     (void)state;
     const struct rb_policy *policy = load(
@@ -355,7 +352,7 @@ static void exports(void **state)
     assert_int_equal(a->exports[4].latency_sampling, 100);
 }
 
-static void exports_are_checked(void **state)
+TEST(exports_are_checked)
 {
     (void)state;
     static const struct {
@@ -395,7 +392,7 @@ static void exports_are_checked(void **state)
     "accounts {A: {exports: [{stream: \"a.>\"}, {service: \"q.>\"}, {stream: p, accounts: [B]}, "  \
     "{stream: \"t.*\", account_token_position: 2}]}, B: {}, C: {imports: [%s]}}"
 
-static void imports(void **state)
+TEST(imports)
 {
     (void)state;
     char text[1024];
@@ -415,7 +412,7 @@ static void imports(void **state)
     assert_true(c->imports[2].service && c->imports[2].share);
 }
 
-static void imports_are_checked(void **state)
+TEST(imports_are_checked)
 {
     (void)state;
     static const struct {
@@ -456,7 +453,7 @@ static void imports_are_checked(void **state)
 }
 
 /* Release 0.1.0 took such files: the start goes on, and the warning names the later import. */
-static void a_stream_may_have_several_names(void **state)
+TEST(a_stream_may_have_several_names)
 {
     (void)state;
     char text[1024], error[RB_CONFIG_ERROR_MAX];
@@ -472,7 +469,7 @@ static void a_stream_may_have_several_names(void **state)
                                "several names; nats-server refuses that");
 }
 
-static void cycles_are_refused(void **state)
+TEST(cycles_are_refused)
 {
     (void)state;
     /* Two, three, by way of prefixes and wildcards; and a way that looks like one and is not. */
@@ -496,7 +493,7 @@ static void cycles_are_refused(void **state)
                "a}, to: b}]}}");
 }
 
-static void mappings(void **state)
+TEST(mappings)
 {
     (void)state;
     const struct rb_policy *policy = load(
@@ -513,7 +510,7 @@ static void mappings(void **state)
     assert_int_equal(policy->accounts[2].mappings[0].targets[0].weight, 7);
 }
 
-static void mappings_are_checked(void **state)
+TEST(mappings_are_checked)
 {
     (void)state;
     static const struct {
@@ -546,7 +543,7 @@ static void mappings_are_checked(void **state)
 }
 
 /* Shards need not look for it among thousands. */
-static void imports_know_their_export(void **state)
+TEST(imports_know_their_export)
 {
     (void)state;
     const struct rb_policy *policy = load(
@@ -566,30 +563,4 @@ static void imports_know_their_export(void **state)
     expect_error("accounts {A: {exports: [{service: \"q.>\"}]}, "
                  "B: {imports: [{service: {account: A, subject: r.a}}]}}",
                  "t.conf:1:0: Error adding service import \"r.a\": service import not authorized");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_teardown(the_two_accounts_are_always_there, give_back),
-        cmocka_unit_test_teardown(accounts_have_their_places, give_back),
-        cmocka_unit_test_teardown(accounts_are_checked, give_back),
-        cmocka_unit_test_teardown(accounts_have_jetstream, give_back),
-        cmocka_unit_test_teardown(users_and_nkeys, give_back),
-        cmocka_unit_test_teardown(users_are_checked, give_back),
-        cmocka_unit_test_teardown(errors_hold_no_secrets, give_back),
-        cmocka_unit_test_teardown(permission_lists, give_back),
-        cmocka_unit_test_teardown(permission_lists_are_checked, give_back),
-        cmocka_unit_test_teardown(logins_and_timeouts, give_back),
-        cmocka_unit_test_teardown(exports, give_back),
-        cmocka_unit_test_teardown(exports_are_checked, give_back),
-        cmocka_unit_test_teardown(imports, give_back),
-        cmocka_unit_test_teardown(imports_are_checked, give_back),
-        cmocka_unit_test_teardown(a_stream_may_have_several_names, give_back),
-        cmocka_unit_test_teardown(cycles_are_refused, give_back),
-        cmocka_unit_test_teardown(mappings, give_back),
-        cmocka_unit_test_teardown(mappings_are_checked, give_back),
-        cmocka_unit_test_teardown(imports_know_their_export, give_back),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* test_config_blocks.c - the blocks jetstream and websocket. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "config_rig.h"
 #include "server/config/config.h"
+#include "test.h"
 
-static void jetstream_options_have_their_effect(void **state)
+TEST_FIXTURE(NULL, give_back);
+
+TEST(jetstream_options_have_their_effect)
 {
     (void)state;
     struct rb_config config = load(
@@ -55,7 +51,7 @@ static void jetstream_options_have_their_effect(void **state)
     expect_error("jetstream {max_mem: \"9999999999T\"}", "t.conf:1:11: max_mem_store is too big");
 }
 
-static void websocket_options_have_their_effect(void **state)
+TEST(websocket_options_have_their_effect)
 {
     (void)state;
     struct rb_config config =
@@ -86,7 +82,7 @@ static void websocket_options_have_their_effect(void **state)
     assert_string_equal(config.ws_host, "0.0.0.0");
 }
 
-static void websocket_options_are_checked(void **state)
+TEST(websocket_options_are_checked)
 {
     (void)state;
     expect_error("websocket: 1", "t.conf:1:0: Expected websocket to be a map, got int64");
@@ -110,14 +106,4 @@ static void websocket_options_are_checked(void **state)
                  "t.conf:1:11: Cannot have a user/pass and token");
     expect_error("websocket {no_auth_user: a}",
                  "t.conf:1:11: no_auth_user: \"a\" present, but users/nkeys are not defined");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_teardown(jetstream_options_have_their_effect, give_back),
-        cmocka_unit_test_teardown(websocket_options_have_their_effect, give_back),
-        cmocka_unit_test_teardown(websocket_options_are_checked, give_back),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* The cluster block: what its keys mean, its defaults, and what it refuses. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/options.h"
 #include "server/config/config.h"
+#include "test.h"
 
 #define SECOND UINT64_C(1000000000)
 
@@ -49,7 +44,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void every_key_has_its_effect(void **state)
+TEST_GROUP(.teardown = teardown);
+
+TEST(every_key_has_its_effect)
 {
     const struct rb_cluster_options *c =
         cluster("accounts {A: {}}\n"
@@ -94,7 +91,7 @@ static void every_key_has_its_effect(void **state)
     assert_string_equal(c->routes[1].shown, "nats-route://x:[REDACTED]@[::1]:6223");
 }
 
-static void defaults(void **state)
+TEST(defaults)
 {
     assert_null(cluster(""));
     assert_false(cluster("cluster {name: \"\"}")->set);
@@ -122,7 +119,7 @@ static void defaults(void **state)
 }
 
 /* Also when they come behind the block. */
-static void what_is_not_said_follows_the_clients_options(void **state)
+TEST(what_is_not_said_follows_the_clients_options)
 {
     const struct rb_cluster_options *c =
         cluster("cluster {port: 1}\nping_interval: \"20s\"\nping_max: 5\nwrite_deadline: \"3s\"");
@@ -131,7 +128,7 @@ static void what_is_not_said_follows_the_clients_options(void **state)
     assert_int_equal(c->write_deadline_ns, 3 * SECOND);
 }
 
-static void accounts_with_a_route_of_their_own(void **state)
+TEST(accounts_with_a_route_of_their_own)
 {
     assert_int_equal(cluster("cluster {port: 1, pool_size: -1}")->account_count, 0);
     assert_int_equal(cluster("cluster {port: 1, pool_size: -8}")->pool_size, -1);
@@ -149,7 +146,7 @@ static void accounts_with_a_route_of_their_own(void **state)
                  "unable to add account \"B\" to the list of dedicated routes: account missing");
 }
 
-static void compression(void **state)
+TEST(compression)
 {
     static const struct {
         const char *text;
@@ -192,7 +189,7 @@ static void compression(void **state)
 }
 
 /* Client certificates are demanded whatever the block says. */
-static void tls_is_mutual(void **state)
+TEST(tls_is_mutual)
 {
     const struct rb_cluster_options *c =
         cluster("cluster {port: 1, tls {cert_file: c, key_file: k, verify: optional, timeout: 5}}");
@@ -212,7 +209,7 @@ static void tls_is_mutual(void **state)
 }
 
 /* With the URL's text and place, and never with the password. */
-static void malformed_routes_are_named(void **state)
+TEST(malformed_routes_are_named)
 {
     static const struct {
         const char *url, *shown, *problem;
@@ -251,7 +248,7 @@ static void malformed_routes_are_named(void **state)
 }
 
 /* As nats-server reads them: only login, host and port count. */
-static void schemes_and_paths_mean_nothing(void **state)
+TEST(schemes_and_paths_mean_nothing)
 {
     const struct rb_cluster_options *c = cluster(
         "cluster {port: 1, routes: [\"nats-router://u:p@h:5\", \"nats-routes://h:5/x?y#z\", "
@@ -264,7 +261,7 @@ static void schemes_and_paths_mean_nothing(void **state)
     assert_string_equal(c->routes[4].host, "fe80::1%eth0");
 }
 
-static void permissions_fit_into_info(void **state)
+TEST(permissions_fit_into_info)
 {
     static char text[80000];
     char error[RB_CONFIG_ERROR_MAX];
@@ -283,7 +280,7 @@ static void permissions_fit_into_info(void **state)
     (void)cluster(text);
 }
 
-static void rules_between_options(void **state)
+TEST(rules_between_options)
 {
     expect_error("cluster {name: \"a b\"}", "t.conf:1:9: cluster name cannot contain spaces");
     expect_error("cluster {name: _}", "t.conf:1:9: cluster name is reserved");
@@ -304,7 +301,7 @@ static void rules_between_options(void **state)
                  "t.conf:1:18: Cluster authorization does not allow multiple users");
 }
 
-static void warnings_do_not_stop_a_start(void **state)
+TEST(warnings_do_not_stop_a_start)
 {
     char error[RB_CONFIG_ERROR_MAX];
     rb_config_deinit(&config);
@@ -318,22 +315,4 @@ static void warnings_do_not_stop_a_start(void **state)
                                "'ping_interval' will reset to 30s which is the max for routes");
     assert_int_equal(config.lists->cluster->route_count, 1);
     assert_int_equal(config.lists->cluster->ping_interval_ns, 30 * SECOND);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_key_has_its_effect),
-        cmocka_unit_test(defaults),
-        cmocka_unit_test(what_is_not_said_follows_the_clients_options),
-        cmocka_unit_test(accounts_with_a_route_of_their_own),
-        cmocka_unit_test(compression),
-        cmocka_unit_test(tls_is_mutual),
-        cmocka_unit_test(malformed_routes_are_named),
-        cmocka_unit_test(schemes_and_paths_mean_nothing),
-        cmocka_unit_test(permissions_fit_into_info),
-        cmocka_unit_test(rules_between_options),
-        cmocka_unit_test(warnings_do_not_stop_a_start),
-    };
-    return cmocka_run_group_tests(tests, NULL, teardown);
 }

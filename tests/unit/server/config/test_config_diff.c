@@ -1,15 +1,10 @@
 /* Reload: what may change, in which words, and what refuses the whole. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "server/config/config_diff.h"
+#include "test.h"
 
 static struct rb_config_changes changes;
 
@@ -63,7 +58,7 @@ static void expect_refusal(const char *old, const char *new, const char *wanted)
     }
 }
 
-static void nothing_changed(void **state)
+TEST(nothing_changed)
 {
     (void)state;
     expect_changes("", "", "", 0);
@@ -71,7 +66,7 @@ static void nothing_changed(void **state)
     expect_changes("", "busy_poll: false", "", 0);
 }
 
-static void what_may_change(void **state)
+TEST(what_may_change)
 {
     (void)state;
     static const struct {
@@ -122,7 +117,7 @@ static void what_may_change(void **state)
 
 #define TLS(more) "tls {cert_file: c, key_file: k" more "}"
 
-static void tls_may_change(void **state)
+TEST(tls_may_change)
 {
     (void)state;
     expect_changes("", TLS(""), "Reloaded: tls = enabled|Reloaded: authorization timeout = 3", 0);
@@ -144,7 +139,7 @@ static void tls_may_change(void **state)
     expect_refusal(TLS(""), TLS(", connection_rate_limit: 5"), "TLSRateLimit: old=0, new=5");
 }
 
-static void what_may_not_change(void **state)
+TEST(what_may_not_change)
 {
     (void)state;
     static const struct {
@@ -184,7 +179,7 @@ static void what_may_not_change(void **state)
                    "SystemAccount: old=A, new=");
 }
 
-static void websocket_parts(void **state)
+TEST(websocket_parts)
 {
     (void)state;
     static const struct {
@@ -213,7 +208,7 @@ static void websocket_parts(void **state)
 
 #define USERS "authorization {users: [{user: a, pass: b}]}\n"
 
-static void no_auth_user_goes_with_its_user_only(void **state)
+TEST(no_auth_user_goes_with_its_user_only)
 {
     (void)state;
     expect_refusal(USERS, USERS "no_auth_user: a", "NoAuthUser: old=, new=a");
@@ -225,7 +220,7 @@ static void no_auth_user_goes_with_its_user_only(void **state)
                    "", 0); /* the same user at another place */
 }
 
-static void everything_at_once_fits(void **state)
+TEST(everything_at_once_fits)
 {
     (void)state;
     char error[RB_CONFIG_ERROR_MAX];
@@ -250,7 +245,7 @@ static void everything_at_once_fits(void **state)
     }
 }
 
-static void jetstream_sizes_may_grow(void **state)
+TEST(jetstream_sizes_may_grow)
 {
     (void)state;
     static const char *const js = "jetstream {store_dir: \"/s\", max_mem: 1024, max_file: 2048%s}";
@@ -288,7 +283,7 @@ static void jetstream_sizes_may_grow(void **state)
     expect_refusal("jetstream {}", "jetstream {sync: \"1m\"}", "SyncInterval: old=0s, new=1m0s");
 }
 
-static void the_cluster_changes_by_parts(void **state)
+TEST(the_cluster_changes_by_parts)
 {
 #define BASE "cluster {port: 5, name: c"
     static const struct {
@@ -324,7 +319,7 @@ static void the_cluster_changes_by_parts(void **state)
     expect_changes(secure, secure, "", 0);
 }
 
-static void routes_come_and_go(void **state)
+TEST(routes_come_and_go)
 {
     static const char old[] = BASE ", routes: [\"nats://a:1\", \"nats://u:p@b:2\"]}";
     static const char new[] = BASE ", routes: [\"nats://a:1\", \"nats://u:q@b:2\"]}";
@@ -334,29 +329,11 @@ static void routes_come_and_go(void **state)
     expect_changes(old, new, "Reloaded: cluster routes", 0);
 }
 
-static void what_a_cluster_must_be_restarted_for(void **state)
+TEST(what_a_cluster_must_be_restarted_for)
 {
     expect_refusal(BASE "}", "cluster {port: 5, name: d}", "cluster name: old=c, new=d");
     expect_refusal(BASE "}", "cluster {port: 6, name: c}", "cluster port: old=5, new=6");
     expect_refusal(BASE "}", BASE ", host: h}", "cluster host: old=0.0.0.0, new=h");
     expect_refusal(BASE "}", "", "cluster host: old=0.0.0.0, new=");
     expect_refusal("", BASE "}", "cluster host: old=, new=0.0.0.0");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nothing_changed),
-        cmocka_unit_test(the_cluster_changes_by_parts),
-        cmocka_unit_test(routes_come_and_go),
-        cmocka_unit_test(what_a_cluster_must_be_restarted_for),
-        cmocka_unit_test(what_may_change),
-        cmocka_unit_test(tls_may_change),
-        cmocka_unit_test(what_may_not_change),
-        cmocka_unit_test(websocket_parts),
-        cmocka_unit_test(no_auth_user_goes_with_its_user_only),
-        cmocka_unit_test(everything_at_once_fits),
-        cmocka_unit_test(jetstream_sizes_may_grow),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,15 @@
 /* The leafnodes and gateway blocks: what their keys mean, their defaults, and what a reload may
  * change. Their errors are compared with nats-server's in tests/interop/configs. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/options.h"
 #include "config_rig.h"
 #include "server/config/config_diff.h"
+#include "test.h"
+
+TEST_FIXTURE(NULL, give_back);
 
 #define SEED "SUAHDHSTJZLCESZZGTUHC5FTMLRPNRS7X5SUMFAYCP2JRZEBXYYWVB53SM"
 #define LEAF(keys) "leafnodes {port: 1, " keys "}"
@@ -25,7 +22,7 @@ static const struct rb_leaf_options *leaf(const char *text)
     return &load(text).lists->leaf->options;
 }
 
-static void keys_of_the_listener_have_their_effect(void **state)
+TEST(keys_of_the_listener_have_their_effect)
 {
     const struct rb_leaf_options *o = leaf(
         "leaf {listen: \"h:5\", advertise: \"a:6\", no_advertise: true, isolate: true\n"
@@ -62,7 +59,7 @@ static void keys_of_the_listener_have_their_effect(void **state)
     assert_string_equal(o->account, "A");
 }
 
-static void keys_of_a_remote_have_their_effect(void **state)
+TEST(keys_of_a_remote_have_their_effect)
 {
     const struct rb_leaf_options *o =
         leaf("accounts {A {}}\nleafnodes {remotes: [{urls: [\"WSS://u:p%40@[::1]/a/b?c\", "
@@ -104,14 +101,14 @@ static void keys_of_a_remote_have_their_effect(void **state)
     assert_int_equal(r->proxy->timeout_ns, 6 * SECOND_NS);
 }
 
-static void the_path_of_credentials_is_expanded(void **state)
+TEST(the_path_of_credentials_is_expanded)
 {
     assert_int_equal(setenv("HOME", "/home/u", 1) | setenv("SITE", "x", 1), 0);
     assert_string_equal(leaf(REMOTE("creds: \"~/$SITE/${SITE}y/$.creds\""))->remotes[0].credentials,
                         "/home/u/x/xy/$.creds");
 }
 
-static void keys_of_the_gateway_have_their_effect(void **state)
+TEST(keys_of_the_gateway_have_their_effect)
 {
     struct rb_config config = load(
         "gateway {gateways: [{name: A, url: \"nats://a:1\"}, {name: B, url: \"nats://b:2\"}\n"
@@ -140,7 +137,7 @@ static void keys_of_the_gateway_have_their_effect(void **state)
     assert_string_equal(o->urls[2].pass, "y");
 }
 
-static void defaults_follow_the_top_level(void **state)
+TEST(defaults_follow_the_top_level)
 {
     struct rb_config config =
         load(REMOTE("") "\n" GATEWAY("") "\nping_interval: \"20s\"\n"
@@ -164,7 +161,7 @@ static void defaults_follow_the_top_level(void **state)
     assert_null(config.lists->gateway);
 }
 
-static void options_without_effect_are_named(void **state)
+TEST(options_without_effect_are_named)
 {
     static const char *const cases[][2] = {
         { "leafnodes {authorization {user: a}}", "authorization" },
@@ -193,7 +190,7 @@ static const char *reload(const char *before, const char *after)
                         : error + strlen("config reload not supported ");
 }
 
-static void a_reload_changes_logins_and_remotes(void **state)
+TEST_WITH(a_reload_changes_logins_and_remotes, NULL, NULL)
 {
     static const char *const cases[][3] = {
         { "", REMOTE(""), "Reloaded: LeafNode Remote " REMOTE_NAME " added" },
@@ -221,7 +218,7 @@ static void a_reload_changes_logins_and_remotes(void **state)
     }
 }
 
-static void a_reload_names_the_field_that_it_refuses(void **state)
+TEST_WITH(a_reload_names_the_field_that_it_refuses, NULL, NULL)
 {
     static const char *const cases[][3] = {
         { "", LEAF(""), "for LeafNode: field \"port\": old=0, new=1" },
@@ -241,7 +238,7 @@ static void a_reload_names_the_field_that_it_refuses(void **state)
     }
 }
 
-static void a_reload_of_many_remotes_has_a_bounded_log(void **state)
+TEST_WITH(a_reload_of_many_remotes_has_a_bounded_log, NULL, NULL)
 {
     char text[4096];
     int len = snprintf(text, sizeof(text), "leafnodes {remotes: [");
@@ -250,20 +247,4 @@ static void a_reload_of_many_remotes_has_a_bounded_log(void **state)
     }
     snprintf(text + len, sizeof(text) - (size_t)len, "]}");
     assert_string_equal(reload("", text), "Reloaded: further options");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_teardown(keys_of_the_listener_have_their_effect, give_back),
-        cmocka_unit_test_teardown(keys_of_a_remote_have_their_effect, give_back),
-        cmocka_unit_test_teardown(the_path_of_credentials_is_expanded, give_back),
-        cmocka_unit_test_teardown(keys_of_the_gateway_have_their_effect, give_back),
-        cmocka_unit_test_teardown(defaults_follow_the_top_level, give_back),
-        cmocka_unit_test_teardown(options_without_effect_are_named, give_back),
-        cmocka_unit_test(a_reload_changes_logins_and_remotes),
-        cmocka_unit_test(a_reload_names_the_field_that_it_refuses),
-        cmocka_unit_test(a_reload_of_many_remotes_has_a_bounded_log),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,9 @@
 /* ocsp, ocsp_cache and ocsp_peer: their values, defaults and reload. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "config_rig.h"
 #include "server/config/config_diff.h"
+#include "test.h"
+
+TEST_FIXTURE(NULL, give_back);
 
 /* A remote's tls block needs no files. */
 #define PEER(value) "leafnodes {remotes: [{url: \"tls://h\", tls {ocsp_peer: " value "}}]}"
@@ -17,7 +13,7 @@ static struct rb_config_ocsp_peer peer(const char *text)
     return load(text).lists->leaf->remotes[0].tls.ocsp_peer;
 }
 
-static void a_peer_block_is_off_without_verify(void **state)
+TEST(a_peer_block_is_off_without_verify)
 {
     assert_true(peer(PEER("true")).verify);
     assert_true(peer(PEER("{verify: true}")).verify);
@@ -25,7 +21,7 @@ static void a_peer_block_is_off_without_verify(void **state)
     assert_false(peer(PEER("{warn_only: true}")).verify);
 }
 
-static void times_are_seconds_or_durations(void **state)
+TEST(times_are_seconds_or_durations)
 {
     struct rb_ocsp_times times = peer(PEER("{ca_timeout: 0.5, allowed_clockskew: 0, "
                                            "cache_ttl_when_next_update_unset: \"2m\"}"))
@@ -41,7 +37,7 @@ static void times_are_seconds_or_durations(void **state)
                      SECOND_NS);
 }
 
-static void wrong_values_are_refused(void **state)
+TEST(wrong_values_are_refused)
 {
     expect_error("ocsp {mode: often}",
                  "t.conf:1:6: error parsing ocsp config: unsupported ocsp mode \"often\"");
@@ -52,7 +48,7 @@ static void wrong_values_are_refused(void **state)
                  "t.conf:1:12: error parsing OCSP peer cache config, unknown field [\"size\"]");
 }
 
-static void a_reload_may_change_them(void **state)
+TEST(a_reload_may_change_them)
 {
     static struct rb_config_changes changes;
     char error[RB_CONFIG_ERROR_MAX];
@@ -62,15 +58,4 @@ static void a_reload_may_change_them(void **state)
     assert_int_equal(rb_config_diff(&before, &after, &changes, error), RB_OK);
     assert_string_equal(changes.lines[0], "Reloaded: OCSP");
     assert_string_equal(changes.lines[1], "Reloaded OCSP peer cache");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_teardown(a_peer_block_is_off_without_verify, give_back),
-        cmocka_unit_test_teardown(times_are_seconds_or_durations, give_back),
-        cmocka_unit_test_teardown(wrong_values_are_refused, give_back),
-        cmocka_unit_test_teardown(a_reload_may_change_them, give_back),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,15 @@
 /* The tls block, with certificates made for the occasion. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include <cmocka.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <openssl/x509.h>
 
 #include "server/config/config.h"
+#include "test.h"
 #include "tls/tls.h"
 
 #define SECOND_NS 1000000000ll
@@ -71,6 +67,8 @@ static int remove_files(void **state)
     return rmdir(dir);
 }
 
+TEST_GROUP(.setup = make_files, .teardown = remove_files);
+
 /** "tls {cert_file: ..., key_file: ... MORE}", on lines of their own; MORE begins line 4. */
 static enum rb_err try_tls(const char *more, char error[RB_CONFIG_ERROR_MAX])
 {
@@ -100,7 +98,7 @@ static void expect_error(const char *more, const char *wanted)
     }
 }
 
-static void every_key_has_its_effect(void **state)
+TEST(every_key_has_its_effect)
 {
     (void)state;
     const struct rb_tls_config *tls = load("");
@@ -137,7 +135,7 @@ static void every_key_has_its_effect(void **state)
     assert_true(options.verify_optional && !options.verify);
 }
 
-static void handshake_first_has_many_forms(void **state)
+TEST(handshake_first_has_many_forms)
 {
     (void)state;
     static const struct {
@@ -163,7 +161,7 @@ static void handshake_first_has_many_forms(void **state)
                  "t.conf:4:1: field \"first\" should be a boolean or a string, got int64");
 }
 
-static void keys_are_checked(void **state)
+TEST(keys_are_checked)
 {
     (void)state;
     expect_error("foo: 1", "t.conf:4:1: error parsing tls config, unknown field \"foo\"");
@@ -211,7 +209,7 @@ static void expect_text_error(const char *text, const char *wanted)
     }
 }
 
-static void certificates(void **state)
+TEST(certificates)
 {
     (void)state;
     char text[1024];
@@ -239,7 +237,7 @@ static void certificates(void **state)
 }
 
 /* As for a proxy that has the certificate: clients are told of TLS and come in plain. */
-static void a_block_without_certificate_needs_allow_non_tls(void **state)
+TEST(a_block_without_certificate_needs_allow_non_tls)
 {
     (void)state;
     static const char *const texts[] = {
@@ -271,7 +269,7 @@ static enum rb_args_action parse(const char *const *words, int count, char outpu
     return rb_args_parse(&config, count, argv, output, 16384);
 }
 
-static void flags(void **state)
+TEST(flags)
 {
     (void)state;
     static char output[16384];
@@ -307,17 +305,4 @@ static void flags(void **state)
     assert_int_equal(parse(wrong, 5, output), RB_ARGS_EXIT_FAIL);
     assert_non_null(strstr(output, "private key does not match public key"));
     unlink(path);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_key_has_its_effect),
-        cmocka_unit_test(handshake_first_has_many_forms),
-        cmocka_unit_test(keys_are_checked),
-        cmocka_unit_test(certificates),
-        cmocka_unit_test(a_block_without_certificate_needs_allow_non_tls),
-        cmocka_unit_test(flags),
-    };
-    return cmocka_run_group_tests(tests, make_files, remove_files);
 }

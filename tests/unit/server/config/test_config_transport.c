@@ -1,16 +1,11 @@
 /* The transport block: every key has its effect or an error with its place; what a running server may not change. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "server/config/config.h"
 #include "server/config/config_diff.h"
 #include "server/node/driver.h"
+#include "test.h"
 
 #define ADDRESS "address: \"10.0.0.2/24\""
 #define BLOCK(more) "transport { dpdk { " ADDRESS ", " more " } }"
@@ -38,7 +33,7 @@ static void expect_error(const char *text, const char *wanted)
     }
 }
 
-static void every_key_has_its_effect(void **state)
+TEST(every_key_has_its_effect)
 {
     struct rb_config config;
     load(&config, "transport {\n dpdk {\n"
@@ -70,7 +65,7 @@ static void every_key_has_its_effect(void **state)
     rb_config_deinit(&config);
 }
 
-static void an_address_is_enough(void **state)
+TEST(an_address_is_enough)
 {
     struct rb_config config;
     load(&config, "transport { dpdk { address: \"10.0.0.2/32\", idle: busy } }");
@@ -87,7 +82,7 @@ static void an_address_is_enough(void **state)
     rb_config_deinit(&config);
 }
 
-static void names_and_blocks(void **state)
+TEST(names_and_blocks)
 {
     expect_error("transport: dpdk",
                  "t.conf:1:0: transport dpdk needs a block, as in transport { dpdk { address: "
@@ -101,7 +96,7 @@ static void names_and_blocks(void **state)
     expect_error(BLOCK("\n colour: red"), "t.conf:2:2: unknown field \"colour\"");
 }
 
-static void addresses_are_checked(void **state)
+TEST(addresses_are_checked)
 {
     static const char *const not_addresses[] = { "10.0.0.2",    "10.0.0.2/33",
                                                  "10.0.0.2/0",  "10.0.0/24",
@@ -142,7 +137,7 @@ static void addresses_are_checked(void **state)
                  "t.conf:1:12: gateway 10.0.0.2 is not a neighbour of 10.0.0.2/24");
 }
 
-static void bond_vlan_ipv6_and_capture(void **state)
+TEST(bond_vlan_ipv6_and_capture)
 {
     struct rb_config config;
     load(&config, "transport { dpdk { gateway: [\"fe80::1\", \"10.0.0.1\"], address: "
@@ -174,7 +169,7 @@ static void bond_vlan_ipv6_and_capture(void **state)
                  "t.conf:2:2: capture needs a file, as in capture { file: \"port.pcap\" }");
 }
 
-static void numbers_have_ranges(void **state)
+TEST(numbers_have_ranges)
 {
     expect_error(BLOCK("\n mtu: 100"), "t.conf:2:2: mtu 100 is not between 576 and 9000");
     expect_error(BLOCK("\n rx_descriptors: 63"),
@@ -195,7 +190,7 @@ static void numbers_have_ranges(void **state)
 }
 
 /* The last rule is whether this build has the driver, so that a file can be checked as far as possible anywhere. */
-static void what_the_port_cannot_do_is_refused(void **state)
+TEST(what_the_port_cannot_do_is_refused)
 {
     static const struct {
         const char *text, *wrong;
@@ -267,7 +262,7 @@ static void what_the_port_cannot_do_is_refused(void **state)
     }
 }
 
-static void a_port_is_set_up_once(void **state)
+TEST(a_port_is_set_up_once)
 {
     static const struct {
         const char *text, *wrong;
@@ -310,19 +305,4 @@ static void a_port_is_set_up_once(void **state)
         rb_config_deinit(&running);
         rb_config_deinit(&wanted);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_key_has_its_effect),
-        cmocka_unit_test(an_address_is_enough),
-        cmocka_unit_test(names_and_blocks),
-        cmocka_unit_test(addresses_are_checked),
-        cmocka_unit_test(bond_vlan_ipv6_and_capture),
-        cmocka_unit_test(numbers_have_ranges),
-        cmocka_unit_test(what_the_port_cannot_do_is_refused),
-        cmocka_unit_test(a_port_is_set_up_once),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

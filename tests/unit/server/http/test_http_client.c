@@ -1,13 +1,7 @@
 /* test_http_client.c - the HTTP client's URLs and replies, without a socket. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "base/out.h"
 #include "server/http/http_inside.h"
+#include "test.h"
 
 #define OK "HTTP/1.1 200 OK\r\n"
 #define CHUNKED OK "Content-Length: 1\r\ntransfer-encoding: Chunked\r\n\r\n"
@@ -34,7 +28,7 @@ static enum rb_http_outcome read_reply(const char *text)
     return outcome;
 }
 
-static void each_framing_gives_the_body(void **state)
+TEST(each_framing_gives_the_body)
 {
     static const char *const texts[] = {
         OK "Content-Length: 4\r\nContent-Length:4 \r\n\r\nbody and more",
@@ -47,7 +41,7 @@ static void each_framing_gives_the_body(void **state)
     }
 }
 
-static void a_broken_reply_is_none_but_a_long_one_is_oversized(void **state)
+TEST(a_broken_reply_is_none_but_a_long_one_is_oversized)
 {
     static const char *const texts[] = {
         "",
@@ -67,7 +61,7 @@ static void a_broken_reply_is_none_but_a_long_one_is_oversized(void **state)
     assert_int_equal(read_reply("HTTP/1.1 302\r\nLocation: /12345678\r\n\r\n"), RB_HTTP_OVERSIZED);
 }
 
-static void a_redirect_keeps_the_login_within_its_origin(void **state)
+TEST(a_redirect_keeps_the_login_within_its_origin)
 {
     static const char *const pairs[][2] = {
         { "x", "https://u@h/a/x" },          { "./x/..", "https://u@h/a/" },
@@ -86,7 +80,7 @@ static void a_redirect_keeps_the_login_within_its_origin(void **state)
     }
 }
 
-static void a_url_adds_no_line_to_a_request(void **state)
+TEST(a_url_adds_no_line_to_a_request)
 {
     static const char *const wrong[] = { "ftp://h", "http://", "http://h:65536", "http://[::1",
                                          "http://h\r\nA/" };
@@ -103,15 +97,4 @@ static void a_url_adds_no_line_to_a_request(void **state)
         rb_out_text(&text),
         "GET /?x%20y%0D%0A HTTP/1.1\r\nHost: [::1]:81\r\nAuthorization: Basic YTpA\r\n");
     rb_out_deinit(&text);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_framing_gives_the_body),
-        cmocka_unit_test(a_broken_reply_is_none_but_a_long_one_is_oversized),
-        cmocka_unit_test(a_redirect_keeps_the_login_within_its_origin),
-        cmocka_unit_test(a_url_adds_no_line_to_a_request),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

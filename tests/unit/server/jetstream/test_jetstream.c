@@ -1,18 +1,14 @@
 /* JetStream in a whole server: what is acknowledged is there after a restart, whatever the number of shards; who may use it; what the
  * system account and the monitor's documents say. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 #include "wire_client.h"
 
 #define BASE                                                                                       \
@@ -50,6 +46,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static const char *text_with(int b_streams, char out[2048])
 {
@@ -115,7 +113,7 @@ static void store(struct wire_client *c, const char *subject, uint64_t seq)
 }
 
 /* More shards, fewer, another disk: the account's streams are where they were, and go on. */
-static void streams_outlive_servers(void **state)
+TEST(streams_outlive_servers)
 {
     static const struct {
         uint32_t shards;
@@ -160,7 +158,7 @@ static void streams_outlive_servers(void **state)
 }
 
 /* By account, by its limits, and by a reload of both. */
-static void who_may_use_it(void **state)
+TEST(who_may_use_it)
 {
     struct fixture *f = *state;
     char text[2048], error[512];
@@ -189,7 +187,7 @@ static void who_may_use_it(void **state)
 }
 
 /* A message beyond the server's limit is refused, and the limit may grow. */
-static void the_servers_limits(void **state)
+TEST(the_servers_limits)
 {
     struct fixture *f = *state;
     start(f, 2, "uring");
@@ -224,7 +222,7 @@ static void the_servers_limits(void **state)
 }
 
 /* What comes to a server that did nothing for a while is stored with the time when it came, not with that of its last turn. */
-static void timed_time_after_idleness(void **state)
+TEST(timed_time_after_idleness)
 {
     struct fixture *f = *state;
     start(f, 1, "uring");
@@ -245,7 +243,7 @@ static void timed_time_after_idleness(void **state)
 }
 
 /* Clients on all shards that do not wait for their acks: they are held back before anything has to be refused. */
-static void more_than_the_disk_takes(void **state)
+TEST(more_than_the_disk_takes)
 {
     enum { CLIENTS = 6, MESSAGES = 1500, BODY = 8000 };
     struct fixture *f = *state;
@@ -284,7 +282,7 @@ static void more_than_the_disk_takes(void **state)
 
 /* Thousands of accounts get JetStream at the start, and again by a reload: in builds with slow checks
  * no turn may take all of them. */
-static void many_accounts(void **state)
+TEST(many_accounts)
 {
     enum { COUNT = 4000, ACCOUNT_BYTES = 80 };
     struct fixture *f = *state;
@@ -317,18 +315,4 @@ static void many_accounts(void **state)
     }
     free(texts[0]);
     free(texts[1]);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(streams_outlive_servers, setup, teardown),
-        cmocka_unit_test_setup_teardown(who_may_use_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(the_servers_limits, setup, teardown),
-        cmocka_unit_test_setup_teardown(timed_time_after_idleness, setup, teardown),
-        cmocka_unit_test_setup_teardown(more_than_the_disk_takes, setup, teardown),
-        cmocka_unit_test_setup_teardown(many_accounts, setup, teardown),
-    };
-    SELECT_TESTS();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,17 +2,15 @@
  *
  * The expected documents are in golden/; they were compared with those of nats-server 2.15.2 in the same situation.
  */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "base/out.h"
 #include "docs_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(set_up, tear_down);
 
 /* RB_GOLDEN_WRITE=1 writes the files anew; then look at what changed. */
 static void expect_golden(const char *name, const char *text)
@@ -36,7 +34,7 @@ static void expect_golden(const char *name, const char *text)
     free(wanted);
 }
 
-static void documents_are_exact(void **state)
+TEST(documents_are_exact)
 {
     static const struct {
         const char *name, *query;
@@ -66,7 +64,7 @@ static void documents_are_exact(void **state)
     }
 }
 
-static void varz_tells_of_the_websocket_listener(void **state)
+TEST(varz_tells_of_the_websocket_listener)
 {
     struct fixture *f = *state;
     static const char *origins[] = { "http://a.b" };
@@ -100,7 +98,7 @@ static const char *cids(const char *text, char out[512])
     return out;
 }
 
-static void connz_sorts_filters_and_pages(void **state)
+TEST(connz_sorts_filters_and_pages)
 {
     static const struct {
         const char *query, *cids, *head;
@@ -151,7 +149,7 @@ static void connz_sorts_filters_and_pages(void **state)
     }
 }
 
-static void connz_asks_for_no_more_than_needed(void **state)
+TEST(connz_asks_for_no_more_than_needed)
 {
     struct fixture *f = *state;
     (void)ask(f, RB_DOC_CONNZ, "");
@@ -167,7 +165,7 @@ static void connz_asks_for_no_more_than_needed(void **state)
     assert_int_equal(f->fake.last_request.conn_account, 3);
 }
 
-static void connz_filters_by_subject_in_system_requests(void **state)
+TEST(connz_filters_by_subject_in_system_requests)
 {
     struct fixture *f = *state;
     assert_string_equal(ask_json(f, RB_DOC_CONNZ, "{\"filter_subject\":\"foo\"}"), "");
@@ -183,7 +181,7 @@ static void connz_filters_by_subject_in_system_requests(void **state)
 
 /* subsz */
 
-static void subsz_lists_and_tests(void **state)
+TEST(subsz_lists_and_tests)
 {
     struct fixture *f = *state;
     const char *text = ask(f, RB_DOC_SUBSZ, "subs=1");
@@ -207,7 +205,7 @@ static void subsz_lists_and_tests(void **state)
 
 /* healthz, raftz, ipqueuesz */
 
-static void healthz_says_what_is_wrong(void **state)
+TEST(healthz_says_what_is_wrong)
 {
     static const struct {
         const char *query, *text;
@@ -252,7 +250,7 @@ static void healthz_says_what_is_wrong(void **state)
         "be empty when checking stream health\"}");
 }
 
-static void routes_are_shown(void **state)
+TEST(routes_are_shown)
 {
     struct fixture *f = *state;
     f->fake.cluster = true;
@@ -273,7 +271,7 @@ static void routes_are_shown(void **state)
     assert_non_null(strstr(rb_out_text(&f->text), "\"routes\": 2,\n  \"remotes\": 1,"));
 }
 
-static void clusters_pages_are_truly_empty(void **state)
+TEST(clusters_pages_are_truly_empty)
 {
     struct fixture *f = *state;
     assert_string_equal(ask(f, RB_DOC_IPQUEUESZ, "all=1&queues=x"), "{}");
@@ -285,7 +283,7 @@ static void clusters_pages_are_truly_empty(void **state)
     assert_true(f->error.silent);
 }
 
-static void debug_vars_hide_arguments(void **state)
+TEST(debug_vars_hide_arguments)
 {
     struct fixture *f = *state;
     const char *text = ask(f, RB_DOC_EXPVARZ, "");
@@ -295,7 +293,7 @@ static void debug_vars_hide_arguments(void **state)
 
 /* The process */
 
-static void usage_is_read_from_proc(void **state)
+TEST(usage_is_read_from_proc)
 {
     struct rb_process_usage usage = { 0 };
     rb_process_usage_read(&usage, 1000);
@@ -309,7 +307,7 @@ static void usage_is_read_from_proc(void **state)
     assert_true(usage.cpu_percent < 1); /* hardly any work in a thousand seconds */
 }
 
-static void stacksz_names_threads(void **state)
+TEST(stacksz_names_threads)
 {
     struct rb_out text = { .max = 1 << 20 };
     rb_page_stacksz(&text);
@@ -318,7 +316,7 @@ static void stacksz_names_threads(void **state)
 }
 
 /* Links of the root page lead below the base path, whose last part is no folder for a browser. */
-static void root_page_links_below_the_base(void **state)
+TEST(root_page_links_below_the_base)
 {
     struct fixture *f = *state;
     struct rb_monitor_view view;
@@ -334,7 +332,7 @@ static void root_page_links_below_the_base(void **state)
     f->source.close(f->source.ctx, &view);
 }
 
-static void the_dashboard_needs_nothing_from_outside(void **state)
+TEST(the_dashboard_needs_nothing_from_outside)
 {
     struct rb_slice page = rb_page_dashboard();
     char *text = calloc(1, page.len + 1);
@@ -350,7 +348,7 @@ static void the_dashboard_needs_nothing_from_outside(void **state)
 
 /* JetStream */
 
-static void jsz_pages_accounts_and_cuts_details(void **state)
+TEST(jsz_pages_accounts_and_cuts_details)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -378,7 +376,7 @@ static void jsz_pages_accounts_and_cuts_details(void **state)
     assert_false(f->built);
 }
 
-static void healthz_looks_at_streams(void **state)
+TEST(healthz_looks_at_streams)
 {
     static const struct {
         const char *query, *text;
@@ -423,7 +421,7 @@ static void healthz_looks_at_streams(void **state)
 }
 
 /* The meta group is in several documents, and /healthz fails while the server does not hear of it. */
-static void meta_group_is_shown(void **state)
+TEST(meta_group_is_shown)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -463,7 +461,7 @@ static void meta_group_is_shown(void **state)
     assert_true(f->built);
 }
 
-static void replicas_are_shown(void **state)
+TEST(replicas_are_shown)
 {
     struct fixture *f = *state;
     f->fake.jetstream = f->fake.replicas = true;
@@ -486,7 +484,7 @@ static void replicas_are_shown(void **state)
 }
 
 /* What stands still comes first. */
-static void dashboard_shows_jetstream(void **state)
+TEST(dashboard_shows_jetstream)
 {
     struct fixture *f = *state;
     assert_null(strstr(ask_json(f, RB_DOC_DASHBOARDZ, ""), "\"jetstream\""));
@@ -504,7 +502,7 @@ static void dashboard_shows_jetstream(void **state)
 }
 
 /* A stream with a replica that is offline comes first; only a leader says who lags. */
-static void dashboard_shows_replicas_and_backlog(void **state)
+TEST(dashboard_shows_replicas_and_backlog)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -521,7 +519,7 @@ static void dashboard_shows_replicas_and_backlog(void **state)
                                  "\\u003c1\\u003e\"},{\"name\":\"two\"}]"));
 }
 
-static void varz_tells_of_jetstream(void **state)
+TEST(varz_tells_of_jetstream)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -533,32 +531,4 @@ static void varz_tells_of_jetstream(void **state)
                      "\"reserved_memory\":0,\"reserved_storage\":7,\"accounts\":2,\"ha_assets\":0,"
                      "\"api\":{\"level\":5,\"total\":9,\"errors\":1}},\"limits\":{\"default_max_"
                      "consumers\":1000}}"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(documents_are_exact),
-        TEST(varz_tells_of_the_websocket_listener),
-        TEST(connz_sorts_filters_and_pages),
-        TEST(connz_asks_for_no_more_than_needed),
-        TEST(connz_filters_by_subject_in_system_requests),
-        TEST(subsz_lists_and_tests),
-        TEST(healthz_says_what_is_wrong),
-        TEST(jsz_pages_accounts_and_cuts_details),
-        TEST(healthz_looks_at_streams),
-        TEST(meta_group_is_shown),
-        TEST(replicas_are_shown),
-        TEST(dashboard_shows_jetstream),
-        TEST(dashboard_shows_replicas_and_backlog),
-        TEST(varz_tells_of_jetstream),
-        TEST(routes_are_shown),
-        TEST(clusters_pages_are_truly_empty),
-        TEST(debug_vars_hide_arguments),
-        TEST(usage_is_read_from_proc),
-        TEST(stacksz_names_threads),
-        TEST(root_page_links_below_the_base),
-        TEST(the_dashboard_needs_nothing_from_outside),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,15 @@
 /* test_docs_options.c - options of monitoring documents in queries and JSON bodies. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "docs_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(set_up, tear_down);
 
 /* Options of queries */
 
-static void queries_are_refused_in_natss_words(void **state)
+TEST(queries_are_refused_in_natss_words)
 {
     static const struct {
         enum rb_monitor_doc kind;
@@ -69,7 +67,7 @@ static void queries_are_refused_in_natss_words(void **state)
     }
 }
 
-static void booleans_and_blanks_are_read_as_go_does(void **state)
+TEST(booleans_and_blanks_are_read_as_go_does)
 {
     struct fixture *f = *state;
     struct rb_doc_options options;
@@ -94,7 +92,7 @@ static void booleans_and_blanks_are_read_as_go_does(void **state)
     assert_string_equal(options.account, "a b");
 }
 
-static void long_texts_are_refused(void **state)
+TEST(long_texts_are_refused)
 {
     struct fixture *f = *state;
     char query[RB_DOC_TEXT_MAX + 64] = "acc=";
@@ -108,7 +106,7 @@ static void long_texts_are_refused(void **state)
 
 /* Options of JSON bodies */
 
-static void json_options_are_read(void **state)
+TEST(json_options_are_read)
 {
     struct fixture *f = *state;
     struct rb_doc_options options;
@@ -126,7 +124,7 @@ static void json_options_are_read(void **state)
     assert_true(rb_doc_from_json(RB_DOC_VARZ, RB_S("null"), &options, &f->error));
 }
 
-static void json_options_are_refused(void **state)
+TEST(json_options_are_refused)
 {
     static const struct {
         const char *body, *text;
@@ -158,7 +156,7 @@ static void json_options_are_refused(void **state)
     assert_int_equal(f->error.status, 400);
 }
 
-static void account_lists_are_read(void **state)
+TEST(account_lists_are_read)
 {
     struct fixture *f = *state;
     const char *text = ask_json(f, RB_DOC_ACCSTATZ,
@@ -176,17 +174,4 @@ static void account_lists_are_read(void **state)
         RB_DOC_ACCSTATZ, RB_S("{\"accounts\":[\"A\"],\"Accounts\":[\"B\"]}"), &options, &f->error));
     assert_string_equal(options.account_list[0], "B");
     rb_doc_options_deinit(&options);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(queries_are_refused_in_natss_words),
-        TEST(booleans_and_blanks_are_read_as_go_does),
-        TEST(long_texts_are_refused),
-        TEST(json_options_are_read),
-        TEST(json_options_are_refused),
-        TEST(account_lists_are_read),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

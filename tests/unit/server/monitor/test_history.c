@@ -1,12 +1,8 @@
 /* test_history.c - the ring of samples: what it keeps, and in which order. */
 #include <jansson.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
 
 #include "server/monitor/history.h"
+#include "test.h"
 
 /* The JSON of a history that got `count` samples, one per period; sample n counts from 10 n. */
 static json_t *written(uint64_t count)
@@ -41,7 +37,7 @@ static void expect_column(const json_t *history, const char *key, size_t count, 
     }
 }
 
-static void keeps_the_newest_samples_in_order(void **state)
+TEST(keeps_the_newest_samples_in_order)
 {
     static const char *const keys[] = { "in_msgs",      "out_msgs",     "in_bytes",   "out_bytes",
                                         "js_published", "js_delivered", "connections" };
@@ -56,12 +52,4 @@ static void keeps_the_newest_samples_in_order(void **state)
         }
         json_decref(history);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(keeps_the_newest_samples_in_order),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

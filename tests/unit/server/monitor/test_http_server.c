@@ -1,14 +1,10 @@
 /* test_http_server.c - the monitor's HTTP server over the simulated network: answers, bounds, deadlines. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "server/monitor/http_server.h"
+#include "test.h"
 #include "transport/sim/sim.h"
 
 #define PORT 8222
@@ -90,6 +86,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 /* Lets `ns` of virtual time pass. */
 static void pass(struct fixture *f, uint64_t ns)
 {
@@ -161,7 +159,7 @@ static uint32_t count(const char *text, const char *what)
     return n;
 }
 
-static void answers_and_keeps_alive(void **state)
+TEST(answers_and_keeps_alive)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -180,7 +178,7 @@ static void answers_and_keeps_alive(void **state)
     assert_int_equal(rb_http_server_conn_count(f->server), 0);
 }
 
-static void closes_when_asked_to(void **state)
+TEST(closes_when_asked_to)
 {
     struct fixture *f = *state;
     static const char *const requests[] = {
@@ -196,7 +194,7 @@ static void closes_when_asked_to(void **state)
     }
 }
 
-static void head_has_no_body(void **state)
+TEST(head_has_no_body)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -208,7 +206,7 @@ static void head_has_no_body(void **state)
     hang_up(&peer);
 }
 
-static void sends_large_answers_whole(void **state)
+TEST(sends_large_answers_whole)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -224,7 +222,7 @@ static void sends_large_answers_whole(void **state)
 }
 
 /* Pipelined requests are answered in order, one after the other. */
-static void serves_pipelined_requests_in_order(void **state)
+TEST(serves_pipelined_requests_in_order)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -241,7 +239,7 @@ static void serves_pipelined_requests_in_order(void **state)
 }
 
 /* An answer that another thread makes; meanwhile what follows waits, and a client that goes is missed by nobody. */
-static void answers_later(void **state)
+TEST(answers_later)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f), gone = dial(f);
@@ -265,7 +263,7 @@ static void answers_later(void **state)
     hang_up(&peer);
 }
 
-static void refuses_other_methods_and_bodies(void **state)
+TEST(refuses_other_methods_and_bodies)
 {
     struct fixture *f = *state;
     static const struct {
@@ -299,7 +297,7 @@ static void refuses_other_methods_and_bodies(void **state)
     assert_int_equal(f->handled, 0);
 }
 
-static void refuses_long_heads(void **state)
+TEST(refuses_long_heads)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -315,7 +313,7 @@ static void refuses_long_heads(void **state)
 }
 
 /* One byte a second is not a request: after 5 s in all it ends. */
-static void refuses_slow_heads(void **state)
+TEST(refuses_slow_heads)
 {
     struct fixture *f = *state;
     struct peer silent = dial(f), slow = dial(f);
@@ -336,7 +334,7 @@ static void refuses_slow_heads(void **state)
     hang_up(&slow);
 }
 
-static void ends_idle_connections(void **state)
+TEST(ends_idle_connections)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -351,7 +349,7 @@ static void ends_idle_connections(void **state)
 }
 
 /* A client that does not take its answer is closed, and the answer's memory given back. */
-static void ends_readers_that_do_not_read(void **state)
+TEST(ends_readers_that_do_not_read)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -365,7 +363,7 @@ static void ends_readers_that_do_not_read(void **state)
     hang_up(&peer);
 }
 
-static void answers_a_client_that_ended_its_side(void **state)
+TEST(answers_a_client_that_ended_its_side)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -381,7 +379,7 @@ static void answers_a_client_that_ended_its_side(void **state)
     assert_int_equal(rb_http_server_conn_count(f->server), 0);
 }
 
-static void too_large_answers_become_500(void **state)
+TEST(too_large_answers_become_500)
 {
     struct fixture *f = *state;
     struct peer peer = dial(f);
@@ -416,7 +414,7 @@ static void close_all(struct fixture *f, struct peer peers[RB_HTTP_CONNS_MAX])
 }
 
 /* However many half requests there are, a whole one is answered: the oldest half of one makes room. */
-static void unfinished_requests_make_room(void **state)
+TEST(unfinished_requests_make_room)
 {
     struct fixture *f = *state;
     static struct peer peers[8][RB_HTTP_CONNS_MAX];
@@ -438,7 +436,7 @@ static void unfinished_requests_make_room(void **state)
 }
 
 /* Those that are being served stay, but for one that reads nothing for a second. */
-static void answers_under_way_are_not_cut(void **state)
+TEST(answers_under_way_are_not_cut)
 {
     struct fixture *f = *state;
     static struct peer peers[RB_HTTP_CONNS_MAX];
@@ -456,7 +454,7 @@ static void answers_under_way_are_not_cut(void **state)
 }
 
 /* One that idles goes before one that is in the middle of a request. */
-static void idle_connections_go_first(void **state)
+TEST(idle_connections_go_first)
 {
     struct fixture *f = *state;
     static struct peer peers[RB_HTTP_CONNS_MAX];
@@ -474,7 +472,7 @@ static void idle_connections_go_first(void **state)
 }
 
 /* Destroyed with connections in every state: nothing leaks (tear_down looks at the budget). */
-static void ends_with_open_connections(void **state)
+TEST(ends_with_open_connections)
 {
     struct fixture *f = *state;
     struct peer idle = dial(f), reading = dial(f), sending = dial(f);
@@ -487,30 +485,4 @@ static void ends_with_open_connections(void **state)
     hang_up(&idle);
     hang_up(&reading);
     hang_up(&sending);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(answers_and_keeps_alive),
-        TEST(closes_when_asked_to),
-        TEST(head_has_no_body),
-        TEST(sends_large_answers_whole),
-        TEST(serves_pipelined_requests_in_order),
-        TEST(answers_later),
-        TEST(refuses_other_methods_and_bodies),
-        TEST(refuses_long_heads),
-        TEST(refuses_slow_heads),
-        TEST(ends_idle_connections),
-        TEST(ends_readers_that_do_not_read),
-        TEST(answers_a_client_that_ended_its_side),
-        TEST(too_large_answers_become_500),
-        TEST(unfinished_requests_make_room),
-        TEST(answers_under_way_are_not_cut),
-        TEST(idle_connections_go_first),
-        TEST(ends_with_open_connections),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

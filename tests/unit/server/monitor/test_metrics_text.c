@@ -1,17 +1,13 @@
 /* test_metrics_text.c - /metrics read back by a strict reader of Prometheus' text format. */
 #include <ctype.h>
 #include <math.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "fake_view.h"
 #include "server/monitor/docs.h"
+#include "test.h"
 
 #define SERIES_MAX 4096
 
@@ -189,6 +185,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 static struct reader scrape_within(struct fixture *f, size_t max_bytes)
 {
     struct rb_monitor_view view;
@@ -218,7 +216,7 @@ static struct reader scrape(struct fixture *f)
 }
 
 /* The names that prometheus-nats-exporter 0.18 gives for the same server. */
-static void exporters_names_are_there(void **state)
+TEST(exporters_names_are_there)
 {
     static const char *const names[] = {
         "gnatsd_varz_auth_timeout",
@@ -311,7 +309,7 @@ static void exporters_names_are_there(void **state)
     free(r.list);
 }
 
-static void values_are_the_pages(void **state)
+TEST(values_are_the_pages)
 {
     struct fixture *f = *state;
     struct reader r = scrape(f);
@@ -339,7 +337,7 @@ static void values_are_the_pages(void **state)
 }
 
 /* Only a stream's leader speaks of its replicas and consumers. */
-static void leaders_tell_of_replicas(void **state)
+TEST(leaders_tell_of_replicas)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -370,7 +368,7 @@ static void leaders_tell_of_replicas(void **state)
 }
 
 /* Buckets grow, end with +Inf, and agree with _count; bounds are in the metric's unit. */
-static void histograms_are_cumulative(void **state)
+TEST(histograms_are_cumulative)
 {
     static const char *const names[] = { "ringbus_loop_seconds", "ringbus_delivery_seconds",
                                          "ringbus_pending_bytes" };
@@ -414,7 +412,7 @@ static void histograms_are_cumulative(void **state)
     free(r.list);
 }
 
-static void streams_have_their_series(void **state)
+TEST(streams_have_their_series)
 {
     struct fixture *f = *state;
     f->fake.jetstream = true;
@@ -442,7 +440,7 @@ static void streams_have_their_series(void **state)
     free(r.list);
 }
 
-static void names_with_quotes_are_escaped(void **state)
+TEST(names_with_quotes_are_escaped)
 {
     struct fixture *f = *state;
     static const struct rb_text_pair metadata[] = { { "version", "a\"b\\c\nd" },
@@ -456,7 +454,7 @@ static void names_with_quotes_are_escaped(void **state)
 }
 
 /* Writes of JetStream's log, where there is one. */
-static void the_log_has_its_histograms(void **state)
+TEST(the_log_has_its_histograms)
 {
     struct fixture *f = *state;
     struct rb_histogram write = { 0 }, records = { 0 };
@@ -479,7 +477,7 @@ static void the_log_has_its_histograms(void **state)
     free(r.list);
 }
 
-static void routes_are_named(void **state)
+TEST(routes_are_named)
 {
     struct fixture *f = *state;
     struct rb_monitor_view view;
@@ -507,7 +505,7 @@ static void routes_are_named(void **state)
 }
 
 /* What is not measured yet has no series rather than zeros. */
-static void missing_histograms_are_left_out(void **state)
+TEST(missing_histograms_are_left_out)
 {
     struct fixture *f = *state;
     struct rb_monitor_view view;
@@ -524,7 +522,7 @@ static void missing_histograms_are_left_out(void **state)
 }
 
 /* Counters of a DPDK port, where there is one. */
-static void a_port_has_its_series(void **state)
+TEST(a_port_has_its_series)
 {
     struct fixture *f = *state;
     struct reader r = scrape(f);
@@ -542,7 +540,7 @@ static void a_port_has_its_series(void **state)
 }
 
 /* A page without room loses the series of consumers, then those of streams, says so, and keeps the rest. */
-static void a_full_page_keeps_the_findings(void **state)
+TEST(a_full_page_keeps_the_findings)
 {
     struct fixture *f = *state;
     f->fake.jetstream = f->fake.stream_broken = true;
@@ -560,19 +558,4 @@ static void a_full_page_keeps_the_findings(void **state)
                         : (size_t)(strstr(text, "\njetstream_account_storage_used") - text) + 2000;
         free(r.list);
     }
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(exporters_names_are_there),      TEST(values_are_the_pages),
-        TEST(histograms_are_cumulative),      TEST(streams_have_their_series),
-        TEST(names_with_quotes_are_escaped),  TEST(missing_histograms_are_left_out),
-        TEST(a_port_has_its_series),          TEST(routes_are_named),
-        TEST(leaders_tell_of_replicas),       TEST(the_log_has_its_histograms),
-        TEST(a_full_page_keeps_the_findings),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,22 +2,18 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "base/out.h"
 #include "fake_view.h"
 #include "limit.h"
 #include "server/text/text.h"
+#include "test.h"
 #include "tls/tls.h"
 #include "tls_pair.h"
 
@@ -64,6 +60,8 @@ static int tear_down(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(set_up, tear_down);
 
 static struct rb_tls_context *https; /* of the next monitor that is started; NULL: http */
 
@@ -159,7 +157,7 @@ static bool starts(const char *text, const char *prefix)
     return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static void gives_each_page(void **state)
+TEST(gives_each_page)
 {
     static const struct {
         const char *target, *status, *type, *holds;
@@ -206,7 +204,7 @@ static void gives_each_page(void **state)
     }
 }
 
-static void counts_requests(void **state)
+TEST(counts_requests)
 {
     struct fixture *f = *state;
     uint64_t counts[RB_PAGE_COUNTED];
@@ -226,7 +224,7 @@ static void counts_requests(void **state)
 }
 
 /* The history grows while nobody asks for a page, and by time, not by requests. */
-static void keeps_a_history(void **state)
+TEST(keeps_a_history)
 {
     struct fixture *f = *state;
     const time_t begin = time(NULL);
@@ -239,7 +237,7 @@ static void keeps_a_history(void **state)
     assert_in_range(atomic_load(&f->fake.sample_count), 2, time(NULL) - begin + 3);
 }
 
-static void serves_below_a_base_path(void **state)
+TEST(serves_below_a_base_path)
 {
     struct fixture *f = *state;
     start(f, "", "/a/base/");
@@ -252,7 +250,7 @@ static void serves_below_a_base_path(void **state)
 }
 
 /* Loopback only, whatever was asked for, and said so. */
-static void is_pinned_to_loopback(void **state)
+TEST(is_pinned_to_loopback)
 {
     struct fixture *f = *state;
     start(f, "0.0.0.0", "/");
@@ -276,7 +274,7 @@ static void is_pinned_to_loopback(void **state)
     }
 }
 
-static void asked_loopback_is_not_warned_of(void **state)
+TEST(asked_loopback_is_not_warned_of)
 {
     static const char *const hosts[] = { "", "127.0.0.1", "localhost", "::1" };
     struct fixture *f = *state;
@@ -290,7 +288,7 @@ static void asked_loopback_is_not_warned_of(void **state)
     assert_non_null(strstr(f->lines, "asked to listen on [2001:db8::1]:"));
 }
 
-static void a_taken_port_is_an_error(void **state)
+TEST(a_taken_port_is_an_error)
 {
     struct fixture *f = *state;
     char error[RB_MONITOR_ERROR_MAX], wanted[RB_MONITOR_ERROR_MAX];
@@ -311,7 +309,7 @@ static void a_taken_port_is_an_error(void **state)
     assert_int_equal(rb_monitor_port(f->monitor), port);
 }
 
-static void shards_that_do_not_answer_are_503(void **state)
+TEST(shards_that_do_not_answer_are_503)
 {
     struct fixture *f = *state;
     start(f, "", "/");
@@ -325,7 +323,7 @@ static void shards_that_do_not_answer_are_503(void **state)
     assert_true(starts(get(f, "/healthz"), "HTTP/1.1 503 "));
 }
 
-static void failed_health_is_logged(void **state)
+TEST(failed_health_is_logged)
 {
     struct fixture *f = *state;
     f->fake.not_accepting = true;
@@ -337,7 +335,7 @@ static void failed_health_is_logged(void **state)
 }
 
 /* Who restarts a server that does not answer its probe must not do so because somebody reads a large page. */
-static void health_does_not_wait_for_pages(void **state)
+TEST(health_does_not_wait_for_pages)
 {
     struct fixture *f = *state;
     struct fake_view *own = calloc(1, sizeof(*own));
@@ -362,7 +360,7 @@ static void health_does_not_wait_for_pages(void **state)
     free(own);
 }
 
-static void stops_with_clients_connected(void **state)
+TEST(stops_with_clients_connected)
 {
     struct fixture *f = *state;
     start(f, "", "/");
@@ -446,7 +444,7 @@ static const char *get_secure(struct fixture *f, struct rb_tls_context *client, 
     return f->answer;
 }
 
-static void serves_https(void **state)
+TEST(serves_https)
 {
     struct fixture *f = *state;
     char *folder = certs_create();
@@ -491,25 +489,4 @@ static void serves_https(void **state)
     https = NULL;
     rb_tls_context_release(client);
     certs_remove(folder);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(gives_each_page),
-        TEST(counts_requests),
-        TEST(keeps_a_history),
-        TEST(serves_below_a_base_path),
-        TEST(is_pinned_to_loopback),
-        TEST(asked_loopback_is_not_warned_of),
-        TEST(a_taken_port_is_an_error),
-        TEST(shards_that_do_not_answer_are_503),
-        TEST(failed_health_is_logged),
-        TEST(health_does_not_wait_for_pages),
-        TEST(stops_with_clients_connected),
-        TEST(serves_https),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

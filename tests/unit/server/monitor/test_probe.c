@@ -1,19 +1,15 @@
 /* test_probe.c - the listener for health probes: one word about the server, to anybody, and nothing else. */
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "fake_view.h"
 #include "server/monitor/probe.h"
+#include "test.h"
 
 struct fixture {
     struct fake_view fake;
@@ -79,6 +75,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 /* Sends a request line; the answer is its status and its body: "200 ok\n". */
 static const char *ask(struct fixture *f, const char *line)
 {
@@ -104,7 +102,7 @@ static const char *ask(struct fixture *f, const char *line)
     return f->answer;
 }
 
-static void says_one_word(void **state)
+TEST(says_one_word)
 {
     struct fixture *f = *state;
     assert_string_equal(ask(f, "GET /healthz"), "200 ok\n");
@@ -112,7 +110,7 @@ static void says_one_word(void **state)
     assert_string_equal(ask(f, "HEAD /healthz?js-server-only=true"), "200 ");
 }
 
-static void says_that_clients_cannot_connect(void **state)
+TEST(says_that_clients_cannot_connect)
 {
     struct fixture *f = *state;
     f->fake.not_accepting = true;
@@ -120,7 +118,7 @@ static void says_that_clients_cannot_connect(void **state)
 }
 
 /* No page, and no name of an account or a stream: strangers may ask. */
-static void says_nothing_else(void **state)
+TEST(says_nothing_else)
 {
     struct fixture *f = *state;
     assert_string_equal(ask(f, "GET /varz"), "404 unknown\n");
@@ -131,7 +129,7 @@ static void says_nothing_else(void **state)
     assert_int_equal(f->examined, 0);
 }
 
-static void looks_once_a_second(void **state)
+TEST(looks_once_a_second)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 20; i++) {
@@ -140,7 +138,7 @@ static void looks_once_a_second(void **state)
     assert_in_range(f->examined, 1, 10); /* a slow machine may take seconds */
 }
 
-static void names_an_address_that_it_cannot_have(void **state)
+TEST(names_an_address_that_it_cannot_have)
 {
     struct fixture *f = *state;
     char error[RB_MONITOR_ERROR_MAX], expected[RB_MONITOR_ERROR_MAX];
@@ -152,16 +150,4 @@ static void names_an_address_that_it_cannot_have(void **state)
     assert_string_equal(error, expected);
     assert_int_not_equal(start_at(f, "no.address", -1, &second, error), RB_OK);
     assert_non_null(strstr(error, "no.address"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(says_one_word, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(says_that_clients_cannot_connect, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(says_nothing_else, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(looks_once_a_second, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(names_an_address_that_it_cannot_have, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

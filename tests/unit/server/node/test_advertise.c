@@ -2,13 +2,10 @@
 
 #include <errno.h>
 #include <ifaddrs.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-#include <cmocka.h>
-
+#include "test.h"
 #include "wrap.h"
 
 static bool without_netlink; /* as systemd can arrange it */
@@ -28,7 +25,7 @@ static void keep_line(void *ctx, enum rb_log_level level, const char *message)
     (void)snprintf(ctx, 512, "%s", message);
 }
 
-static void says_that_it_cannot_list_interfaces(void **state)
+TEST(says_that_it_cannot_list_interfaces)
 {
     char line[512] = "";
     struct rb_log log = { .fd = -1, .sink = keep_line, .sink_ctx = line };
@@ -50,10 +47,4 @@ static void says_that_it_cannot_list_interfaces(void **state)
     assert_int_equal(advertised.host_count, 0);
     assert_non_null(strstr(line, "AF_NETLINK"));
     rb_arena_destroy(arena);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = { cmocka_unit_test(says_that_it_cannot_list_interfaces) };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

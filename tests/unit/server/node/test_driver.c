@@ -1,13 +1,7 @@
 /* A server's choice of driver: io_uring where it works; where a seccomp profile refuses it, epoll with one WRN line; epoll when
  * it is asked for. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include <sys/wait.h>
 #include <unistd.h>
@@ -17,6 +11,7 @@
 #include "ringbus/ringbus.h"
 #include "server/config/config.h"
 #include "server/node/driver.h"
+#include "test.h"
 
 /* Exit codes of the child. */
 enum { CHILD_GOOD, CHILD_NO_FILTER, CHILD_NO_SERVER, CHILD_WRONG_DRIVER, CHILD_SILENT, CHILD_DEAF };
@@ -109,19 +104,19 @@ static int in_child(int (*child)(void))
     return WEXITSTATUS(status);
 }
 
-static void where_refused_epoll_serves(void **state)
+TEST(where_refused_epoll_serves)
 {
     assert_int_equal(in_child(serve_refused), CHILD_GOOD);
 }
 
-static void epoll_when_asked_for(void **state)
+TEST(epoll_when_asked_for)
 {
     assert_int_equal(in_child(serve_epoll), CHILD_GOOD);
     assert_int_equal(serve("transport: epoll\n", "epoll", 0), CHILD_GOOD);
 }
 
 /* Refused before anything is started, in words that say what to do. The names of ports are EAL's business. */
-static void without_dpdk_it_is_refused(void **state)
+TEST(without_dpdk_it_is_refused)
 {
     char why[RB_DRIVER_WHY_MAX];
     struct rb_log log = { .fd = -1 };
@@ -141,7 +136,7 @@ static void without_dpdk_it_is_refused(void **state)
     assert_null(driver);
 }
 
-static void unknown_transport(void **state)
+TEST(unknown_transport)
 {
     char why[RB_DRIVER_WHY_MAX];
     struct rb_log log = { .fd = -1 };
@@ -151,15 +146,4 @@ static void unknown_transport(void **state)
     assert_non_null(strstr(why, "pigeons"));
     assert_null(driver);
     rb_driver_destroy(NULL);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(where_refused_epoll_serves),
-        cmocka_unit_test(epoll_when_asked_for),
-        cmocka_unit_test(without_dpdk_it_is_refused),
-        cmocka_unit_test(unknown_transport),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

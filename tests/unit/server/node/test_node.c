@@ -1,12 +1,7 @@
 /* What an administrator may do to one client, and questions to shards. */
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/account/account.h"
 #include "limit.h"
@@ -15,6 +10,7 @@
 #include "server/collect/report.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
+#include "test.h"
 #include "transport/pipe/pipe.h"
 
 struct fixture {
@@ -73,7 +69,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void kick(void **state)
+TEST_FIXTURE(setup, teardown);
+
+TEST(kick)
 {
     struct fixture *f = *state;
     char error[RB_NODE_ERROR_MAX];
@@ -84,7 +82,7 @@ static void kick(void **state)
     assert_int_equal(rb_node_kick(f->node, 1, error), RB_ERR_INVALID); /* gone */
 }
 
-static void send_away(void **state)
+TEST(send_away)
 {
     struct fixture *f = *state;
     char error[RB_NODE_ERROR_MAX];
@@ -162,7 +160,7 @@ static void expect_known_to_shard_0(struct rb_node *node, struct held *held)
 }
 
 /* Whoever sees a subscription in a shard's answer may publish to it on any shard. */
-static void answer_follows_mail(void **state)
+TEST(answer_follows_mail)
 {
     struct fixture *f = *state;
     struct held held = { 0 };
@@ -170,7 +168,7 @@ static void answer_follows_mail(void **state)
     expect_known_to_shard_0(f->node, &held);
 }
 
-static void answer_in_slices_follows_mail(void **state)
+TEST(answer_in_slices_follows_mail)
 {
     struct fixture *f = *state;
     struct held held = { 0 };
@@ -180,7 +178,7 @@ static void answer_in_slices_follows_mail(void **state)
 }
 
 /* When lame duck mode has ended it, nothing reaches the shards any more, but their numbers are there. */
-static void ended(void **state)
+TEST(ended)
 {
     struct fixture *f = *state;
     char error[RB_NODE_ERROR_MAX];
@@ -209,7 +207,7 @@ static void ended(void **state)
 }
 
 /* A node that is made and never opened. */
-static void never_opened(void **state)
+TEST(never_opened)
 {
     struct fixture *f = *state;
     char error[RB_NODE_ERROR_MAX];
@@ -220,17 +218,4 @@ static void never_opened(void **state)
     assert_int_equal(rb_node_create(&options, &node, error), RB_OK);
     assert_int_equal(rb_node_id(node)[0], 'N');
     rb_node_stop(node);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(kick, setup, teardown),
-        cmocka_unit_test_setup_teardown(send_away, setup, teardown),
-        cmocka_unit_test_setup_teardown(answer_follows_mail, setup, teardown),
-        cmocka_unit_test_setup_teardown(answer_in_slices_follows_mail, setup, teardown),
-        cmocka_unit_test_setup_teardown(ended, setup, teardown),
-        cmocka_unit_test_setup_teardown(never_opened, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,11 @@
 /* TLS between servers: each shows a certificate of the operator's authority, or there is no route. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "server/node/route_tls.h"
 #include "server/text/text.h"
+#include "test.h"
 #include "tls_pair.h"
 
 #define ANY_STEP ((size_t)1 << 30)
@@ -65,7 +60,7 @@ static void expect(struct rb_tls_context *dialler, struct rb_tls_context *accept
     tls_pair_deinit(&pair);
 }
 
-static void servers_of_one_authority_connect(void **state)
+TEST(servers_of_one_authority_connect)
 {
     struct rb_route_tls a = make("peer", "ca", ""),
                         b = make("peer", "ca", ", min_version: \"1.3\"");
@@ -77,7 +72,7 @@ static void servers_of_one_authority_connect(void **state)
 }
 
 /* Also when the block says that it does not matter. */
-static void who_shows_no_certificate_is_refused(void **state)
+TEST(who_shows_no_certificate_is_refused)
 {
     struct rb_route_tls tls = make("peer", "ca", ", verify: false");
     struct rb_tls_options bare = { .ca_file = cert_path(folder, "ca.pem"), .client = true };
@@ -89,7 +84,7 @@ static void who_shows_no_certificate_is_refused(void **state)
     rb_route_tls_release(&tls);
 }
 
-static void servers_of_another_authority_are_refused(void **state)
+TEST(servers_of_another_authority_are_refused)
 {
     struct rb_route_tls ours = make("peer", "ca", ""), theirs = make("other-client", "ca", "");
     expect(theirs.dial, ours.accept, "localhost", "", "signed by unknown authority (CN=stranger");
@@ -101,7 +96,7 @@ static void servers_of_another_authority_are_refused(void **state)
     rb_route_tls_release(&ours);
 }
 
-static void a_cluster_may_have_no_tls(void **state)
+TEST(a_cluster_may_have_no_tls)
 {
     char error[RB_CONFIG_ERROR_MAX];
     struct rb_config config;
@@ -115,7 +110,7 @@ static void a_cluster_may_have_no_tls(void **state)
 }
 
 /* A reload reads the files again, and they may have gone. */
-static void files_that_are_gone_are_named(void **state)
+TEST(files_that_are_gone_are_named)
 {
     char text[512], error[RB_CONFIG_ERROR_MAX];
     struct rb_config config;
@@ -155,7 +150,7 @@ static struct rb_core_settings *make_blocks(const char *text)
 
 #define PEER "cert_file: \"@/peer.pem\", key_file: \"@/peer-key.pem\", ca_file: \"@/ca.pem\""
 
-static void each_remote_dials_with_its_own_block(void **state)
+TEST(each_remote_dials_with_its_own_block)
 {
     struct rb_core_settings *made = make_blocks(
         "system_account: S, accounts {S {}}\n"
@@ -187,15 +182,4 @@ static int teardown(void **state)
     return 0;
 }
 
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(servers_of_one_authority_connect),
-        cmocka_unit_test(who_shows_no_certificate_is_refused),
-        cmocka_unit_test(servers_of_another_authority_are_refused),
-        cmocka_unit_test(a_cluster_may_have_no_tls),
-        cmocka_unit_test(files_that_are_gone_are_named),
-        cmocka_unit_test(each_remote_dials_with_its_own_block),
-    };
-    return cmocka_run_group_tests(tests, setup, teardown);
-}
+TEST_GROUP(.setup = setup, .teardown = teardown);

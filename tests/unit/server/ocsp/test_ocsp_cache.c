@@ -1,15 +1,10 @@
 /* The cache of OCSP responses: its bound and its file. test_ocsp.py has real responses. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "server/ocsp/ocsp_inside.h"
+#include "test.h"
 
 #define KEY "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 
@@ -34,6 +29,8 @@ static int tear_down(void **state)
     return rmdir(directory); /* fails if a temporary file is left */
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 static void put(uint32_t number, int status, size_t len)
 {
     static const uint8_t der[RB_OCSP_RESPONSE_BYTES_MAX];
@@ -51,7 +48,7 @@ static void reopen(void)
     rb_ocsp_cache_configure(ocsp, &options);
 }
 
-static void a_full_cache_keeps_its_revocations(void **state)
+TEST(a_full_cache_keeps_its_revocations)
 {
     rb_ocsp_cache_configure(ocsp, &options);
     put(0, V_OCSP_CERTSTATUS_REVOKED, 1);
@@ -63,7 +60,7 @@ static void a_full_cache_keeps_its_revocations(void **state)
     ocsp->cache.dirty = false; /* spares the test a large file */
 }
 
-static void responses_of_any_size_come_back_from_the_file(void **state)
+TEST(responses_of_any_size_come_back_from_the_file)
 {
     rb_ocsp_cache_configure(ocsp, &options);
     put(0, V_OCSP_CERTSTATUS_GOOD, 1);
@@ -80,7 +77,7 @@ static void responses_of_any_size_come_back_from_the_file(void **state)
     assert_int_equal(ocsp->cache.bytes, bytes);
 }
 
-static void a_damaged_file_gives_no_entry(void **state)
+TEST(a_damaged_file_gives_no_entry)
 {
     static const char *const texts[] = {
         "",
@@ -96,15 +93,4 @@ static void a_damaged_file_gives_no_entry(void **state)
         reopen();
         assert_int_equal(ocsp->cache.bytes, 0);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_full_cache_keeps_its_revocations, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(responses_of_any_size_come_back_from_the_file, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(a_damaged_file_gives_no_entry, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,12 +6,8 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,10 +16,10 @@
 #include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 
 static struct rb_server_options patient_options(void)
 {
@@ -86,7 +82,7 @@ static void say(int fd, const char *text)
 }
 
 /* Connections spread over two shards, and a message crosses in both directions. */
-static void messages_cross_shards(void **state)
+TEST(messages_cross_shards)
 {
     struct rb_server *server = start("host: 127.0.0.1, port: -1, shards: 2\n", 0);
     int fds[4];
@@ -118,7 +114,7 @@ static void messages_cross_shards(void **state)
 }
 
 /* Two servers live side by side; stopping one ends its clients only. */
-static void two_servers_in_one_process(void **state)
+TEST(two_servers_in_one_process)
 {
     struct rb_server *a = start("host: 127.0.0.1, shards: 1\n", -1);
     struct rb_server *b = start("host: 127.0.0.1, shards: 1\n", -1);
@@ -177,7 +173,7 @@ static void refused(const struct rb_server_options *options, const char *why)
 }
 
 /* What cannot start says why and leaves nothing behind: no thread, no descriptor. */
-static void failure_names_its_cause(void **state)
+TEST(failure_names_its_cause)
 {
     struct rb_server *server = start("host: 127.0.0.1, shards: 1\n", -1);
     struct rb_server_options options = patient_options();
@@ -201,7 +197,7 @@ static void failure_names_its_cause(void **state)
 }
 
 /* A program that is older or newer than the library. */
-static void options_of_other_versions(void **state)
+TEST(options_of_other_versions)
 {
     struct {
         struct rb_server_options options;
@@ -222,7 +218,7 @@ static void options_of_other_versions(void **state)
 }
 
 /* A start that hangs is given up, and undone when it comes back. */
-static void slow_start_is_given_up(void **state)
+TEST(slow_start_is_given_up)
 {
     char dir[] = "/tmp/embed-XXXXXX", path[64], text[128];
     assert_non_null(mkdtemp(dir));
@@ -291,7 +287,7 @@ static bool was_seen(struct seen *seen, const char *text)
 }
 
 /* A program that is slow in its own log callback; once the start was given up no line comes. */
-static void timed_no_callback_after_giving_up(void **state)
+TEST(timed_no_callback_after_giving_up)
 {
     struct seen *seen = calloc(1, sizeof(*seen));
     (void)pthread_mutex_init(&seen->lock, NULL);
@@ -314,7 +310,7 @@ static void timed_no_callback_after_giving_up(void **state)
 }
 
 /* The log goes to the callback, in nats-server's words; nothing of it before the start and after the stop. */
-static void log_and_facts(void **state)
+TEST(log_and_facts)
 {
     struct seen *seen = calloc(1, sizeof(*seen));
     (void)pthread_mutex_init(&seen->lock, NULL);
@@ -360,7 +356,7 @@ static void log_and_facts(void **state)
 }
 
 /* A Unix-domain listener beside TCP. */
-static void unix_socket(void **state)
+TEST(unix_socket)
 {
     char dir[] = "/tmp/embed-XXXXXX";
     struct sockaddr_un addr = { .sun_family = AF_UNIX };
@@ -383,7 +379,7 @@ static void unix_socket(void **state)
 }
 
 /* Many servers, each with clients of its own; they end in another order than they began. */
-static void many_servers(void **state)
+TEST(many_servers)
 {
     enum { COUNT = 6 };
     int threads = count_entries("/proc/self/task"), files = count_entries("/proc/self/fd");
@@ -418,7 +414,7 @@ static void on_signal(int number)
     atomic_fetch_add(&signals_seen, 1);
 }
 
-static void signals_stay_the_programs(void **state)
+TEST(signals_stay_the_programs)
 {
     struct sigaction action = { .sa_handler = on_signal }, before, after;
     (void)sigaction(SIGUSR2, &action, &before);
@@ -451,7 +447,7 @@ static void signals_stay_the_programs(void **state)
 }
 
 /* Another configuration is taken as a whole or not at all; what the options overrode stays. */
-static void reload_by_text(void **state)
+TEST(reload_by_text)
 {
     struct rb_server *server = start("host: 127.0.0.1, max_payload: 1000\n", -1);
     int fd = dial(rb_server_port(server));
@@ -478,7 +474,7 @@ static void reload_by_text(void **state)
 }
 
 /* Lame duck mode tells clients, closes them after the grace period, and then the server has ended. */
-static void lame_duck(void **state)
+TEST(lame_duck)
 {
     struct rb_server *server = start("host: 127.0.0.1, shards: 2\nlame_duck_duration: \"30s\"\n"
                                      "lame_duck_grace_period: \"200ms\"\n",
@@ -517,7 +513,7 @@ static void lame_duck(void **state)
 }
 
 /* Stop does not wait for the end of lame duck mode. */
-static void stop_in_lame_duck(void **state)
+TEST(stop_in_lame_duck)
 {
     struct rb_server *server = start(
         "host: 127.0.0.1, lame_duck_duration: \"20m\", lame_duck_grace_period: \"10m\"\n", -1);
@@ -530,7 +526,7 @@ static void stop_in_lame_duck(void **state)
     (void)close(fd);
 }
 
-static void switches_are_pure(void **state)
+TEST(switches_are_pure)
 {
     struct rb_log_opts opts = rb_log_opts("1", NULL);
     assert_true(opts.debug && !opts.trace && opts.monitor);
@@ -543,7 +539,7 @@ static void switches_are_pure(void **state)
 }
 
 /* Defaults: a store of the server's own, gone with it. Given: it stays, and nobody else may have it. */
-static void jetstream_is_on(void **state)
+TEST(jetstream_is_on)
 {
     (void)state;
     struct rb_server_options options = patient_options();
@@ -584,7 +580,7 @@ static void jetstream_is_on(void **state)
 }
 
 /* A start that ran out of time gave back port, monitor and store when it returns, however far it came. */
-static void late_start_leaves_nothing(void **state)
+TEST(late_start_leaves_nothing)
 {
     char directory[] = "/tmp/ringbus-test-XXXXXX", command[64], error[512];
     assert_non_null(mkdtemp(directory));
@@ -616,28 +612,4 @@ static void late_start_leaves_nothing(void **state)
     settles("/proc/self/task", 0, threads);
     (void)snprintf(command, sizeof(command), "rm -rf %s", directory);
     assert_int_equal(system(command), 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(messages_cross_shards),
-        cmocka_unit_test(two_servers_in_one_process),
-        cmocka_unit_test(failure_names_its_cause),
-        cmocka_unit_test(options_of_other_versions),
-        cmocka_unit_test(slow_start_is_given_up),
-        cmocka_unit_test(timed_no_callback_after_giving_up),
-        cmocka_unit_test(log_and_facts),
-        cmocka_unit_test(unix_socket),
-        cmocka_unit_test(many_servers),
-        cmocka_unit_test(signals_stay_the_programs),
-        cmocka_unit_test(reload_by_text),
-        cmocka_unit_test(lame_duck),
-        cmocka_unit_test(stop_in_lame_duck),
-        cmocka_unit_test(switches_are_pure),
-        cmocka_unit_test(jetstream_is_on),
-        cmocka_unit_test(late_start_leaves_nothing),
-    };
-    SELECT_TESTS();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,12 @@
 /* The fields of struct rb_server_options against the configuration text that says the same. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "cluster/members/options.h"
 #include "server/config/config_diff.h"
 #include "server/process/embed_config.h"
+#include "test.h"
 #include "tls_pair.h"
 
 static char *folder; /* of the certificates */
@@ -34,7 +29,7 @@ static void refused(const struct rb_server_options *options, const char *wanted)
 }
 
 /* A reload from one to the other would change nothing. */
-static void fields_are_as_the_text(void **state)
+TEST(fields_are_as_the_text)
 {
     struct rb_server_options fields = RB_SERVER_OPTIONS_INIT, text = RB_SERVER_OPTIONS_INIT;
     char cert[128], key[128], authority[128], block[1024], error[RB_CONFIG_ERROR_MAX];
@@ -72,7 +67,7 @@ static void fields_are_as_the_text(void **state)
     rb_config_deinit(&other);
 }
 
-static void fields_come_over_the_text(void **state)
+TEST(fields_come_over_the_text)
 {
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     struct rb_config config;
@@ -86,7 +81,7 @@ static void fields_come_over_the_text(void **state)
     rb_config_deinit(&config);
 }
 
-static void jetstream_is_asked_for_in_clusters(void **state)
+TEST(jetstream_is_asked_for_in_clusters)
 {
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     struct rb_config config;
@@ -108,7 +103,7 @@ static void jetstream_is_asked_for_in_clusters(void **state)
     rb_config_deinit(&config);
 }
 
-static void mistakes_are_named(void **state)
+TEST(mistakes_are_named)
 {
     struct rb_server_options options = RB_SERVER_OPTIONS_INIT;
     options.cluster_name = "c";
@@ -128,7 +123,7 @@ static void mistakes_are_named(void **state)
 }
 
 /* A program compiled before these fields were there. */
-static void older_programs_have_no_cluster(void **state)
+TEST(older_programs_have_no_cluster)
 {
     struct rb_server_options given = RB_SERVER_OPTIONS_INIT, options;
     given.struct_bytes = offsetof(struct rb_server_options, cluster_name);
@@ -149,14 +144,4 @@ static int teardown(void **state)
     return 0;
 }
 
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(fields_are_as_the_text),
-        cmocka_unit_test(fields_come_over_the_text),
-        cmocka_unit_test(jetstream_is_asked_for_in_clusters),
-        cmocka_unit_test(mistakes_are_named),
-        cmocka_unit_test(older_programs_have_no_cluster),
-    };
-    return cmocka_run_group_tests(tests, setup, teardown);
-}
+TEST_GROUP(.setup = setup, .teardown = teardown);

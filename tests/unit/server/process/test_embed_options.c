@@ -1,18 +1,16 @@
 /* Options of an embedded server that stand for files and blocks: certificates from memory, the cluster's port, the log. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 #include "tls_rig.h"
+
+TEST_GROUP(.setup = make_certs, .teardown = remove_certs);
 
 #define TEXT_MAX 16384
 
@@ -62,7 +60,7 @@ static void expect_refusal(const struct rb_server_options *options, const char *
     assert_null(strstr(error, "-----"));
 }
 
-static void certificates_come_from_memory(void **state)
+TEST(certificates_come_from_memory)
 {
     char cert[TEXT_MAX], key[TEXT_MAX], ca[TEXT_MAX], error[512] = "";
     struct rb_server_options options = in_cluster();
@@ -79,7 +77,7 @@ static void certificates_come_from_memory(void **state)
     rb_server_stop(server);
 }
 
-static void wrong_certificates_are_refused_and_not_shown(void **state)
+TEST(wrong_certificates_are_refused_and_not_shown)
 {
     char cert[TEXT_MAX], key[TEXT_MAX];
     struct rb_server_options options = on_loopback();
@@ -98,7 +96,7 @@ static void wrong_certificates_are_refused_and_not_shown(void **state)
     expect_refusal(&options, "a TLS timeout needs a certificate");
 }
 
-static void empty_texts_count_as_none(void **state)
+TEST(empty_texts_count_as_none)
 {
     struct rb_server_options options = on_loopback();
     options.cluster_cert_file = options.cluster_key_pem = options.tls_cert_pem =
@@ -125,7 +123,7 @@ static const char *standard_error_of(const struct rb_server_options *options)
     return text;
 }
 
-static void the_debug_switch_logs_to_standard_error(void **state)
+TEST(the_debug_switch_logs_to_standard_error)
 {
     char routes[64];
     struct rb_server_options options = in_cluster();
@@ -143,15 +141,4 @@ static void the_debug_switch_logs_to_standard_error(void **state)
     rb_server_stop(peer);
     assert_non_null(strstr(text, "[INF] Server is ready"));
     assert_non_null(strstr(text, "[WRN] JetStream of this cluster member has no store_dir"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(certificates_come_from_memory),
-        cmocka_unit_test(wrong_certificates_are_refused_and_not_shown),
-        cmocka_unit_test(empty_texts_count_as_none),
-        cmocka_unit_test(the_debug_switch_logs_to_standard_error),
-    };
-    return cmocka_run_group_tests(tests, make_certs, remove_certs);
 }

@@ -2,20 +2,16 @@
  * that answer late, never and twice. */
 #include <poll.h>
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-#include <cmocka.h>
 
 #include "jwt_rig.h"
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 
 #define PATIENT "authorization { " LIMIT_TIMEOUT " }\n"
 
@@ -87,7 +83,7 @@ static void hello(struct rb_connection *connection)
 }
 
 /* Four connections land on both shards; what one says all hear. Without `in_process` there are none. */
-static void they_are_clients(void **state)
+TEST(they_are_clients)
 {
     struct rb_server *server = start(NULL, NULL, NULL);
     struct rb_connection *connections[4];
@@ -122,7 +118,7 @@ static void they_are_clients(void **state)
 }
 
 /* Their type is IN_PROCESS: a user of another type may not use them. */
-static void they_have_a_type(void **state)
+TEST(they_have_a_type)
 {
     struct rb_server *server =
         start("authorization { " LIMIT_TIMEOUT ", users [\n"
@@ -157,7 +153,7 @@ static void *publish(void *arg)
 }
 
 /* Nothing is lost and the order holds, from one shard to the other, while reader and writer work at once. */
-static void load(void **state)
+TEST(load)
 {
     struct rb_server *server = start(NULL, NULL, NULL);
     struct rb_connection *from = join(server), *to = join(server);
@@ -215,7 +211,7 @@ static uint64_t delivered(struct rb_server *server)
 }
 
 /* The server ends under busy connections: calls come back, the connections stay valid until they are closed. */
-static void stop_while_busy(void **state)
+TEST(stop_while_busy)
 {
     for (int round = 0; round < 5; round++) {
         struct rb_server *server = start(NULL, NULL, NULL);
@@ -282,7 +278,7 @@ static struct rb_connection *login(struct rb_server *server, const char *user)
     return connection;
 }
 
-static void callbacks(void **state)
+TEST(callbacks)
 {
     struct judge judge = { 0 };
     struct rb_server *server = start(PATIENT, decide, &judge);
@@ -308,7 +304,7 @@ static void callbacks(void **state)
 }
 
 /* A login ends with its lifetime, not before, and takes no other login with it. */
-static void login_expires(void **state)
+TEST(login_expires)
 {
     struct judge judge = { 0 };
     struct timespec begun, ended;
@@ -330,7 +326,7 @@ static void login_expires(void **state)
 }
 
 /* A callback that never answers costs the login its time. Timed: CONNECT has to come within it. */
-static void timed_no_answer(void **state)
+TEST(timed_no_answer)
 {
     struct judge judge = { 0 };
     struct rb_server *server = start("authorization { timeout: 1 }\n", decide, &judge);
@@ -343,7 +339,7 @@ static void timed_no_answer(void **state)
 }
 
 /* A ticket that outlives its server: the answer is late, the memory valid. */
-static void answer_after_the_end(void **state)
+TEST(answer_after_the_end)
 {
     struct judge judge = { 0 };
     struct rb_server *server = start(PATIENT, decide, &judge);
@@ -358,7 +354,7 @@ static void answer_after_the_end(void **state)
 }
 
 /* Lame duck mode closes them as well, and takes no new ones. */
-static void lame_duck(void **state)
+TEST(lame_duck)
 {
     struct rb_server *server =
         start("lame_duck_duration: \"30s\", lame_duck_grace_period: \"100ms\"\n", NULL, NULL);
@@ -394,7 +390,7 @@ static struct rb_connection *log_in(struct rb_server *server, const char *field,
 }
 
 /* A user's JWT, or the callback, leads into the account; its mapping and its expiry hold for both. */
-static void they_join_the_accounts_of_an_operator(void **state)
+TEST(they_join_the_accounts_of_an_operator)
 {
     static const char format[] = PATIENT "trusted_keys: %s\nresolver_preload { %s: %s }";
     char text[2048], error[512];
@@ -425,22 +421,4 @@ static void they_join_the_accounts_of_an_operator(void **state)
         rb_server_stop(server);
     }
     jwt_rig_deinit(&rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(they_are_clients),
-        cmocka_unit_test(they_join_the_accounts_of_an_operator),
-        cmocka_unit_test(they_have_a_type),
-        cmocka_unit_test(load),
-        cmocka_unit_test(stop_while_busy),
-        cmocka_unit_test(callbacks),
-        cmocka_unit_test(login_expires),
-        cmocka_unit_test(timed_no_answer),
-        cmocka_unit_test(answer_after_the_end),
-        cmocka_unit_test(lame_duck),
-    };
-    SELECT_TESTS();
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,12 @@
 /* Pid file and ports file. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "server/process/files.h"
+#include "test.h"
 
 static char dir[64];
 
@@ -28,6 +23,8 @@ static int remove_dir(void **state)
     return rmdir(dir); /* fails when something was left behind */
 }
 
+TEST_GROUP(.setup = make_dir, .teardown = remove_dir);
+
 static void read_back(const char *path, char out[65536])
 {
     FILE *file = fopen(path, "r");
@@ -37,7 +34,7 @@ static void read_back(const char *path, char out[65536])
     assert_int_equal(fclose(file), 0);
 }
 
-static void the_pid_file(void **state)
+TEST(the_pid_file)
 {
     (void)state;
     char path[128], error[256], wanted[32];
@@ -64,7 +61,7 @@ static struct rb_port port_at(enum rb_port_kind kind, const char *host, uint16_t
     return port;
 }
 
-static void the_ports_file(void **state)
+TEST(the_ports_file)
 {
     (void)state;
     char path[RB_PORTS_PATH_MAX] = "", error[1400], wanted[128];
@@ -94,7 +91,7 @@ static void the_ports_file(void **state)
     rb_ports_file_remove("");
 }
 
-static void all_interfaces_are_written_as_each_of_them(void **state)
+TEST(all_interfaces_are_written_as_each_of_them)
 {
     (void)state;
     char path[RB_PORTS_PATH_MAX] = "", error[1400];
@@ -112,14 +109,4 @@ static void all_interfaces_are_written_as_each_of_them(void **state)
     assert_int_equal(rb_ports_file_write("/no/such", "p", &port, 1, path, error, sizeof(error)),
                      RB_ERR_IO);
     assert_non_null(strstr(error, "no such file or directory"));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_pid_file),
-        cmocka_unit_test(the_ports_file),
-        cmocka_unit_test(all_interfaces_are_written_as_each_of_them),
-    };
-    return cmocka_run_group_tests(tests, make_dir, remove_dir);
 }

@@ -4,11 +4,7 @@
 #include <netinet/in.h>
 #include <poll.h>
 #include <pthread.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,11 +14,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "limit.h"
 #include "server/process/logout.h"
 #include "server/process/syslog.h"
+#include "test.h"
 
 #define TEXT_MAX (1 << 20)
 
@@ -75,6 +70,8 @@ static int teardown(void **state)
     return result;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static void open_log(struct fixture *f)
 {
     char error[512] = "";
@@ -105,7 +102,7 @@ static uint32_t count_files(const struct fixture *f)
     return (uint32_t)count - 2; /* "." and ".." */
 }
 
-static void lines_are_appended(void **state)
+TEST(lines_are_appended)
 {
     struct fixture *f = *state;
     char wanted[256];
@@ -130,7 +127,7 @@ static void lines_are_appended(void **state)
 }
 
 /* While the disk is full lines are lost; then the log says how many, on lines of their own. */
-static void lost_lines_are_counted(void **state)
+TEST(lost_lines_are_counted)
 {
     struct fixture *f = *state;
     struct rlimit limit, small;
@@ -158,7 +155,7 @@ static void lost_lines_are_counted(void **state)
     assert_int_equal(*told, '['); /* behind the torn line */
 }
 
-static void a_file_that_cannot_be_opened_is_told(void **state)
+TEST(a_file_that_cannot_be_opened_is_told)
 {
     struct fixture *f = *state;
     char error[512];
@@ -170,7 +167,7 @@ static void a_file_that_cannot_be_opened_is_told(void **state)
     assert_null(f->log.sink);
 }
 
-static void reopening_follows_the_name(void **state)
+TEST(reopening_follows_the_name)
 {
     struct fixture *f = *state;
     char moved[160], error[512];
@@ -190,7 +187,7 @@ static void reopening_follows_the_name(void **state)
     assert_int_equal(rb_logout_reopen(f->logout, error, sizeof(error)), RB_ERR_UNSUPPORTED);
 }
 
-static void a_switch_changes_the_target_and_the_form(void **state)
+TEST(a_switch_changes_the_target_and_the_form)
 {
     struct fixture *f = *state;
     char other[160], error[512];
@@ -209,7 +206,7 @@ static void a_switch_changes_the_target_and_the_form(void **state)
     assert_non_null(strstr(read_file(f, other), "third"));
 }
 
-static void a_grown_file_is_moved_away(void **state)
+TEST(a_grown_file_is_moved_away)
 {
     struct fixture *f = *state;
     char backup[512];
@@ -230,7 +227,7 @@ static void a_grown_file_is_moved_away(void **state)
     assert_non_null(strstr(read_file(f, backup), "more: 00"));
 }
 
-static void only_so_many_are_kept(void **state)
+TEST(only_so_many_are_kept)
 {
     struct fixture *f = *state;
     char stranger[160];
@@ -252,7 +249,7 @@ static void only_so_many_are_kept(void **state)
     assert_non_null(strstr(read_file(f, f->path), "Purged log file \"x.log.20"));
 }
 
-static void a_file_over_the_limit_at_start_is_rotated(void **state)
+TEST(a_file_over_the_limit_at_start_is_rotated)
 {
     struct fixture *f = *state;
     open_log(f);
@@ -266,7 +263,7 @@ static void a_file_over_the_limit_at_start_is_rotated(void **state)
 }
 
 /* What can neither be renamed nor opened must not lose lines. */
-static void a_rotation_that_fails_goes_on_in_the_old_file(void **state)
+TEST(a_rotation_that_fails_goes_on_in_the_old_file)
 {
     struct fixture *f = *state;
     f->config.log_size_limit = 100;
@@ -292,7 +289,7 @@ static void *write_many(void *arg)
     return NULL;
 }
 
-static void no_line_is_lost_or_torn_by_rotation(void **state)
+TEST(no_line_is_lost_or_torn_by_rotation)
 {
     struct fixture *f = *state;
     pthread_t threads[THREADS];
@@ -343,7 +340,7 @@ static int listen_unix(const char *path, int type)
     return fd;
 }
 
-static void syslog_lines(void **state)
+TEST(syslog_lines)
 {
     struct fixture *f = *state;
     char path[160], line[512];
@@ -375,7 +372,7 @@ static void syslog_lines(void **state)
 }
 
 /* Over a stream each line is whole; a peer that went away is found again. */
-static void syslog_over_tcp(void **state)
+TEST_WITH(syslog_over_tcp, NULL, NULL)
 {
     (void)state;
     struct sockaddr_in addr = { .sin_family = AF_INET, .sin_addr = { htonl(INADDR_LOOPBACK) } };
@@ -410,7 +407,7 @@ static void syslog_over_tcp(void **state)
     rb_syslog_close(syslog);
 }
 
-static void syslog_targets_are_checked(void **state)
+TEST(syslog_targets_are_checked)
 {
     (void)state;
     struct rb_syslog *syslog = NULL;
@@ -433,25 +430,4 @@ static void syslog_targets_are_checked(void **state)
     rb_syslog_write(syslog, RB_LOG_INF, RB_S("x"));
     rb_syslog_close(syslog);
     rb_syslog_close(NULL);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(lines_are_appended, setup, teardown),
-        cmocka_unit_test_setup_teardown(lost_lines_are_counted, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_cannot_be_opened_is_told, setup, teardown),
-        cmocka_unit_test_setup_teardown(reopening_follows_the_name, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_switch_changes_the_target_and_the_form, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_grown_file_is_moved_away, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_so_many_are_kept, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_file_over_the_limit_at_start_is_rotated, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_rotation_that_fails_goes_on_in_the_old_file, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(no_line_is_lost_or_torn_by_rotation, setup, teardown),
-        cmocka_unit_test_setup_teardown(syslog_lines, setup, teardown),
-        cmocka_unit_test(syslog_over_tcp),
-        cmocka_unit_test_setup_teardown(syslog_targets_are_checked, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,9 +1,6 @@
 /* test_sdnotify.c - messages to a service manager, over a real datagram socket. */
 #include "server/process/sdnotify.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -12,9 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "limit.h"
+#include "test.h"
 
 #define NONE rb_slice_of(NULL, 0)
 
@@ -66,6 +62,8 @@ static int teardown(void **state)
     return 0;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static void assert_got(int fd, const char *wanted)
 {
     char text[1024];
@@ -81,7 +79,7 @@ static void assert_silent(int fd)
     assert_int_equal(recv(fd, &byte, 1, 0), -1);
 }
 
-static void each_message_is_one_datagram(void **state)
+TEST(each_message_is_one_datagram)
 {
     struct fixture *f = *state;
     assert_int_equal(rb_sdnotify_ready(f->path, NONE), RB_OK);
@@ -101,7 +99,7 @@ static void each_message_is_one_datagram(void **state)
     assert_silent(f->fd);
 }
 
-static void abstract_names(void **state)
+TEST(abstract_names)
 {
     struct fixture *f = *state;
     char name[64];
@@ -114,7 +112,7 @@ static void abstract_names(void **state)
     assert_int_equal(rb_sdnotify_ready(name, NONE), RB_ERR_ADDRESS);
 }
 
-static void nobody_to_tell(void **state)
+TEST(nobody_to_tell)
 {
     struct fixture *f = *state;
     assert_int_equal(rb_sdnotify_ready(NULL, NONE), RB_OK);
@@ -126,7 +124,7 @@ static void nobody_to_tell(void **state)
 }
 
 /* A name is as long as the kernel's field, and not longer: a cut name could be someone else's. */
-static void names_have_a_longest(void **state)
+TEST(names_have_a_longest)
 {
     char name[110];
     memset(name, 'x', sizeof(name));
@@ -150,7 +148,7 @@ static void names_have_a_longest(void **state)
     assert_int_equal(rb_sdnotify_ready(name, NONE), RB_ERR_INVALID);
 }
 
-static void bad_names(void **state)
+TEST(bad_names)
 {
     struct fixture *f = *state;
     assert_int_equal(rb_sdnotify_ready("run/notify", NONE), RB_ERR_INVALID);
@@ -162,14 +160,14 @@ static void bad_names(void **state)
     assert_int_equal(rb_sdnotify_ready(gone, NONE), RB_ERR_ADDRESS);
 }
 
-static void a_status_is_one_line(void **state)
+TEST(a_status_is_one_line)
 {
     struct fixture *f = *state;
     assert_int_equal(rb_sdnotify_status(f->path, RB_S("a\nMAINPID=1\r\tb\x7f\0c")), RB_OK);
     assert_got(f->fd, "STATUS=a MAINPID=1  b  c\n");
 }
 
-static void a_status_is_cut(void **state)
+TEST(a_status_is_cut)
 {
     struct fixture *f = *state;
     uint8_t status[RB_SDNOTIFY_STATUS_MAX + 1];
@@ -182,7 +180,7 @@ static void a_status_is_cut(void **state)
 }
 
 /* A manager that reads nothing: the call gives up after its time, and does not hang. */
-static void a_busy_manager(void **state)
+TEST(a_busy_manager)
 {
     struct fixture *f = *state;
     int sender = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
@@ -202,7 +200,7 @@ static void a_busy_manager(void **state)
     (void)close(sender);
 }
 
-static void no_descriptor_stays(void **state)
+TEST(no_descriptor_stays)
 {
     struct fixture *f = *state;
     int before = dup(f->fd);
@@ -218,7 +216,7 @@ static void no_descriptor_stays(void **state)
     assert_int_equal(after, before);
 }
 
-static void watchdog_intervals(void **state)
+TEST_WITH(watchdog_intervals, NULL, NULL)
 {
     static const struct {
         const char *usec, *pid;
@@ -247,21 +245,4 @@ static void watchdog_intervals(void **state)
                          rows[i].err);
         assert_int_equal(usec, rows[i].wanted);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(each_message_is_one_datagram, setup, teardown),
-        cmocka_unit_test_setup_teardown(abstract_names, setup, teardown),
-        cmocka_unit_test_setup_teardown(nobody_to_tell, setup, teardown),
-        cmocka_unit_test_setup_teardown(names_have_a_longest, setup, teardown),
-        cmocka_unit_test_setup_teardown(bad_names, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_status_is_one_line, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_status_is_cut, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_busy_manager, setup, teardown),
-        cmocka_unit_test_setup_teardown(no_descriptor_stays, setup, teardown),
-        cmocka_unit_test(watchdog_intervals),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,20 +1,15 @@
 /* "--signal": on a /proc of our own, with nothing really sent. */
 #include <errno.h>
 #include <ftw.h>
-#include <setjmp.h>
 #include <signal.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "server/process/signal_target.h"
+#include "test.h"
 
 struct fixture {
     char proc[64];
@@ -82,6 +77,8 @@ static int teardown(void **state)
     return result;
 }
 
+TEST_FIXTURE(setup, teardown);
+
 static void expect_sent(struct fixture *f, const char *command, const char *wanted)
 {
     char error[512] = "";
@@ -100,7 +97,7 @@ static void expect_error(struct fixture *f, const char *command, const char *wan
     assert_string_equal(error, wanted);
 }
 
-static void commands_are_signals(void **state)
+TEST(commands_are_signals)
 {
     struct fixture *f = *state;
     static const struct {
@@ -119,7 +116,7 @@ static void commands_are_signals(void **state)
     expect_error(f, "quit=1=2", "invalid signal parameters: [2]");
 }
 
-static void without_a_target_the_only_server(void **state)
+TEST(without_a_target_the_only_server)
 {
     struct fixture *f = *state;
     expect_error(f, "quit", "no nats-server processes running");
@@ -135,7 +132,7 @@ static void without_a_target_the_only_server(void **state)
     expect_error(f, "quit", "multiple nats-server processes running:\n9\n40");
 }
 
-static void prefixes_send_to_all_that_fit(void **state)
+TEST(prefixes_send_to_all_that_fit)
 {
     struct fixture *f = *state;
     add_process(f, "41", "/usr/bin/ringbus", "ringbus\n");
@@ -150,7 +147,7 @@ static void prefixes_send_to_all_that_fit(void **state)
     assert_string_equal(f->sent, "412:12 "); /* the others got theirs */
 }
 
-static void pids_and_pid_files(void **state)
+TEST(pids_and_pid_files)
 {
     struct fixture *f = *state;
     char path[128], command[160], wanted[192];
@@ -173,22 +170,10 @@ static void pids_and_pid_files(void **state)
     expect_error(f, command, wanted);
 }
 
-static void a_missing_proc_is_told(void **state)
+TEST(a_missing_proc_is_told)
 {
     struct fixture *f = *state;
     f->world.proc = "/no/such/proc";
     expect_error(f, "quit", "unable to resolve pid, try providing one");
     expect_sent(f, "quit=5", "5:2 ");
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(commands_are_signals, setup, teardown),
-        cmocka_unit_test_setup_teardown(without_a_target_the_only_server, setup, teardown),
-        cmocka_unit_test_setup_teardown(prefixes_send_to_all_that_fit, setup, teardown),
-        cmocka_unit_test_setup_teardown(pids_and_pid_files, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_missing_proc_is_told, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

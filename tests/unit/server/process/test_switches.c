@@ -1,14 +1,8 @@
 /* The two environment switches: the whole table. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "server/process/switches.h"
+#include "test.h"
 
-static void the_table(void **state)
+TEST(the_table)
 {
     (void)state;
     static const struct {
@@ -34,7 +28,7 @@ static void the_table(void **state)
     }
 }
 
-static void they_only_switch_on(void **state)
+TEST(they_only_switch_on)
 {
     (void)state;
     struct rb_config config;
@@ -58,13 +52,4 @@ static void they_only_switch_on(void **state)
     config.https_port = 9001;
     rb_log_opts_apply(&(struct rb_log_opts){ .monitor = true }, &config);
     assert_int_equal(config.http_port, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_table),
-        cmocka_unit_test(they_only_switch_on),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

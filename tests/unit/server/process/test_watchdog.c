@@ -2,10 +2,7 @@
 #include "server/process/watchdog.h"
 
 #include <errno.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,13 +11,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "base/list.h"
 #include "limit.h"
 #include "server/node/node.h"
 #include "server/shard/shard.h"
 #include "server/system/events.h"
+#include "test.h"
 
 #define INTERVAL_USEC 300000
 
@@ -67,6 +63,8 @@ static int tear_down(void **state)
     return 0;
 }
 
+TEST_FIXTURE(set_up, tear_down);
+
 /* Waits for a sign of life, for at most so long. */
 static bool hears(const struct fixture *f, long usec)
 {
@@ -98,7 +96,7 @@ static void hang(struct rb_shard *shard, struct rb_task *task)
     }
 }
 
-static void signs_stop_with_one_shard(void **state)
+TEST(signs_stop_with_one_shard)
 {
     struct fixture *f = *state;
     struct rb_watchdog *watchdog;
@@ -119,12 +117,4 @@ static void signs_stop_with_one_shard(void **state)
     rb_watchdog_stop(watchdog);
     rb_node_stop(f->node);
     rb_watchdog_free(watchdog);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(signs_stop_with_one_shard, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

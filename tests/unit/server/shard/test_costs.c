@@ -1,19 +1,16 @@
 /* An operation costs the same with 2, 8 and 64 shards. Whole servers over a simulated network and
  * disks, whose shards get a turn only when a real one would wake. A turn is one system call.
  * docs/sizing.md has these counts. */
-#include <setjmp.h>
 #include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "ringbus/storage.h"
 #include "node.h"
 #include "server/jetstream/jetstream.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define REPEATS 40u
 #define SUBS 2000u
@@ -301,27 +298,27 @@ static void expect_messaging(const char *name, const char *first, const char *se
     }
 }
 
-static void on_one_server(void **state)
+TEST(on_one_server)
 {
     expect_messaging("one server", "", NULL, (struct counts){ 0, 0, 2, 0 },
                      (struct counts){ 2, 2, 6, 0 }, 210);
 }
 
-static void over_a_route(void **state)
+TEST(over_a_route)
 {
     expect_messaging("route", "cluster { name: c, port: 6222 }",
                      "cluster { name: c, port: 6222, routes ['nats://10.0.0.1:6222'] }",
                      (struct counts){ 6, 1, 5, 0 }, (struct counts){ 6, 5, 15, 0 }, 300);
 }
 
-static void over_a_leaf_node(void **state)
+TEST(over_a_leaf_node)
 {
     expect_messaging("leaf node", "leafnodes { port: 7422 }",
                      "leafnodes { remotes [{ url: 'nats://10.0.0.1:7422' }] }",
                      (struct counts){ 6, 1, 5, 0 }, (struct counts){ 6, 5, 15, 0 }, 800);
 }
 
-static void over_a_gateway(void **state)
+TEST(over_a_gateway)
 {
     expect_messaging("gateway", "gateway { name: a, listen: '10.0.0.1:7222' }",
                      "gateway { name: b, listen: '10.0.0.2:7222', gateways [{ name: a, url: "
@@ -329,7 +326,7 @@ static void over_a_gateway(void **state)
                      (struct counts){ 6, 1, 5, 0 }, (struct counts){ 6, 5, 15, 0 }, 300);
 }
 
-static void with_a_stream(void **state)
+TEST(with_a_stream)
 {
     static const char stream[] =
         "{\"name\":\"S\",\"subjects\":[\"jobs\"],\"retention\":\"workqueue\"}";
@@ -350,14 +347,4 @@ static void with_a_stream(void **state)
         expect_counts(w, "fetch and ack", fetch, (struct counts){ 3, 3, 8, 1 });
         end(w);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(on_one_server),    cmocka_unit_test(over_a_route),
-        cmocka_unit_test(over_a_leaf_node), cmocka_unit_test(over_a_gateway),
-        cmocka_unit_test(with_a_stream),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

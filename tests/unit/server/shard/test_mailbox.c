@@ -1,14 +1,10 @@
 /* Mail between shards: records arrive whole and in order, blocks come back, sleepers are woken. */
 #include <pthread.h>
 #include <sched.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-#include <cmocka.h>
 
 #include "base/steps.h"
 #include "server/shard/mailbox.h"
+#include "test.h"
 
 struct fixture {
     struct rb_mail mail;
@@ -28,6 +24,8 @@ static int tear_down(void **state)
     rb_mail_deinit(&f->mail);
     return 0;
 }
+
+TEST_FIXTURE(set_up, tear_down);
 
 static void put_number(struct rb_mail *mail, uint32_t from, uint32_t to, uint64_t number)
 {
@@ -54,7 +52,7 @@ static struct rb_mail_block *take_one(struct rb_mail *mail, uint32_t from, uint3
 }
 
 /* Nothing is seen before publish; then all records of the turn, in order. */
-static void published_records_arrive_in_order(void **state)
+TEST(published_records_arrive_in_order)
 {
     struct fixture *f = *state;
     put_number(&f->mail, 0, 1, 7);
@@ -74,7 +72,7 @@ static void published_records_arrive_in_order(void **state)
 }
 
 /* A record larger than a block gets one of its own, behind what was queued before. */
-static void large_record_keeps_its_place(void **state)
+TEST(large_record_keeps_its_place)
 {
     struct fixture *f = *state;
     uint32_t large = 3 * RB_MAIL_BLOCK_BYTES;
@@ -95,7 +93,7 @@ static void large_record_keeps_its_place(void **state)
 }
 
 /* Room ends at the agreed number of blocks and comes back with the first one returned. */
-static void room_ends_and_returns(void **state)
+TEST(room_ends_and_returns)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < RB_MAIL_BLOCKS_MAX; i++) {
@@ -132,7 +130,7 @@ static void take_all(struct rb_mail *mail, uint32_t from)
 }
 
 /* What all other shards send to one that is late fits into one turn; a lone sender gets the whole limit. */
-static void small_records_fit_into_a_turn(void **state)
+TEST_WITH(small_records_fit_into_a_turn, NULL, NULL)
 {
     for (uint32_t shard_count = 2; shard_count <= 16; shard_count *= 2) {
         struct rb_mail mail;
@@ -153,7 +151,7 @@ static void small_records_fit_into_a_turn(void **state)
 }
 
 /* One shard's flood does not stop another that sends little, and a sender's own blocks give it room. */
-static void room_depends_on_the_own_share(void **state)
+TEST(room_depends_on_the_own_share)
 {
     struct fixture *f = *state;
     (void)flood(&f->mail, 1);
@@ -167,7 +165,7 @@ static void room_depends_on_the_own_share(void **state)
 }
 
 /* Far beyond the agreement a record is refused, not lost and not written over another. */
-static void record_refuses_without_bound(void **state)
+TEST(record_refuses_without_bound)
 {
     struct fixture *f = *state;
     uint32_t accepted = 0;
@@ -184,7 +182,7 @@ static void record_refuses_without_bound(void **state)
 }
 
 /* The bell: no sleep with mail waiting, one wake-up per sleep, one for a producer that waits for room. */
-static void bell_rings_once_per_sleep(void **state)
+TEST(bell_rings_once_per_sleep)
 {
     struct fixture *f = *state;
     assert_true(rb_mail_sleep(&f->mail, 1));
@@ -228,7 +226,7 @@ static void *produce(void *arg)
 }
 
 /* Three threads: every number of each producer arrives once and in order. */
-static void numbers_cross_threads(void **state)
+TEST(numbers_cross_threads)
 {
     struct fixture *f = *state;
     struct producer producers[2];
@@ -255,7 +253,7 @@ static void numbers_cross_threads(void **state)
 }
 
 /* The order is that of publishing, whoever has written first. */
-static void blocks_arrive_as_they_were_published(void **state)
+TEST(blocks_arrive_as_they_were_published)
 {
     struct fixture *f = *state;
     put_number(&f->mail, 0, 2, 1);
@@ -268,20 +266,4 @@ static void blocks_arrive_as_they_were_published(void **state)
     assert_null(second->next);
     (void)rb_mail_return(&f->mail, first);
     (void)rb_mail_return(&f->mail, second);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(published_records_arrive_in_order, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(large_record_keeps_its_place, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(room_ends_and_returns, set_up, tear_down),
-        cmocka_unit_test(small_records_fit_into_a_turn),
-        cmocka_unit_test_setup_teardown(room_depends_on_the_own_share, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(record_refuses_without_bound, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(bell_rings_once_per_sleep, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(numbers_cross_threads, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(blocks_arrive_as_they_were_published, set_up, tear_down),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

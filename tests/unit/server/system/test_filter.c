@@ -1,13 +1,9 @@
 /* Which servers a system request is meant for. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "server/system/filter.h"
+#include "test.h"
 
 static const char *const tags[] = { "az:1", "east" };
 static const struct rb_filter_facts facts = {
@@ -34,7 +30,7 @@ static void refuse(const char *body, const char *why)
     assert_string_equal(error, why);
 }
 
-static void nobody_is_left_out_without_options(void **state)
+TEST(nobody_is_left_out_without_options)
 {
     (void)state;
     assert_true(meant(""));
@@ -43,7 +39,7 @@ static void nobody_is_left_out_without_options(void **state)
     assert_true(meant("{\"server_name\":null,\"unknown\":[1]}"));
 }
 
-static void names_are_contained_or_equal(void **state)
+TEST(names_are_contained_or_equal)
 {
     (void)state;
     assert_true(meant("{\"server_name\":\"pha\"}"));
@@ -57,7 +53,7 @@ static void names_are_contained_or_equal(void **state)
     assert_true(meant("{\"domain\":\"\",\"cluster\":\"\"}"));
 }
 
-static void every_tag_is_needed(void **state)
+TEST(every_tag_is_needed)
 {
     (void)state;
     assert_true(meant("{\"tags\":[]}"));
@@ -67,7 +63,7 @@ static void every_tag_is_needed(void **state)
     assert_false(meant("{\"tags\":[\"eas\"]}"));
 }
 
-static void wrong_types_are_named(void **state)
+TEST(wrong_types_are_named)
 {
     (void)state;
     refuse("{\"server_name\":1}", "json: cannot unmarshal number into Go struct field "
@@ -82,7 +78,7 @@ static void wrong_types_are_named(void **state)
     refuse("{\"server_name\"", "unexpected end of JSON input");
 }
 
-static void texts_and_lists_are_bounded(void **state)
+TEST(texts_and_lists_are_bounded)
 {
     (void)state;
     char body[RB_FILTER_TEXT_MAX + 64], name[RB_FILTER_TEXT_MAX + 1];
@@ -100,7 +96,7 @@ static void texts_and_lists_are_bounded(void **state)
     refuse(body, "more than 64 tags");
 }
 
-static void a_connection_is_a_number(void **state)
+TEST(a_connection_is_a_number)
 {
     (void)state;
     struct rb_filter filter;
@@ -112,17 +108,4 @@ static void a_connection_is_a_number(void **state)
     assert_true(filter.cid_bad);
     assert_true(rb_filter_parse(RB_S("{\"cid\":-7}"), "X", &filter, error));
     assert_true(filter.cid_bad);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(nobody_is_left_out_without_options),
-        cmocka_unit_test(names_are_contained_or_equal),
-        cmocka_unit_test(every_tag_is_needed),
-        cmocka_unit_test(wrong_types_are_named),
-        cmocka_unit_test(texts_and_lists_are_bounded),
-        cmocka_unit_test(a_connection_is_a_number),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

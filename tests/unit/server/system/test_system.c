@@ -1,15 +1,11 @@
 /* The system account of a server with three shards, on real sockets: events, requests, and who may see them. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/ringbus.h"
+#include "test.h"
 #include "wire_client.h"
 
 #define USERS                                                                                      \
@@ -67,7 +63,7 @@ static void listens(struct wire_client *c, const char *subject)
     wire_client_expect(c, "PONG\r\n", NULL);
 }
 
-static void connections_are_told(void **state)
+TEST(connections_are_told)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys = login(server, "admin", "pw");
@@ -99,7 +95,7 @@ static void connections_are_told(void **state)
     rb_server_stop(server);
 }
 
-static void refused_logins_are_told(void **state)
+TEST(refused_logins_are_told)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys = login(server, "admin", "pw");
@@ -116,7 +112,7 @@ static void refused_logins_are_told(void **state)
     rb_server_stop(server);
 }
 
-static void requests_are_answered(void **state)
+TEST(requests_are_answered)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys[3], *a = login(server, "a", "a"), *b = login(server, "b", "b");
@@ -155,7 +151,7 @@ static void requests_are_answered(void **state)
     rb_server_stop(server);
 }
 
-static void faults_are_named(void **state)
+TEST(faults_are_named)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys = login(server, "admin", "pw");
@@ -191,7 +187,7 @@ static void faults_are_named(void **state)
     rb_server_stop(server);
 }
 
-static void own_account_only(void **state)
+TEST(own_account_only)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *a = login(server, "a", "a"), *b = login(server, "b", "b");
@@ -228,7 +224,7 @@ static void own_account_only(void **state)
     rb_server_stop(server);
 }
 
-static void connections_are_kicked(void **state)
+TEST(connections_are_kicked)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys = login(server, "admin", "pw"), *a = login(server, "a", "a");
@@ -261,7 +257,7 @@ static void connections_are_kicked(void **state)
     rb_server_stop(server);
 }
 
-static void subscribers_are_counted(void **state)
+TEST(subscribers_are_counted)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys = login(server, "admin", "pw"), *a[4];
@@ -289,7 +285,7 @@ static void subscribers_are_counted(void **state)
     rb_server_stop(server);
 }
 
-static void the_end_is_told_on_every_shard(void **state)
+TEST(the_end_is_told_on_every_shard)
 {
     struct rb_server *server = start(BASE USERS);
     struct wire_client *sys[6];
@@ -305,7 +301,7 @@ static void the_end_is_told_on_every_shard(void **state)
     }
 }
 
-static void without_a_system_account_there_is_nothing(void **state)
+TEST(without_a_system_account_there_is_nothing)
 {
     struct rb_server *server =
         start(BASE "no_system_account: true\naccounts { A { users: [{user: a, password: a}] } }\n");
@@ -314,20 +310,4 @@ static void without_a_system_account_there_is_nothing(void **state)
     wire_client_expect(a, "NATS/1.0 503\r\n", NULL);
     wire_client_close(a);
     rb_server_stop(server);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(connections_are_told),
-        cmocka_unit_test(refused_logins_are_told),
-        cmocka_unit_test(requests_are_answered),
-        cmocka_unit_test(faults_are_named),
-        cmocka_unit_test(own_account_only),
-        cmocka_unit_test(connections_are_kicked),
-        cmocka_unit_test(subscribers_are_counted),
-        cmocka_unit_test(the_end_is_told_on_every_shard),
-        cmocka_unit_test(without_a_system_account_there_is_nothing),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,11 @@
 /* test_index.c - the index of message stores against a model, in random steps. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "index_rig.h"
 #include "small_index.h"
 #include "storage/index/index.h"
+#include "test.h"
 
 /* ---- subjects ---- */
 
@@ -400,7 +396,7 @@ static void run_random(uint64_t seed, uint32_t steps, uint32_t variety, uint32_t
     index_rig_deinit(&r);
 }
 
-static void random_few_subjects(void **state)
+TEST(random_few_subjects)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
         run_random(seed, 6000, 12, 20);
@@ -408,21 +404,10 @@ static void random_few_subjects(void **state)
     }
 }
 
-static void random_many_subjects(void **state)
+TEST(random_many_subjects)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
         run_random(seed + 200, 6000, 2000, 25);
         run_random(seed + 300, 6000, 2000, 45);
     }
-}
-
-/* ---- large ones ---- */
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(random_few_subjects),
-        cmocka_unit_test(random_many_subjects),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

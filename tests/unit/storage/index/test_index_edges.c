@@ -1,14 +1,12 @@
 /* test_index_edges.c - the edges of the index of message stores: gaps, long subjects, wildcards, large subjects, spent budgets. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "small_index.h"
+#include "test.h"
+
+TEST_FIXTURE(small_setup, small_teardown);
 
 static uint64_t random_state;
 
@@ -25,7 +23,7 @@ static uint64_t random_below(uint64_t n)
     return random_u64() % n;
 }
 
-static void an_empty_index_answers(void **state)
+TEST(an_empty_index_answers)
 {
     struct small *s = *state;
     struct rb_msgstore_state got;
@@ -45,7 +43,7 @@ static void an_empty_index_answers(void **state)
     assert_int_equal(rb_index_next_gap(s->index, 0), 1);
 }
 
-static void wrong_messages_are_refused(void **state)
+TEST(wrong_messages_are_refused)
 {
     struct small *s = *state;
     char text[RB_MSGSTORE_SUBJECT_MAX + 2];
@@ -65,7 +63,7 @@ static void wrong_messages_are_refused(void **state)
 }
 
 /* Skipping is no work and no memory, however far. */
-static void huge_gaps_cost_nothing(void **state)
+TEST(huge_gaps_cost_nothing)
 {
     struct small *s = *state;
     uint64_t before = rb_index_bytes(s->index);
@@ -86,7 +84,7 @@ static void huge_gaps_cost_nothing(void **state)
     assert_int_equal(got.deleted, seq - (UINT64_C(1) << 40) - 100);
 }
 
-static void long_subjects(void **state)
+TEST(long_subjects)
 {
     struct small *s = *state;
     char text[RB_MSGSTORE_SUBJECT_MAX + 1];
@@ -122,7 +120,7 @@ static void long_subjects(void **state)
     assert_int_equal(count_of(s, "*.*.b", 0), 1);
 }
 
-static void wildcards(void **state)
+TEST(wildcards)
 {
     static const struct {
         const char *filter;
@@ -153,7 +151,7 @@ static void wildcards(void **state)
 }
 
 /* What a cursor knows ahead is what it gives afterwards; asking changes nothing. */
-static void a_cursor_knows_what_comes(void **state)
+TEST(a_cursor_knows_what_comes)
 {
     struct small *s = *state;
     struct rb_slice filter = RB_S("s.7");
@@ -179,7 +177,7 @@ static void a_cursor_knows_what_comes(void **state)
 }
 
 /* Neither the few matches of a filter with "*", nor the count of one that matches all, costs a step for each subject. */
-static void one_slice_is_enough_for_simple_filters(void **state)
+TEST(one_slice_is_enough_for_simple_filters)
 {
     struct small *s = *state;
     struct rb_slice narrow = RB_S("device.19000.*"), wide = RB_S("device.>");
@@ -204,7 +202,7 @@ static void one_slice_is_enough_for_simple_filters(void **state)
 }
 
 /* A cursor remembers what it found out about a leaf; another subject may get that leaf's place. */
-static void a_cursor_forgets_leaves_that_go(void **state)
+TEST(a_cursor_forgets_leaves_that_go)
 {
     struct small *s = *state;
     struct rb_slice filter = RB_S("a.*");
@@ -224,7 +222,7 @@ static void a_cursor_forgets_leaves_that_go(void **state)
 }
 
 /* A subject with a million messages: counting and going on in its middle, removing every second one, and both ends. */
-static void a_million_of_one_subject(void **state)
+TEST(a_million_of_one_subject)
 {
     struct small *s = *state;
     enum { N = 1000000 };
@@ -263,7 +261,7 @@ static void a_million_of_one_subject(void **state)
 }
 
 /* Streams that live for ever: with a limit, as a work queue, and as a store of values. The memory stays what it was. */
-static void steady_streams_do_not_grow(void **state)
+TEST(steady_streams_do_not_grow)
 {
     struct small *s = *state;
     uint64_t seq = 0;
@@ -291,7 +289,7 @@ static void steady_streams_do_not_grow(void **state)
 }
 
 /* Refused for want of memory, an append changes nothing; removing goes on, and so does appending when there is room. */
-static void a_spent_budget_leaves_nothing_half_done(void **state)
+TEST_WITH(a_spent_budget_leaves_nothing_half_done, NULL, NULL)
 {
     for (uint64_t limit = 150000; limit < 3000000; limit += 170001) {
         struct small s = { .budget = { .limit_bytes = limit } };
@@ -329,7 +327,7 @@ static void a_spent_budget_leaves_nothing_half_done(void **state)
 }
 
 /* Without memory for the copies a freeze is lost, and says so; the changes happen. */
-static void a_freeze_may_be_lost(void **state)
+TEST(a_freeze_may_be_lost)
 {
     struct small *s = *state;
     for (uint64_t seq = 1; seq <= 20000; seq++) {
@@ -355,7 +353,7 @@ static void a_freeze_may_be_lost(void **state)
 }
 
 /* Hundreds of thousands of postings with holes in them at random, against bits and sums. */
-static void large_postings(void **state)
+TEST(large_postings)
 {
     enum { N = 300000 };
     struct small *s = *state;
@@ -412,7 +410,7 @@ static void large_postings(void **state)
 
 /* Thousands of filters cost each message no more than one; every third has subjects in common with
  * the one before. */
-static void many_filters(void **state)
+TEST(many_filters)
 {
     enum { FILTERS = 6000, MESSAGES = 60000 };
     struct small *s = *state;
@@ -459,27 +457,4 @@ static void many_filters(void **state)
     assert_int_equal(answer, 0);
     assert_true(slices >= FILTERS / 100);
     rb_index_scan_destroy(scan);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(large_postings, small_setup, small_teardown),
-        cmocka_unit_test(a_spent_budget_leaves_nothing_half_done),
-        cmocka_unit_test_setup_teardown(an_empty_index_answers, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(wrong_messages_are_refused, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(huge_gaps_cost_nothing, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(long_subjects, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(wildcards, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(many_filters, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(a_cursor_knows_what_comes, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(a_cursor_forgets_leaves_that_go, small_setup,
-                                        small_teardown),
-        cmocka_unit_test_setup_teardown(one_slice_is_enough_for_simple_filters, small_setup,
-                                        small_teardown),
-        cmocka_unit_test_setup_teardown(a_million_of_one_subject, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(steady_streams_do_not_grow, small_setup, small_teardown),
-        cmocka_unit_test_setup_teardown(a_freeze_may_be_lost, small_setup, small_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

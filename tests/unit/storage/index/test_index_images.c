@@ -1,22 +1,18 @@
 /* test_index_images.c - images of an index: damaged, large, and taken page by page. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "index_rig.h"
 #include "small_index.h"
 #include "storage/index/index.h"
 #include "storage/index/pages.h"
+#include "test.h"
 
 /* ---- damage ---- */
 
 /* An image with a flipped byte is refused, or gives an index that answers and can be emptied. */
-static void damaged_images(void **state)
+TEST(damaged_images)
 {
     uint32_t refused = 0;
     for (uint64_t seed = 1; seed <= 4; seed++) {
@@ -81,7 +77,7 @@ static uint8_t *freeze_and_copy(struct rb_index *index)
 
 /* Pages that change, are given back and are taken again while they are frozen, over two checkpoints
  * and a restart. */
-static void large_images(void **state)
+TEST(large_images)
 {
     enum { N = 200000 };
     struct index_rig r;
@@ -149,7 +145,7 @@ static void large_images(void **state)
 
 /* So large that it is not followed from its roots: with holes in it, as it was, and with a page
  * that makes no sense. */
-static void images_taken_by_the_page(void **state)
+TEST(images_taken_by_the_page)
 {
     enum { N = 500000, GONE = 150000 };
     struct index_rig r;
@@ -187,14 +183,4 @@ static void images_taken_by_the_page(void **state)
     assert_int_equal(err, RB_ERR_CORRUPT);
     rb_index_destroy(damaged);
     index_rig_deinit(&r);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(damaged_images),
-        cmocka_unit_test(large_images),
-        cmocka_unit_test(images_taken_by_the_page),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

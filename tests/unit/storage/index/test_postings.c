@@ -1,15 +1,10 @@
 /* test_postings.c - the sequences of one subject against an array of them: appended, removed from every side, asked for. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "storage/index/chunks.h"
 #include "storage/index/postings.h"
+#include "test.h"
 
 #define SEQS_MAX 20000u
 
@@ -46,6 +41,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void append(struct fixture *f, uint64_t seq)
 {
@@ -121,7 +118,7 @@ static void free_all(struct fixture *f)
 }
 
 /* Growing, shrinking from the begin, from the end and out of the middle, so that each form becomes each other one. */
-static void as_an_array(void **state)
+TEST(as_an_array)
 {
     struct fixture *f = *state;
     for (uint32_t round = 0; round < 400; round++) {
@@ -149,7 +146,7 @@ static void as_an_array(void **state)
 }
 
 /* One comes, one goes: the memory stays that of what is there. */
-static void a_window(void **state)
+TEST(a_window)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 1000; i++) {
@@ -166,7 +163,7 @@ static void a_window(void **state)
 }
 
 /* A subject has no postings before its third message. Then three sequences come at once, which may be billions apart. */
-static void three_far_apart(void **state)
+TEST(three_far_apart)
 {
     struct fixture *f = *state;
     const struct rb_pages_roots *roots = &f->pages.roots;
@@ -184,7 +181,7 @@ static void three_far_apart(void **state)
 }
 
 /* An append to a subject with many messages changes its tail and nothing else, but for one in 56. */
-static void appends_leave_the_body_alone(void **state)
+TEST(appends_leave_the_body_alone)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 10000; i++) {
@@ -200,7 +197,7 @@ static void appends_leave_the_body_alone(void **state)
 }
 
 /* Older servers wrote chunks of any length and runs without a tail. */
-static void roots_without_a_tail(void **state)
+TEST(roots_without_a_tail)
 {
     struct fixture *f = *state;
     for (uint32_t chunks = 1; chunks <= 3; chunks++) {
@@ -231,16 +228,4 @@ static void roots_without_a_tail(void **state)
         check(f);
         free_all(f);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(as_an_array, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_window, setup, teardown),
-        cmocka_unit_test_setup_teardown(three_far_apart, setup, teardown),
-        cmocka_unit_test_setup_teardown(appends_leave_the_body_alone, setup, teardown),
-        cmocka_unit_test_setup_teardown(roots_without_a_tail, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

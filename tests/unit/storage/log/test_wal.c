@@ -1,13 +1,11 @@
 /* test_wal.c - the log over the simulated disk: entries, states, order, reads, and bounds. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
 #include "log_rig.h"
+#include "test.h"
 #include "wal_rig.h"
+
+TEST_FIXTURE(wal_rig_setup, wal_rig_teardown);
 
 static void expect_gone(struct fixture *f, uint64_t group, uint64_t index)
 {
@@ -17,7 +15,7 @@ static void expect_gone(struct fixture *f, uint64_t group, uint64_t index)
         RB_ERR_MISSING);
 }
 
-static void entries_are_read_back(void **state)
+TEST(entries_are_read_back)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 20, 128);
@@ -35,7 +33,7 @@ static void entries_are_read_back(void **state)
     }
 }
 
-static void several_entries_come_with_one_read(void **state)
+TEST(several_entries_come_with_one_read)
 {
     struct fixture *f = *state;
     struct rb_wal_record records[16];
@@ -57,7 +55,7 @@ static void several_entries_come_with_one_read(void **state)
 }
 
 /* A long buffer is no reason to read what the caller has no room to be told about. */
-static void a_read_fetches_what_it_can_give(void **state)
+TEST(a_read_fetches_what_it_can_give)
 {
     struct fixture *f = *state;
     struct rb_wal_record records[3];
@@ -79,7 +77,7 @@ static void a_read_fetches_what_it_can_give(void **state)
     rb_disk_free(f->rig.disk, read.bytes, read.len);
 }
 
-static void wrong_calls_are_refused(void **state)
+TEST(wrong_calls_are_refused)
 {
     struct fixture *f = *state;
     struct rb_wal *log = f->rig.log;
@@ -102,7 +100,7 @@ static void wrong_calls_are_refused(void **state)
     expect_entry(f, 1, 6, 16384 - 128 - 40);
 }
 
-static void what_was_cut_does_not_come_back(void **state)
+TEST(what_was_cut_does_not_come_back)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 10, 50);
@@ -133,7 +131,7 @@ static void what_was_cut_does_not_come_back(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void terms_are_known_without_reading(void **state)
+TEST(terms_are_known_without_reading)
 {
     struct fixture *f = *state;
     uint64_t term = 0;
@@ -159,7 +157,7 @@ static void terms_are_known_without_reading(void **state)
     assert_int_equal(info_of(f, 1).last, 101);
 }
 
-static void the_newest_state_counts(void **state)
+TEST(the_newest_state_counts)
 {
     struct fixture *f = *state;
     size_t len = 0;
@@ -190,7 +188,7 @@ static void the_newest_state_counts(void **state)
     }
 }
 
-static void no_acknowledgement_before_the_write(void **state)
+TEST(no_acknowledgement_before_the_write)
 {
     struct fixture *f = *state;
     append_some(f, 2, 1, 1, 128); /* so that the log has its files */
@@ -225,7 +223,7 @@ static void no_acknowledgement_before_the_write(void **state)
     assert_int_equal(f->rig.written_count, accepted);
 }
 
-static void writes_that_may_wait_share_a_batch(void **state)
+TEST(writes_that_may_wait_share_a_batch)
 {
     struct fixture *f = *state;
     struct rb_wal *log = f->rig.log;
@@ -267,7 +265,7 @@ static void in_order(struct rig *rig, struct rb_wal_write *write, enum rb_err er
     order_next++;
 }
 
-static void acknowledgements_come_in_order(void **state)
+TEST(acknowledgements_come_in_order)
 {
     struct fixture *f = *state;
     order_next = 0;
@@ -290,7 +288,7 @@ static void acknowledgements_come_in_order(void **state)
     assert_int_equal(order_next, 1000);
 }
 
-static void a_failed_write_stops_the_log(void **state)
+TEST(a_failed_write_stops_the_log)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 5, 64);
@@ -313,7 +311,7 @@ static void a_failed_write_stops_the_log(void **state)
     assert_false(f->rig.stopped);
 }
 
-static void options_are_checked(void **state)
+TEST(options_are_checked)
 {
     struct fixture *f = *state;
     struct rb_wal *log = NULL;
@@ -331,7 +329,7 @@ static void options_are_checked(void **state)
     assert_int_equal(rb_wal_create(&bad, &log), RB_ERR_INVALID);
 }
 
-static void memory_is_bounded(void **state)
+TEST(memory_is_bounded)
 {
     struct fixture *f = *state;
     uint64_t index = 2;
@@ -356,7 +354,7 @@ static void memory_is_bounded(void **state)
 
 /* Opening reads the log once, a piece ahead of the one that is checked, and files that wait for
  * their use once. */
-static void opening_reads_the_log_once(void **state)
+TEST_WITH(opening_reads_the_log_once, NULL, NULL)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     rig_init_sim(&f->rig, 23);
@@ -378,7 +376,7 @@ static void opening_reads_the_log_once(void **state)
 }
 
 /* Records that come during a write leave with the next one; both writes are counted. */
-static void writes_are_measured(void **state)
+TEST_WITH(writes_are_measured, NULL, NULL)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     struct rb_wal_metrics *metrics = calloc(1, sizeof(*metrics));
@@ -394,26 +392,4 @@ static void writes_are_measured(void **state)
     void *fixture = f;
     wal_rig_teardown(&fixture);
     free(metrics);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(entries_are_read_back),
-        WITH(several_entries_come_with_one_read),
-        WITH(a_read_fetches_what_it_can_give),
-        WITH(wrong_calls_are_refused),
-        WITH(what_was_cut_does_not_come_back),
-        WITH(terms_are_known_without_reading),
-        WITH(the_newest_state_counts),
-        WITH(no_acknowledgement_before_the_write),
-        WITH(writes_that_may_wait_share_a_batch),
-        WITH(acknowledgements_come_in_order),
-        WITH(a_failed_write_stops_the_log),
-        WITH(options_are_checked),
-        WITH(memory_is_bounded),
-        cmocka_unit_test(opening_reads_the_log_once),
-        cmocka_unit_test(writes_are_measured),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

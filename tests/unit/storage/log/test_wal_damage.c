@@ -1,16 +1,15 @@
 /* test_wal_damage.c - damaged, missing and half-written files of a log. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
 #include <xxhash.h>
 
 #include "log_rig.h"
+#include "test.h"
 #include "wal_rig.h"
+
+TEST_FIXTURE(wal_rig_setup, wal_rig_teardown);
 
 /* The name of the file with the lowest serial. */
 static const char *first_file(struct fixture *f)
@@ -25,7 +24,7 @@ static const char *first_file(struct fixture *f)
     return NULL;
 }
 
-static void damage_in_the_middle_is_named(void **state)
+TEST(damage_in_the_middle_is_named)
 {
     struct fixture *f = *state;
     size_t len = 0;
@@ -76,7 +75,7 @@ static void zero_block(struct fixture *f, size_t block)
     assert_int_equal(rig_open(&f->rig), RB_OK);
 }
 
-static void a_claimed_loss_leaves_no_doubt(void **state)
+TEST(a_claimed_loss_leaves_no_doubt)
 {
     struct fixture *f = *state;
     zero_block(f, 4);
@@ -86,7 +85,7 @@ static void a_claimed_loss_leaves_no_doubt(void **state)
 }
 
 /* No later record of its group misses the last one, so it may be of any group that has none later. */
-static void an_unclaimed_loss_leaves_doubt(void **state)
+TEST(an_unclaimed_loss_leaves_doubt)
 {
     struct fixture *f = *state;
     zero_block(f, 6);
@@ -95,7 +94,7 @@ static void an_unclaimed_loss_leaves_doubt(void **state)
 }
 
 /* A flipped bit in the group's field of a last record leaves nothing in doubt. */
-static void a_flipped_bit_in_a_header_is_found(void **state)
+TEST(a_flipped_bit_in_a_header_is_found)
 {
     struct fixture *f = *state;
     append_some(f, 2, 1, 1, 100);
@@ -110,7 +109,7 @@ static void a_flipped_bit_in_a_header_is_found(void **state)
     assert_false(info_of(f, 1).forgot || info_of(f, 1).in_doubt || info_of(f, 2).in_doubt);
 }
 
-static void a_damaged_header_loses_its_batch_only(void **state)
+TEST(a_damaged_header_loses_its_batch_only)
 {
     struct fixture *f = *state;
     for (uint64_t i = 1; i <= 5; i++) {
@@ -126,7 +125,7 @@ static void a_damaged_header_loses_its_batch_only(void **state)
 }
 
 /* A disk may give back zeroes for a block, which look like a file that waits for its use. */
-static void a_lost_first_block_loses_its_batch_only(void **state)
+TEST(a_lost_first_block_loses_its_batch_only)
 {
     struct fixture *f = *state;
     for (uint64_t i = 1; i <= 5; i++) {
@@ -142,7 +141,7 @@ static void a_lost_first_block_loses_its_batch_only(void **state)
     }
 }
 
-static void damage_found_by_a_read_is_named(void **state)
+TEST(damage_found_by_a_read_is_named)
 {
     struct fixture *f = *state;
     size_t len = 0;
@@ -163,7 +162,7 @@ static void damage_found_by_a_read_is_named(void **state)
     assert_non_null(rb_sim_disk_bytes(f->rig.disk, "wal/0000000000000001.wal.damaged", NULL));
 }
 
-static void a_missing_file_is_named(void **state)
+TEST(a_missing_file_is_named)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 60, 3000);
@@ -208,7 +207,7 @@ static void write_two_files(struct fixture *f)
     append_some(f, 1, 4, 4, 100);
 }
 
-static void a_missing_newest_file_is_named_until_that_is_handled(void **state)
+TEST(a_missing_newest_file_is_named_until_that_is_handled)
 {
     struct fixture *f = *state;
     write_two_files(f);
@@ -229,7 +228,7 @@ static void a_missing_newest_file_is_named_until_that_is_handled(void **state)
     expect_entry(f, 1, 3, 100);
 }
 
-static void the_loss_of_all_files_is_named(void **state)
+TEST(the_loss_of_all_files_is_named)
 {
     struct fixture *f = *state;
     write_two_files(f);
@@ -269,7 +268,7 @@ static uint32_t file_of_entry(struct fixture *f, const char *text)
 }
 
 /* The cut comes in the turn of the acknowledgement, in the first file and in each of the next ones. */
-static void a_file_is_missed_from_its_first_acknowledgement_on(void **state)
+TEST_WITH(a_file_is_missed_from_its_first_acknowledgement_on, NULL, NULL)
 {
     for (uint32_t run = 0; run < 80; run++) {
         struct fixture *const f = calloc(1, sizeof(*f));
@@ -303,7 +302,7 @@ static void a_file_is_missed_from_its_first_acknowledgement_on(void **state)
 }
 
 /* Release 0.3.0 reuses the prepared file under a later name, and leaves the marker alone. */
-static void a_marker_that_stayed_behind_raises_no_alarm(void **state)
+TEST(a_marker_that_stayed_behind_raises_no_alarm)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 3, 100);
@@ -326,7 +325,7 @@ static void a_marker_that_stayed_behind_raises_no_alarm(void **state)
     assert_true(open_and_miss(f) > 2);
 }
 
-static void a_missing_marker_is_named_until_that_is_handled(void **state)
+TEST(a_missing_marker_is_named_until_that_is_handled)
 {
     struct fixture *f = *state;
     write_two_files(f);
@@ -348,7 +347,7 @@ static void a_missing_marker_is_named_until_that_is_handled(void **state)
     assert_true(open_and_miss(f) > first); /* the owner can tell the two losses apart */
 }
 
-static void a_file_waits_for_a_marker_without_room(void **state)
+TEST(a_file_waits_for_a_marker_without_room)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 3, 100);
@@ -375,7 +374,7 @@ static void a_file_waits_for_a_marker_without_room(void **state)
     assert_true(open_and_miss(f) != 0);
 }
 
-static void a_later_version_is_refused(void **state)
+TEST(a_later_version_is_refused)
 {
     struct fixture *f = *state;
     append_some(f, 1, 1, 3, 100);
@@ -388,7 +387,7 @@ static void a_later_version_is_refused(void **state)
     assert_int_equal(rig_open(&f->rig), RB_ERR_UNSUPPORTED);
 }
 
-static void crashes_at_every_step_keep_what_was_acknowledged(void **state)
+TEST_WITH(crashes_at_every_step_keep_what_was_acknowledged, NULL, NULL)
 {
     for (uint32_t step = 0; step < 150; step++) {
         struct fixture *f = calloc(1, sizeof(*f));
@@ -418,7 +417,7 @@ static void crashes_at_every_step_keep_what_was_acknowledged(void **state)
 }
 
 /* No header is left that says whose file it is, but the marker names it. */
-static void an_overwritten_file_is_named_and_kept(void **state)
+TEST(an_overwritten_file_is_named_and_kept)
 {
     struct fixture *f = *state;
     size_t len = 0;
@@ -437,28 +436,4 @@ static void an_overwritten_file_is_named_and_kept(void **state)
     reopen(f);
     assert_int_equal(f->rig.damage_count, 0);
     expect_entry(f, 3, 100, 3000);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(damage_in_the_middle_is_named),
-        WITH(a_claimed_loss_leaves_no_doubt),
-        WITH(an_unclaimed_loss_leaves_doubt),
-        WITH(a_flipped_bit_in_a_header_is_found),
-        WITH(a_damaged_header_loses_its_batch_only),
-        WITH(a_lost_first_block_loses_its_batch_only),
-        WITH(damage_found_by_a_read_is_named),
-        WITH(a_missing_file_is_named),
-        WITH(a_missing_newest_file_is_named_until_that_is_handled),
-        WITH(the_loss_of_all_files_is_named),
-        cmocka_unit_test(a_file_is_missed_from_its_first_acknowledgement_on),
-        WITH(a_marker_that_stayed_behind_raises_no_alarm),
-        WITH(a_missing_marker_is_named_until_that_is_handled),
-        WITH(a_file_waits_for_a_marker_without_room),
-        WITH(a_later_version_is_refused),
-        WITH(an_overwritten_file_is_named_and_kept),
-        cmocka_unit_test(crashes_at_every_step_keep_what_was_acknowledged),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

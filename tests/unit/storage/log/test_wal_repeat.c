@@ -1,13 +1,10 @@
 /* test_wal_repeat.c - a log that repeats failed writes: it acknowledges nothing meanwhile, loses nothing,
  * and stops when its owner gives up. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "log_rig.h"
+#include "test.h"
 #include "wal_rig.h"
+
+TEST_FIXTURE(wal_rig_setup, wal_rig_teardown);
 
 static void let_fail(struct fixture *f, bool fails)
 {
@@ -40,7 +37,7 @@ static void begin_failure(struct fixture *f)
     assert_false(f->rig.stopped);
 }
 
-static void goes_on_when_the_disk_does(void **state)
+TEST(goes_on_when_the_disk_does)
 {
     struct fixture *f = *state;
     begin_failure(f);
@@ -58,7 +55,7 @@ static void goes_on_when_the_disk_does(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void later_writes_wait_for_the_failed_one(void **state)
+TEST(later_writes_wait_for_the_failed_one)
 {
     struct fixture *f = *state;
     rb_wal_repeat_failed(f->rig.log, true);
@@ -78,7 +75,7 @@ static void later_writes_wait_for_the_failed_one(void **state)
     assert_int_equal(f->rig.written_count, 7);
 }
 
-static void a_power_cut_meanwhile_loses_nothing_durable(void **state)
+TEST(a_power_cut_meanwhile_loses_nothing_durable)
 {
     struct fixture *f = *state;
     begin_failure(f);
@@ -89,7 +86,7 @@ static void a_power_cut_meanwhile_loses_nothing_durable(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void giving_up_stops_it(void **state)
+TEST(giving_up_stops_it)
 {
     struct fixture *f = *state;
     begin_failure(f);
@@ -101,7 +98,7 @@ static void giving_up_stops_it(void **state)
     assert_int_equal(append(f, 1, 1, 8, 64), RB_ERR_IO);
 }
 
-static void closing_does_not_wait_for_the_disk(void **state)
+TEST(closing_does_not_wait_for_the_disk)
 {
     struct fixture *f = *state;
     begin_failure(f);
@@ -126,7 +123,7 @@ static uint64_t fill_files(struct fixture *f, uint64_t index, bool *ret_failed)
     return index;
 }
 
-static void operations_on_files_are_repeated_but_a_sync(void **state)
+TEST(operations_on_files_are_repeated_but_a_sync)
 {
     struct fixture *f = *state;
     static const enum rb_disk_kind kinds[] = { RB_DISK_OPEN, RB_DISK_PREALLOCATE, RB_DISK_RENAME };
@@ -150,17 +147,4 @@ static void operations_on_files_are_repeated_but_a_sync(void **state)
     assert_true(f->rig.stopped);
     reopen(f);
     expect_entry(f, 1, index - 1, 4000);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(goes_on_when_the_disk_does),
-        WITH(later_writes_wait_for_the_failed_one),
-        WITH(a_power_cut_meanwhile_loses_nothing_durable),
-        WITH(giving_up_stops_it),
-        WITH(closing_does_not_wait_for_the_disk),
-        WITH(operations_on_files_are_repeated_but_a_sync),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,17 +1,15 @@
 /* test_wal_room.c - a log or a disk without room: refusals, waiting writes, and files in use
  * again. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "log_rig.h"
+#include "test.h"
 #include "wal_rig.h"
 
+TEST_FIXTURE(wal_rig_setup, wal_rig_teardown);
+
 /* Files go round: the space of what is dropped is used again, and states move on. */
-static void files_are_reused(void **state)
+TEST(files_are_reused)
 {
     struct fixture *f = *state;
     size_t len = 0;
@@ -45,7 +43,7 @@ static void files_are_reused(void **state)
 }
 
 /* Files that become free in a burst serve the next one, and go when the log calms down. */
-static void a_busy_log_makes_no_file_twice(void **state)
+TEST(a_busy_log_makes_no_file_twice)
 {
     struct fixture *f = *state;
     uint64_t created = 0;
@@ -75,7 +73,7 @@ static void set_disk_delay(struct fixture *f, uint64_t delay_ns)
 
 /* A log that turns busy keeps more spares, but not the file that it is removing: the end of the
  * removal would drop the next file, which has live records. */
-static void a_file_being_removed_is_no_spare(void **state)
+TEST(a_file_being_removed_is_no_spare)
 {
     struct fixture *f = *state;
     const uint64_t per_file = 20, dead = 4 * per_file, calm_last = 8 * per_file;
@@ -121,7 +119,7 @@ static uint64_t fill(struct fixture *f, uint64_t i)
     return i;
 }
 
-static void a_full_log_refuses_entries_and_resumes(void **state)
+TEST(a_full_log_refuses_entries_and_resumes)
 {
     struct fixture *f = *state;
     uint64_t i = fill(f, 1);
@@ -141,7 +139,7 @@ static void a_full_log_refuses_entries_and_resumes(void **state)
     expect_entry(f, 1, i + 10, 4000);
 }
 
-static void a_full_disk_refuses_entries_and_resumes(void **state)
+TEST(a_full_disk_refuses_entries_and_resumes)
 {
     struct fixture *f = *state;
     struct rb_sim_disk_options disk = { .capacity_bytes = 5 * 65536 + 4096,
@@ -187,7 +185,7 @@ static void resume(struct fixture *f)
 
 /* Where a write needs free room inside a file, too, what was accepted waits for room, and the log
  * does not stop. */
-static void a_write_without_room_waits(void **state)
+TEST(a_write_without_room_waits)
 {
     struct fixture *f = *state;
     struct rb_sim_disk_options disk = { .capacity_bytes = 4096,
@@ -223,7 +221,7 @@ static void a_write_without_room_waits(void **state)
 }
 
 /* Some file systems need room for a new name as well. */
-static void a_name_without_room_waits(void **state)
+TEST(a_name_without_room_waits)
 {
     struct fixture *f = *state;
     static const enum rb_disk_kind kinds[] = { RB_DISK_RENAME, RB_DISK_SYNC_DIRECTORY };
@@ -259,7 +257,7 @@ static bool turn_comes(struct fixture *f)
 
 /* A log that was opened on a full disk comes to rest. A refused writer then has nothing in flight,
  * so the files must ask for the next turn. */
-static void who_is_refused_gets_a_turn(void **state)
+TEST(who_is_refused_gets_a_turn)
 {
     struct fixture *f = *state;
     struct rb_sim_disk_options disk = { .capacity_bytes = 5 * 65536 + 4096 };
@@ -299,7 +297,7 @@ static void who_is_refused_gets_a_turn(void **state)
 }
 
 /* The owner reads the log first, and has the disk for itself until the first write. */
-static void makes_no_file_before_a_write(void **state)
+TEST(makes_no_file_before_a_write)
 {
     struct fixture *f = *state;
     while (rig_turn(&f->rig)) {
@@ -333,7 +331,7 @@ static enum rb_err append_long(struct fixture *f, uint64_t index)
 }
 
 /* The next opening has larger files, as after max_payload was raised. */
-static void a_record_may_be_longer_than_a_file(void **state)
+TEST(a_record_may_be_longer_than_a_file)
 {
     struct fixture *f = *state;
     static uint8_t found[LONG_BYTES];
@@ -352,7 +350,7 @@ static void a_record_may_be_longer_than_a_file(void **state)
     expect_entry(f, 1, 5, 100);
 }
 
-static void a_disk_without_room_for_a_long_record_takes_others(void **state)
+TEST(a_disk_without_room_for_a_long_record_takes_others)
 {
     struct fixture *f = *state;
     struct rb_sim_disk_options disk = { .delay_min_ns = 10000,
@@ -367,22 +365,4 @@ static void a_disk_without_room_for_a_long_record_takes_others(void **state)
     f->rig.room = false;
     assert_true(rig_until(&f->rig, &f->rig.room, 1000));
     assert_int_equal(append_long(f, 21), RB_OK);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        WITH(files_are_reused),
-        WITH(a_busy_log_makes_no_file_twice),
-        WITH(a_file_being_removed_is_no_spare),
-        WITH(a_full_log_refuses_entries_and_resumes),
-        WITH(a_full_disk_refuses_entries_and_resumes),
-        WITH(a_write_without_room_waits),
-        WITH(a_name_without_room_waits),
-        WITH(who_is_refused_gets_a_turn),
-        WITH(makes_no_file_before_a_write),
-        WITH(a_record_may_be_longer_than_a_file),
-        WITH(a_disk_without_room_for_a_long_record_takes_others),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,19 +1,14 @@
 /* test_wal_sizes.c - the log's files grow and shrink with the rate of writes. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "log_rig.h"
 #include "storage/log/format.h"
+#include "test.h"
 #include "wal_rig.h"
 
 #define SMALL (UINT64_C(64) << 10)
 #define LARGE (UINT64_C(1) << 20)
-#define ELASTIC(test) cmocka_unit_test_setup_teardown(test, setup_elastic, wal_rig_teardown)
 
 static int setup_elastic(void **state)
 {
@@ -26,6 +21,8 @@ static int setup_elastic(void **state)
     *state = f;
     return 0;
 }
+
+TEST_FIXTURE(setup_elastic, wal_rig_teardown);
 
 static void rest(struct fixture *f)
 {
@@ -105,7 +102,7 @@ static void drop_through(struct fixture *f, uint64_t index)
     rig_settle(&f->rig);
 }
 
-static void a_few_states_take_one_small_file(void **state)
+TEST(a_few_states_take_one_small_file)
 {
     struct fixture *const f = *state;
     put_state(f, 1, 5, 100);
@@ -116,7 +113,7 @@ static void a_few_states_take_one_small_file(void **state)
     assert_int_equal(disk_bytes(f, NULL), 3 * SMALL);
 }
 
-static void a_burst_grows_the_files_and_a_pause_shrinks_them(void **state)
+TEST(a_burst_grows_the_files_and_a_pause_shrinks_them)
 {
     struct fixture *const f = *state;
     put_state(f, 2, 5, 100);
@@ -136,7 +133,7 @@ static void a_burst_grows_the_files_and_a_pause_shrinks_them(void **state)
     assert_int_equal(info_of(f, 2).state_count, 1);
 }
 
-static void a_close_leaves_no_unused_file_of_a_new_size(void **state)
+TEST_WITH(a_close_leaves_no_unused_file_of_a_new_size, NULL, NULL)
 {
     for (uint32_t turns = 0; turns < 12; turns++) {
         struct fixture *f;
@@ -152,7 +149,7 @@ static void a_close_leaves_no_unused_file_of_a_new_size(void **state)
 }
 
 /* As in a store of an earlier release. */
-static void files_above_the_largest_size_go(void **state)
+TEST(files_above_the_largest_size_go)
 {
     struct fixture *const f = *state;
     const struct rb_wal_options elastic = f->rig.options;
@@ -172,7 +169,7 @@ static void files_above_the_largest_size_go(void **state)
 }
 
 /* Each operation takes a millisecond, and a large file would take four for its zeroes. */
-static void a_waiting_writer_gets_a_file_without_zeroes(void **state)
+TEST(a_waiting_writer_gets_a_file_without_zeroes)
 {
     struct fixture *const f = *state;
     static uint8_t body[LARGE / 4 - 1000];
@@ -188,7 +185,7 @@ static void a_waiting_writer_gets_a_file_without_zeroes(void **state)
     assert_in_range(f->rig.now_ns - begin_ns, 6 * delay_ns, 15 * delay_ns);
 }
 
-static void a_disk_without_room_for_larger_files_keeps_the_small_ones(void **state)
+TEST(a_disk_without_room_for_larger_files_keeps_the_small_ones)
 {
     struct fixture *const f = *state;
     for (uint64_t files = 5; files <= 17; files += 4) {
@@ -206,7 +203,7 @@ static void a_disk_without_room_for_larger_files_keeps_the_small_ones(void **sta
     }
 }
 
-static void a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room(void **state)
+TEST(a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room)
 {
     struct fixture *const f = *state;
     static uint8_t body[2 * SMALL];
@@ -231,7 +228,7 @@ static void a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room(void **
 }
 
 /* 64 files of the smallest size would be used up after 1,024 blocks. */
-static void a_slow_log_that_frees_nothing_grows(void **state)
+TEST(a_slow_log_that_frees_nothing_grows)
 {
     struct fixture *const f = *state;
     for (uint64_t i = 1; i <= 1500; i++) {
@@ -243,7 +240,7 @@ static void a_slow_log_that_frees_nothing_grows(void **state)
     assert_in_range(stats_of(f).file_count, 16, 40);
 }
 
-static void the_owner_keeps_files_large(void **state)
+TEST(the_owner_keeps_files_large)
 {
     struct fixture *const f = *state;
     struct rb_space_share share = { .log_file_bytes = 4 * SMALL };
@@ -258,7 +255,7 @@ static void the_owner_keeps_files_large(void **state)
     rig_close(&f->rig);
 }
 
-static void copied_states_share_blocks_but_not_with_their_twins(void **state)
+TEST(copied_states_share_blocks_but_not_with_their_twins)
 {
     struct fixture *const f = *state;
     struct rb_wal_record record;
@@ -287,7 +284,7 @@ static void copied_states_share_blocks_but_not_with_their_twins(void **state)
     rb_disk_free(f->rig.disk, read.bytes, read.len);
 }
 
-static void states_of_several_files_come_to_rest(void **state)
+TEST(states_of_several_files_come_to_rest)
 {
     struct fixture *const f = *state;
     for (uint64_t i = 0; i < 100; i++) {
@@ -298,7 +295,7 @@ static void states_of_several_files_come_to_rest(void **state)
 }
 
 /* Each change of size begins a file with a seal. An opening must not free such a file before its successor. */
-static void a_crash_in_an_opening_misses_no_file_without_records(void **state)
+TEST_WITH(a_crash_in_an_opening_misses_no_file_without_records, NULL, NULL)
 {
     for (uint32_t turns = 0; turns < 40; turns++) {
         struct fixture *f;
@@ -320,23 +317,4 @@ static void a_crash_in_an_opening_misses_no_file_without_records(void **state)
         assert_int_equal(f->rig.damage_count, 0);
         wal_rig_teardown((void **)&f);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        ELASTIC(a_few_states_take_one_small_file),
-        ELASTIC(a_burst_grows_the_files_and_a_pause_shrinks_them),
-        cmocka_unit_test(a_close_leaves_no_unused_file_of_a_new_size),
-        cmocka_unit_test(a_crash_in_an_opening_misses_no_file_without_records),
-        ELASTIC(files_above_the_largest_size_go),
-        ELASTIC(a_waiting_writer_gets_a_file_without_zeroes),
-        ELASTIC(a_disk_without_room_for_larger_files_keeps_the_small_ones),
-        ELASTIC(a_long_entry_takes_a_smaller_file_on_a_disk_with_little_room),
-        ELASTIC(a_slow_log_that_frees_nothing_grows),
-        ELASTIC(the_owner_keeps_files_large),
-        ELASTIC(copied_states_share_blocks_but_not_with_their_twins),
-        ELASTIC(states_of_several_files_come_to_rest),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,11 @@
 /* test_frames.c - the memory of the cache: no two frames overlap, and the system gets free pages back. */
 #include "storage/store/frames.h"
 
-#include <setjmp.h>
-#include <stdarg.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <cmocka.h>
+#include "test.h"
 
 #define PAGE 4096u
 #define COUNT 100u
@@ -19,7 +17,7 @@ static void trim_all(struct rb_frames *frames)
     }
 }
 
-static void frames_keep_their_bytes(void **state)
+TEST(frames_keep_their_bytes)
 {
     struct rb_budget budget = { .limit_bytes = 12u << 20 };
     struct rb_frames frames;
@@ -52,7 +50,7 @@ static void frames_keep_their_bytes(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void a_hole_has_no_memory(void **state)
+TEST(a_hole_has_no_memory)
 {
     struct rb_frames frames;
     struct rb_frame hole, stays, again;
@@ -72,13 +70,4 @@ static void a_hole_has_no_memory(void **state)
     rb_frames_give(&frames, again, 64 * PAGE);
     rb_frames_give(&frames, stays, PAGE);
     trim_all(&frames);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(frames_keep_their_bytes),
-        cmocka_unit_test(a_hole_has_no_memory),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,17 @@
 /* test_msgstore.c - message stores: in memory, in files, the space they take, and loads that
  * wait. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/msgstore.h"
 #include "msgstore_rig.h"
 #include "store_rig.h"
+#include "test.h"
 
-static void memory_store_keeps_and_forgets(void **state)
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
+
+TEST(memory_store_keeps_and_forgets)
 {
     struct fixture *f = *state;
     struct rb_msgstore_state s;
@@ -35,7 +34,7 @@ static void memory_store_keeps_and_forgets(void **state)
 }
 
 /* The memory of a memory store shrinks with its messages, whichever are removed. */
-static void memory_follows_what_lives(void **state)
+TEST(memory_follows_what_lives)
 {
     struct fixture *f = *state;
     open_store(f, NULL);
@@ -58,7 +57,7 @@ static void memory_follows_what_lives(void **state)
     store_rig_turn(&f->rig);
 }
 
-static void file_store_is_found_again(void **state)
+TEST(file_store_is_found_again)
 {
     struct fixture *f = *state;
     struct rb_slice blob;
@@ -105,7 +104,7 @@ static uint64_t files_bytes(struct fixture *f)
     return sum;
 }
 
-static void files_follow_what_lives(void **state)
+TEST(files_follow_what_lives)
 {
     struct fixture *f = *state;
     f->rig.options.segment_bytes = 1 << 20;
@@ -132,7 +131,7 @@ static void files_follow_what_lives(void **state)
     }
 }
 
-static void erased_bodies_leave_the_disk(void **state)
+TEST(erased_bodies_leave_the_disk)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -153,7 +152,7 @@ static void erased_bodies_leave_the_disk(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void full_disk_holds_back_and_goes_on(void **state)
+TEST(full_disk_holds_back_and_goes_on)
 {
     struct fixture *f = *state;
     struct rb_sim_disk_options small = { .delay_min_ns = 1000,
@@ -189,7 +188,7 @@ static void full_disk_holds_back_and_goes_on(void **state)
     check_many(f, 1, 4000, 1000);
 }
 
-static void failed_checkpoint_can_be_tried_again(void **state)
+TEST(failed_checkpoint_can_be_tried_again)
 {
     struct fixture *f = *state;
     enum rb_disk_kind kinds[] = { RB_DISK_SYNC, RB_DISK_WRITE, RB_DISK_OPEN,
@@ -213,7 +212,7 @@ static void failed_checkpoint_can_be_tried_again(void **state)
     check_many(f, 1, 400, 100);
 }
 
-static void small_checkpoints_are_cheap(void **state)
+TEST(small_checkpoints_are_cheap)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -226,7 +225,7 @@ static void small_checkpoints_are_cheap(void **state)
     assert_true(rb_msgstore_checkpoint_bytes(f->store) < 64 << 10);
 }
 
-static void destroy_leaves_nothing(void **state)
+TEST(destroy_leaves_nothing)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -242,7 +241,7 @@ static void destroy_leaves_nothing(void **state)
 
 /* ---- waiting ---- */
 
-static void waits_end_once_or_not_at_all(void **state)
+TEST(waits_end_once_or_not_at_all)
 {
     struct fixture *f = *state;
     struct rb_msgstore_wait first = { 0 }, second = { 0 };
@@ -278,7 +277,7 @@ static uint64_t loads_of(struct fixture *f)
 
 /* One message in many costs a page each, all of them read at once, and drives nothing out of the
  * cache. */
-static void few_among_many_are_read_in_pages(void **state)
+TEST(few_among_many_are_read_in_pages)
 {
     struct fixture *f = *state;
     struct rb_msgstore_ahead ahead = { 0 };
@@ -313,7 +312,7 @@ static void few_among_many_are_read_in_pages(void **state)
 }
 
 /* Reading ahead is bounded: other bodies are read when a consumer asks for them. */
-static void reading_ahead_has_a_bound(void **state)
+TEST(reading_ahead_has_a_bound)
 {
     struct fixture *f = *state;
     struct rb_msgstore_ahead ahead = { 0 };
@@ -346,7 +345,7 @@ static uint64_t cached_of(const struct fixture *f)
 
 /* Written bodies stay in memory for consumers that follow; after a few seconds only those that were
  * asked for. */
-static void written_leaves_when_nobody_asks(void **state)
+TEST(written_leaves_when_nobody_asks)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -372,7 +371,7 @@ static void written_leaves_when_nobody_asks(void **state)
 
 /* With headers a message counts for more than it takes; the last one of a block must be found all
  * the same. */
-static void last_of_a_full_block_is_found(void **state)
+TEST(last_of_a_full_block_is_found)
 {
     struct fixture *f = *state;
     static uint8_t payload[4096 - 40 - 7]; /* with its record one page */
@@ -395,7 +394,7 @@ static void last_of_a_full_block_is_found(void **state)
 }
 
 /* A consumer that reads one block after the other must not wait for another turn between them. */
-static void reads_begin_with_the_flush(void **state)
+TEST(reads_begin_with_the_flush)
 {
     struct fixture *f = *state;
     struct rb_msgstore_wait wait = { 0 };
@@ -427,7 +426,7 @@ static void note_gone(void *owner, uint64_t seq, uint64_t bytes, struct rb_slice
     snprintf(gone->subject, sizeof(gone->subject), "%.*s", RB_S_ARG(subject));
 }
 
-static void who_owns_it_hears_what_goes(void **state)
+TEST(who_owns_it_hears_what_goes)
 {
     struct fixture *f = *state;
     struct gone gone = { 0 };
@@ -456,7 +455,7 @@ static void who_owns_it_hears_what_goes(void **state)
                      RB_ERR_INVALID); /* longer than the payload */
 }
 
-static void many_small_stores(void **state)
+TEST(many_small_stores)
 {
     struct fixture *f = *state;
     struct rb_msgstore *stores[100];
@@ -487,7 +486,7 @@ static void many_small_stores(void **state)
     f->store = NULL;
 }
 
-static void budget_refuses_and_nothing_happens(void **state)
+TEST(budget_refuses_and_nothing_happens)
 {
     struct fixture *f = *state;
     open_store(f, NULL);
@@ -507,7 +506,7 @@ static void budget_refuses_and_nothing_happens(void **state)
     check_many(f, 1, seq + 100, 1000);
 }
 
-static void large_messages(void **state)
+TEST(large_messages)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -534,48 +533,4 @@ static void large_messages(void **state)
     assert_int_equal(found.payload.len, RB_MSGSTORE_BYTES_MAX - 4);
     assert_memory_equal(found.payload.ptr, body, RB_MSGSTORE_BYTES_MAX - 4);
     free(body);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(memory_store_keeps_and_forgets, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(memory_follows_what_lives, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(file_store_is_found_again, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(files_follow_what_lives, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(erased_bodies_leave_the_disk, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(full_disk_holds_back_and_goes_on, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(failed_checkpoint_can_be_tried_again, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(small_checkpoints_are_cheap, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(destroy_leaves_nothing, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(waits_end_once_or_not_at_all, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(few_among_many_are_read_in_pages, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(reading_ahead_has_a_bound, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(written_leaves_when_nobody_asks, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(last_of_a_full_block_is_found, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(reads_begin_with_the_flush, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(who_owns_it_hears_what_goes, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(many_small_stores, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(budget_refuses_and_nothing_happens, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(large_messages, msgstore_rig_setup, msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

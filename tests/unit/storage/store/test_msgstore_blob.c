@@ -1,16 +1,15 @@
 /* test_msgstore_blob.c - the caller's state in a checkpoint, from a few bytes to more than version 3
  * holds: it comes back whole, is never copied at once, and survives power cuts. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/msgstore.h"
 #include "storage/store/checkpoint.h"
 #include "msgstore_rig.h"
 #include "store_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 #define MIB (1u << 20)
 
@@ -61,7 +60,7 @@ static uint16_t newest_version(struct fixture *f)
     return (uint16_t)(bytes[4] | bytes[5] << 8);
 }
 
-static void every_size_comes_back(void **state)
+TEST(every_size_comes_back)
 {
     struct fixture *f = *state;
     const size_t sizes[] = { 1, MIB / 2 - 57, MIB, MIB + 1, 3 * MIB + 4095, 5 * MIB, 9 };
@@ -79,7 +78,7 @@ static void every_size_comes_back(void **state)
     assert_int_equal(newest_version(f), CHECKPOINT_VERSION);
 }
 
-static void only_a_long_one_needs_version_4(void **state)
+TEST(only_a_long_one_needs_version_4)
 {
     struct fixture *f = *state;
     struct rb_slice blob = make_blob(CHECKPOINT_BLOB_SHORT + 1, 0);
@@ -107,7 +106,7 @@ static void only_a_long_one_needs_version_4(void **state)
     free_blob(blob);
 }
 
-static void too_long_is_refused(void **state)
+TEST(too_long_is_refused)
 {
     struct fixture *f = *state;
     open_store(f, DIRECTORY);
@@ -116,7 +115,7 @@ static void too_long_is_refused(void **state)
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("short")), RB_OK);
 }
 
-static void a_power_cut_leaves_the_old_or_the_new(void **state)
+TEST(a_power_cut_leaves_the_old_or_the_new)
 {
     struct fixture *f = *state;
     struct rb_slice blobs[2] = { make_blob(2 * MIB + 5, 1), make_blob(3 * MIB + 1, 2) }, found;
@@ -144,7 +143,7 @@ static void a_power_cut_leaves_the_old_or_the_new(void **state)
     free_blob(blobs[1]);
 }
 
-static void damage_in_any_piece_is_found(void **state)
+TEST(damage_in_any_piece_is_found)
 {
     struct fixture *f = *state;
     struct rb_slice older = make_blob(2 * MIB, 1), newer = make_blob(3 * MIB, 2);
@@ -165,21 +164,4 @@ static void damage_in_any_piece_is_found(void **state)
     }
     free_blob(older);
     free_blob(newer);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(every_size_comes_back, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(only_a_long_one_needs_version_4, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(too_long_is_refused, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_power_cut_leaves_the_old_or_the_new, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(damage_in_any_piece_is_found, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,11 @@
 /* test_msgstore_cache.c - what the stores of two shards with one budget read from the disk. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/budget.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define MIB (UINT64_C(1) << 20)
 #define BUDGET (16 * MIB)
@@ -61,6 +58,8 @@ static int teardown(void **state)
     }
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static struct rb_msgstore_home_stats stats_of(const struct shard *s)
 {
@@ -134,7 +133,7 @@ static uint64_t get(struct fixture *f, uint32_t shard, uint64_t count, uint64_t 
     return stats_of(s).load_bytes - before;
 }
 
-static void what_fits_is_read_once(void **state)
+TEST(what_fits_is_read_once)
 {
     struct fixture *f = *state;
     struct shard *s = &f->shards[0];
@@ -148,7 +147,7 @@ static void what_fits_is_read_once(void **state)
     assert_int_equal(get(f, 0, s->count, 1777), 0);
 }
 
-static void a_reader_in_order_has_four_blocks_ahead(void **state)
+TEST(a_reader_in_order_has_four_blocks_ahead)
 {
     struct fixture *f = *state;
     struct shard *s = &f->shards[0];
@@ -159,7 +158,7 @@ static void a_reader_in_order_has_four_blocks_ahead(void **state)
     assert_int_equal(stats_of(s).loads - before, 6);
 }
 
-static void writing_fills_no_cache(void **state)
+TEST(writing_fills_no_cache)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
     for (int i = 0; i < 100; i++) {
@@ -169,7 +168,7 @@ static void writing_fills_no_cache(void **state)
     }
 }
 
-static void a_scan_leaves_hot_keys(void **state)
+TEST(a_scan_leaves_hot_keys)
 {
     struct fixture *f = *state;
     fill(&f->shards[0], 24 * MIB, 10000);
@@ -183,7 +182,7 @@ static void a_scan_leaves_hot_keys(void **state)
     }
 }
 
-static void an_idle_cache_goes_to_the_shard_that_reads(void **state)
+TEST(an_idle_cache_goes_to_the_shard_that_reads)
 {
     struct fixture *f = *state;
     fill(&f->shards[0], 10 * MIB, 10000);
@@ -194,7 +193,7 @@ static void an_idle_cache_goes_to_the_shard_that_reads(void **state)
     assert_int_equal(get(f, 1, f->shards[1].count, 1), 0);
 }
 
-static void the_cache_gives_way(void **state)
+TEST(the_cache_gives_way)
 {
     struct fixture *f = *state;
     struct shard *s = &f->shards[0];
@@ -220,7 +219,7 @@ static void the_cache_gives_way(void **state)
     assert_true(get(f, 0, s->count, 1) >= 6 * MIB);
 }
 
-static void a_sleeping_shard_returns_index_memory(void **state)
+TEST(a_sleeping_shard_returns_index_memory)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 2; i++) {
@@ -269,7 +268,7 @@ static uint64_t list(struct shard *s, uint64_t first, uint32_t body_len, bool he
     return stats_of(s).load_bytes - before;
 }
 
-static void listing_reads_no_large_bodies(void **state)
+TEST(listing_reads_no_large_bodies)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
     for (uint32_t i = 0; i < 80; i++) {
@@ -290,7 +289,7 @@ static void listing_reads_no_large_bodies(void **state)
     assert_int_equal(stats_of(s).load_bytes - before, 9 * 4096);
 }
 
-static void a_reader_that_left_stops_no_read_ahead(void **state)
+TEST(a_reader_that_left_stops_no_read_ahead)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
     fill(s, 4 * MIB, 100000);
@@ -305,7 +304,7 @@ static void a_reader_that_left_stops_no_read_ahead(void **state)
     }
 }
 
-static void damaged_headers_are_not_listed(void **state)
+TEST(damaged_headers_are_not_listed)
 {
     struct shard *s = &((struct fixture *)*state)->shards[0];
     struct rb_message message;
@@ -314,23 +313,4 @@ static void damaged_headers_are_not_listed(void **state)
     reopen(s);
     assert_true(rb_sim_disk_flip(s->rig.disk, "stream/0000000000000001.seg", 64 + 40 + 3 + 16, 1));
     assert_int_equal(get_head(s, 1, &message, &head), RB_ERR_CORRUPT);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(what_fits_is_read_once),
-        TEST(a_reader_in_order_has_four_blocks_ahead),
-        TEST(writing_fills_no_cache),
-        TEST(a_scan_leaves_hot_keys),
-        TEST(an_idle_cache_goes_to_the_shard_that_reads),
-        TEST(the_cache_gives_way),
-        TEST(a_sleeping_shard_returns_index_memory),
-        TEST(listing_reads_no_large_bodies),
-        TEST(a_reader_that_left_stops_no_read_ahead),
-        TEST(damaged_headers_are_not_listed),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,15 @@
 /* test_msgstore_clear.c - all messages of a store go at once, but for the newest few; and
  * a sparse index is built anew. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "msgstore_rig.h"
 #include "ringbus/msgstore.h"
 #include "ringbus/msgtidy.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 #define MANY 50000u
 
@@ -80,14 +79,14 @@ static void goes_on(struct fixture *f)
     check_whole(f, MANY + 101, 2 * MANY);
 }
 
-static void in_memory_it_goes_on(void **state)
+TEST(in_memory_it_goes_on)
 {
     struct fixture *f = *state;
     open_store(f, NULL);
     goes_on(f);
 }
 
-static void in_files_it_goes_on_and_is_found_again(void **state)
+TEST(in_files_it_goes_on_and_is_found_again)
 {
     struct fixture *f = *state;
     open_store(f, "stream");
@@ -104,7 +103,7 @@ static void in_files_it_goes_on_and_is_found_again(void **state)
 }
 
 /* A checkpoint has what was there when it was asked for, though all of it goes before the first page is written. */
-static void checkpoint_under_way_keeps_what_it_had(void **state)
+TEST(checkpoint_under_way_keeps_what_it_had)
 {
     struct fixture *f = *state;
     uint64_t removed;
@@ -127,7 +126,7 @@ static void checkpoint_under_way_keeps_what_it_had(void **state)
 }
 
 /* Giving memory back takes time: no turn does much of it. */
-static void memory_comes_back_in_parts(void **state)
+TEST(memory_comes_back_in_parts)
 {
     struct fixture *f = *state;
     uint64_t removed;
@@ -152,7 +151,7 @@ static uint64_t disk_bytes(struct fixture *f)
 }
 
 /* Meanwhile messages come, go and move, before and behind the place of the copying. */
-static void a_sparse_index_is_built_anew_while_it_changes(void **state)
+TEST(a_sparse_index_is_built_anew_while_it_changes)
 {
     struct fixture *f = *state;
     uint64_t first = MANY / 2 - 4000, last = MANY / 2, moved, turns = 0;
@@ -183,21 +182,4 @@ static void a_sparse_index_is_built_anew_while_it_changes(void **state)
     open_store(f, "stream");
     check_whole(f, first, last);
     assert_int_equal(f->rig.damage_count, 0);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(in_memory_it_goes_on, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(in_files_it_goes_on_and_is_found_again, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(memory_comes_back_in_parts, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(checkpoint_under_way_keeps_what_it_had, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_sparse_index_is_built_anew_while_it_changes,
-                                        msgstore_rig_setup, msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

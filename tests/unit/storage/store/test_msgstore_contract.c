@@ -1,12 +1,6 @@
 /* Rules of ringbus/msgstore.h on a few messages: the answers of the index, and what a checkpoint keeps. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
-
-#include <cmocka.h>
-
 #include "store_rig.h"
+#include "test.h"
 
 struct fixture {
     struct store_rig rig;
@@ -44,7 +38,7 @@ static void append(struct fixture *f, uint64_t seq, const char *subject, const c
     assert_int_equal(rb_msgstore_append(f->store, &message), RB_OK);
 }
 
-static void questions_are_answered(void **state)
+TEST(questions_are_answered)
 {
     struct fixture f = { 0 };
     store_rig_init(&f.rig, 7);
@@ -88,7 +82,7 @@ static void questions_are_answered(void **state)
 }
 
 /* Reopening finds the newest checkpoint that was reported, and nothing behind it. */
-static void checkpoints_are_what_is_found(void **state)
+TEST(checkpoints_are_what_is_found)
 {
     struct fixture f = { 0 };
     store_rig_init(&f.rig, 7);
@@ -116,13 +110,4 @@ static void checkpoints_are_what_is_found(void **state)
     assert_int_equal(rb_msgstore_restored(f.store, &blob), 0);
     assert_int_equal(rb_msgstore_next(f.store, 1), 0);
     close_store(&f);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(questions_are_answered),
-        cmocka_unit_test(checkpoints_are_what_is_found),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

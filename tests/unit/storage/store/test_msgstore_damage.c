@@ -1,18 +1,17 @@
 /* test_msgstore_damage.c - stores with damaged bodies, headers, pages and segments. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/msgstore.h"
 #include "msgstore_rig.h"
 #include "store_rig.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 /* ---- damage ---- */
 
-static void damaged_body_is_named_and_refused(void **state)
+TEST(damaged_body_is_named_and_refused)
 {
     struct fixture *f = *state;
     struct rb_message found;
@@ -54,7 +53,7 @@ static void make_two(struct fixture *f)
     store_rig_close(&f->rig, f->store);
 }
 
-static void the_other_checkpoint_takes_over(void **state)
+TEST(the_other_checkpoint_takes_over)
 {
     struct fixture *f = *state;
     struct rb_slice blob;
@@ -75,7 +74,7 @@ static void the_other_checkpoint_takes_over(void **state)
     check_many(f, 51, 60, 300);
 }
 
-static void one_copy_of_a_header_is_enough(void **state)
+TEST(one_copy_of_a_header_is_enough)
 {
     struct fixture *f = *state;
     struct rb_slice blob;
@@ -85,7 +84,7 @@ static void one_copy_of_a_header_is_enough(void **state)
     assert_int_equal(rb_msgstore_restored(f->store, &blob), 20);
 }
 
-static void segments_are_scanned_without_checkpoints(void **state)
+TEST(segments_are_scanned_without_checkpoints)
 {
     struct fixture *f = *state;
     struct rb_slice blob;
@@ -104,7 +103,7 @@ static void segments_are_scanned_without_checkpoints(void **state)
     check_many(f, 1, 90, 100);
 }
 
-static void pages_that_are_bad_leave_the_table(void **state)
+TEST(pages_that_are_bad_leave_the_table)
 {
     struct fixture *f = *state;
     struct rb_slice blob;
@@ -148,7 +147,7 @@ static enum rb_err get_without_files(struct fixture *f, enum rb_err err, uint32_
     return got;
 }
 
-static void a_read_waits_for_descriptors(void **state)
+TEST(a_read_waits_for_descriptors)
 {
     struct fixture *f = *state;
     make_segments(f);
@@ -159,7 +158,7 @@ static void a_read_waits_for_descriptors(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void a_file_that_does_not_open_is_named(void **state)
+TEST(a_file_that_does_not_open_is_named)
 {
     struct fixture *f = *state;
     make_segments(f);
@@ -170,7 +169,7 @@ static void a_file_that_does_not_open_is_named(void **state)
     check_many(f, 1, 50, 60000);
 }
 
-static void a_file_that_goes_is_named(void **state)
+TEST(a_file_that_goes_is_named)
 {
     struct fixture *f = *state;
     make_segments(f);
@@ -182,7 +181,7 @@ static void a_file_that_goes_is_named(void **state)
 }
 
 /* Each opening of a file fails once, in turn. The store opens whole, or not at all. */
-static void a_scan_without_descriptors_loses_nothing(void **state)
+TEST(a_scan_without_descriptors_loses_nothing)
 {
     struct fixture *f = *state;
     make_two(f);
@@ -201,29 +200,4 @@ static void a_scan_without_descriptors_loses_nothing(void **state)
         rb_sim_disk_fail_next(f->rig.disk, RB_DISK_OPEN, RB_OK);
     }
     check_many(f, 4, 80, 100);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(damaged_body_is_named_and_refused, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(the_other_checkpoint_takes_over, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(one_copy_of_a_header_is_enough, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(segments_are_scanned_without_checkpoints,
-                                        msgstore_rig_setup, msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(pages_that_are_bad_leave_the_table, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_read_waits_for_descriptors, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_does_not_open_is_named, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_file_that_goes_is_named, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(a_scan_without_descriptors_loses_nothing,
-                                        msgstore_rig_setup, msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,13 +1,10 @@
 /* test_msgstore_grow.c - files of segments that are longer than what is in them (storage/store/store_grow.c). */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/msgstore.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define DIRECTORY "stream"
 #define FIRST DIRECTORY "/0000000000000001.seg"
@@ -38,6 +35,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void append(struct fixture *f, uint64_t from, uint64_t to)
 {
@@ -93,7 +92,7 @@ static uint64_t free_bytes(struct fixture *f)
 }
 
 /* The file is ahead of the writes, and only what was written counts, here and on the disk. */
-static void holes_take_nothing(void **state)
+TEST(holes_take_nothing)
 {
     struct fixture *f = *state;
     struct rb_msgstore_home_stats stats;
@@ -106,7 +105,7 @@ static void holes_take_nothing(void **state)
     assert_in_range(UINT64_MAX - free_bytes(f), written, written * 11 / 10);
 }
 
-static void small_files_fit(void **state)
+TEST(small_files_fit)
 {
     struct fixture *f = *state;
     append(f, 1, 2);
@@ -131,18 +130,18 @@ static void goes_on_after(struct fixture *f, bool power)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void goes_on_after_a_kill(void **state)
+TEST(goes_on_after_a_kill)
 {
     goes_on_after(*state, false);
 }
 
-static void goes_on_after_a_power_cut(void **state)
+TEST(goes_on_after_a_power_cut)
 {
     goes_on_after(*state, true);
 }
 
 /* With a damaged checkpoint the part behind the older one's end may be all there is of some messages: nobody cuts it. */
-static void nothing_is_cut_in_doubt(void **state)
+TEST(nothing_is_cut_in_doubt)
 {
     struct fixture *f = *state;
     append(f, 1, 50);
@@ -164,7 +163,7 @@ static void nothing_is_cut_in_doubt(void **state)
 }
 
 /* A file that cannot grow ahead is written to all the same. */
-static void without_growing(void **state)
+TEST(without_growing)
 {
     struct fixture *f = *state;
     rb_sim_disk_fail_next(f->rig.disk, RB_DISK_RESIZE, RB_ERR_SPACE);
@@ -173,17 +172,4 @@ static void without_growing(void **state)
     assert_in_range(size_of(f, FIRST), 50 * BODY_BYTES, 51 * BODY_BYTES);
     reopen(f, true);
     check(f, 1, 50);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(holes_take_nothing, setup, teardown),
-        cmocka_unit_test_setup_teardown(small_files_fit, setup, teardown),
-        cmocka_unit_test_setup_teardown(goes_on_after_a_kill, setup, teardown),
-        cmocka_unit_test_setup_teardown(goes_on_after_a_power_cut, setup, teardown),
-        cmocka_unit_test_setup_teardown(nothing_is_cut_in_doubt, setup, teardown),
-        cmocka_unit_test_setup_teardown(without_growing, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,13 @@
 /* test_msgstore_index.c - an index with less memory than pages: they leave, come back, are damaged, are lost. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/msgstore.h"
 #include "storage/index/index.h"
 #include "storage/store/checkpoint.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define COUNT 30000u
 #define LIMIT (6 * RB_PAGE_BYTES)
@@ -45,6 +42,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 /* Message `seq` has a subject of its own, spread over the whole tree. */
 static struct rb_slice subject_of(uint64_t seq, char *out)
@@ -107,7 +106,7 @@ static void check_message(struct fixture *f, uint64_t seq)
 }
 
 /* Whatever is asked for is answered as if all of it were there, and a question about everything does not bring everything back. */
-static void pages_leave_and_come_back(void **state)
+TEST(pages_leave_and_come_back)
 {
     struct fixture *f = *state;
     fill(f);
@@ -131,7 +130,7 @@ static void pages_leave_and_come_back(void **state)
 }
 
 /* One question brings back all of a small index, and the next one walks over it: nothing may leave under its feet. */
-static void a_small_index_leaves_too(void **state)
+TEST(a_small_index_leaves_too)
 {
     struct fixture *f = *state;
     struct rb_slice all = RB_S("own.*.*");
@@ -161,7 +160,7 @@ static void a_small_index_leaves_too(void **state)
 }
 
 /* Changes reach pages that are away, and checkpoints have them. */
-static void away_pages_change(void **state)
+TEST(away_pages_change)
 {
     struct fixture *f = *state;
     fill(f);
@@ -188,7 +187,7 @@ static void away_pages_change(void **state)
 }
 
 /* An index is opened within its memory, and the first checkpoint after that writes what never came into it. */
-static void opens_within_its_memory(void **state)
+TEST(opens_within_its_memory)
 {
     struct fixture *f = *state;
     fill(f);
@@ -218,7 +217,7 @@ static void spoil(struct fixture *f, const char *name)
 }
 
 /* One copy is bad: the other serves, the damage is named, and the next checkpoints make it good. */
-static void a_bad_copy_is_replaced(void **state)
+TEST(a_bad_copy_is_replaced)
 {
     struct fixture *f = *state;
     fill(f);
@@ -240,7 +239,7 @@ static void a_bad_copy_is_replaced(void **state)
 }
 
 /* Both are bad: the store is lost with a reason, others go on, and what is on disk stays as it was. */
-static void a_lost_page_ends_one_store(void **state)
+TEST(a_lost_page_ends_one_store)
 {
     struct fixture *f = *state;
     struct rb_msgstore *other;
@@ -279,7 +278,7 @@ static void a_lost_page_ends_one_store(void **state)
 }
 
 /* A checkpoint that is being written when the index is lost ends with an error. */
-static void a_lost_page_ends_a_checkpoint(void **state)
+TEST(a_lost_page_ends_a_checkpoint)
 {
     struct fixture *f = *state;
     struct rb_msgstore_entry entry;
@@ -295,18 +294,4 @@ static void a_lost_page_ends_a_checkpoint(void **state)
     assert_true(store_rig_until(&f->rig, &f->rig.checkpointed, 10000));
     assert_int_equal(f->rig.checkpoint_err, RB_ERR_IO);
     assert_true(store_rig_until(&f->rig, &f->rig.lost, 10));
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(pages_leave_and_come_back, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_small_index_leaves_too, setup, teardown),
-        cmocka_unit_test_setup_teardown(away_pages_change, setup, teardown),
-        cmocka_unit_test_setup_teardown(opens_within_its_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_bad_copy_is_replaced, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lost_page_ends_one_store, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_lost_page_ends_a_checkpoint, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

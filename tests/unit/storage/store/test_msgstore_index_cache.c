@@ -1,17 +1,14 @@
 /* test_msgstore_index_cache.c - with room to spare, an index keeps its subjects and the pages that
  * are in use, not all of its messages. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/msgstore.h"
 #include "storage/index/index.h"
 #include "storage/store/checkpoint.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define COUNT 300000u /* 6 MiB of index */
 #define PAGE_MESSAGES 3200u
@@ -60,6 +57,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static struct rb_msgstore_home_stats stats_of(struct fixture *f)
 {
@@ -127,7 +126,7 @@ static uint64_t scan(struct fixture *f)
 }
 
 /* No option is set. The budget counts all memory of the home, whatever the statistics say. */
-static void by_default_memory_does_not_follow_the_messages(void **state)
+TEST(by_default_memory_does_not_follow_the_messages)
 {
     struct fixture *f = *state;
     f->rig.options.index_cache_bytes = 0;
@@ -150,7 +149,7 @@ static void by_default_memory_does_not_follow_the_messages(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void a_given_limit_is_used_in_full(void **state)
+TEST(a_given_limit_is_used_in_full)
 {
     struct fixture *f = *state;
     f->rig.options.index_cache_bytes = 0;
@@ -163,7 +162,7 @@ static void a_given_limit_is_used_in_full(void **state)
 }
 
 /* As in a key-value store; the index is too large to be kept whole at its opening. */
-static void subjects_stay_in_memory(void **state)
+TEST(subjects_stay_in_memory)
 {
     struct fixture *f = *state;
     char text[32];
@@ -182,7 +181,7 @@ static void subjects_stay_in_memory(void **state)
     }
 }
 
-static void pages_that_readers_needed_stay(void **state)
+TEST(pages_that_readers_needed_stay)
 {
     struct fixture *f = *state;
     fill(f, COUNT);
@@ -196,7 +195,7 @@ static void pages_that_readers_needed_stay(void **state)
     assert_true(stats_of(f).index_bytes < HELD_BYTES);
 }
 
-static void gets_do_not_stop_the_shard(void **state)
+TEST(gets_do_not_stop_the_shard)
 {
     struct fixture *f = *state;
     struct rb_msgstore_ahead ahead = { 0 };
@@ -218,7 +217,7 @@ static void gets_do_not_stop_the_shard(void **state)
     assert_int_equal(stats_of(f).index_stalls, before.index_stalls);
 }
 
-static void a_slice_pays_for_the_pages_it_reads(void **state)
+TEST(a_slice_pays_for_the_pages_it_reads)
 {
     struct fixture *f = *state;
     uint32_t steps = 0;
@@ -246,7 +245,7 @@ static uint64_t wait_for_page(struct fixture *f, struct rb_msgstore_wait *wait)
     return seq;
 }
 
-static void a_fetch_is_overtaken(void **state)
+TEST(a_fetch_is_overtaken)
 {
     struct fixture *f = *state;
     struct rb_msgstore_wait wait = { 0 };
@@ -268,7 +267,7 @@ static void a_fetch_is_overtaken(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void a_fetch_outlives_its_get_and_its_store(void **state)
+TEST(a_fetch_outlives_its_get_and_its_store)
 {
     struct fixture *f = *state;
     struct rb_msgstore_wait wait = { 0 };
@@ -287,7 +286,7 @@ static void a_fetch_outlives_its_get_and_its_store(void **state)
     f->store = NULL;
 }
 
-static void a_fetch_of_a_bad_copy_takes_the_other(void **state)
+TEST(a_fetch_of_a_bad_copy_takes_the_other)
 {
     struct fixture *f = *state;
     uint64_t size = 0;
@@ -300,22 +299,4 @@ static void a_fetch_of_a_bad_copy_takes_the_other(void **state)
     assert_true(scan(f) > 50);
     assert_true(store_rig_damage_named(&f->rig, "stream/0.ckpt: page "));
     assert_false(f->rig.lost);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        TEST(by_default_memory_does_not_follow_the_messages),
-        TEST(a_given_limit_is_used_in_full),
-        TEST(subjects_stay_in_memory),
-        TEST(pages_that_readers_needed_stay),
-        TEST(gets_do_not_stop_the_shard),
-        TEST(a_slice_pays_for_the_pages_it_reads),
-        TEST(a_fetch_is_overtaken),
-        TEST(a_fetch_outlives_its_get_and_its_store),
-        TEST(a_fetch_of_a_bad_copy_takes_the_other),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

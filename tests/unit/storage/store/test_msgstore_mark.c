@@ -1,16 +1,13 @@
 /* test_msgstore_mark.c - what a store knows of its two checkpoints after a restart, and that it is so. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include "ringbus/msgstore.h"
 #include "storage/index/index.h"
 #include "storage/store/checkpoint.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define COUNT 20000u /* subjects: a dozen pages */
 #define ROUNDS 150u
@@ -46,6 +43,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 static void append_many(struct fixture *f, uint64_t count)
 {
@@ -107,7 +106,7 @@ static uint8_t *byte_of_page(struct fixture *f, const char *name, uint32_t page)
 }
 
 /* A page of the older file that nothing changed since is not written: what was put there stays. */
-static void writes_what_changed(void **state)
+TEST(writes_what_changed)
 {
     struct fixture *f = *state;
     append_many(f, COUNT);
@@ -128,7 +127,7 @@ static void writes_what_changed(void **state)
 }
 
 /* Killed or cut off at any moment of a checkpoint: the next ones are whole. */
-static void cut_at_any_moment(void **state)
+TEST(cut_at_any_moment)
 {
     struct fixture *f = *state;
     append_many(f, COUNT);
@@ -162,7 +161,7 @@ static void cut_at_any_moment(void **state)
 }
 
 /* A checkpoint whose end was in a cache is on the disk before the store opens, also when an opening was killed meanwhile. */
-static void found_once_is_found_again(void **state)
+TEST_WITH(found_once_is_found_again, NULL, NULL)
 {
     uint32_t both = 0;
     for (uint32_t at = 0; at < MOMENTS * MOMENTS * 6; at++) {
@@ -193,14 +192,4 @@ static void found_once_is_found_again(void **state)
         store_rig_deinit(&rig);
     }
     assert_int_equal(both, 1u << 1 | 1u << 2);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(writes_what_changed, setup, teardown),
-        cmocka_unit_test_setup_teardown(cut_at_any_moment, setup, teardown),
-        cmocka_unit_test(found_once_is_found_again),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,14 +1,13 @@
 /* test_msgstore_mend.c - damaged messages whose text comes back from another copy of the store. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "msgstore_rig.h"
 #include "ringbus/msgmend.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 #define FIRST_FILE DIRECTORY "/0000000000000001.seg"
 
@@ -68,7 +67,7 @@ static void wait_for_text(struct fixture *f, uint64_t seq, struct rb_msgstore_wa
     assert_true(wait->waiting);
 }
 
-static void text_comes_back(void **state)
+TEST(text_comes_back)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -92,7 +91,7 @@ static void text_comes_back(void **state)
 }
 
 /* A power cut before the next checkpoint: the damage is as it was. */
-static void power_cut_takes_it_back(void **state)
+TEST(power_cut_takes_it_back)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -110,7 +109,7 @@ static void power_cut_takes_it_back(void **state)
     free(copy);
 }
 
-static void other_messages_are_refused(void **state)
+TEST(other_messages_are_refused)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -133,7 +132,7 @@ static void other_messages_are_refused(void **state)
     free(copy);
 }
 
-static void nobody_has_it(void **state)
+TEST(nobody_has_it)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -150,7 +149,7 @@ static void nobody_has_it(void **state)
     free(copy);
 }
 
-static void removed_meanwhile(void **state)
+TEST(removed_meanwhile)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -168,7 +167,7 @@ static void removed_meanwhile(void **state)
 }
 
 /* Compaction finds the damage: it waits for the text, instead of writing a message without one. */
-static void compaction_waits(void **state)
+TEST(compaction_waits)
 {
     struct fixture *f = *state;
     struct copy *copy = calloc(1, sizeof(*copy));
@@ -193,21 +192,4 @@ static void compaction_waits(void **state)
     reopen_store(f);
     check(f, bad, 1000);
     free(copy);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(text_comes_back, msgstore_rig_setup, msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(power_cut_takes_it_back, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(other_messages_are_refused, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(nobody_has_it, msgstore_rig_setup, msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(removed_meanwhile, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(compaction_waits, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

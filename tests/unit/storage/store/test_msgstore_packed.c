@@ -1,14 +1,11 @@
 /* test_msgstore_packed.c - stores that compress: the same messages in less room, whatever happens to the files. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "storage/store/packed.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define DIRECTORY "stream"
 #define BODY_MAX 3000000u
@@ -43,6 +40,8 @@ static int teardown(void **state)
     free(f);
     return 0;
 }
+
+TEST_FIXTURE(setup, teardown);
 
 /* Text as applications send it: much of it is the same in each message. */
 static struct rb_message message_of(struct fixture *f, uint64_t seq, uint32_t len)
@@ -99,7 +98,7 @@ static uint64_t disk_bytes(struct fixture *f)
     return stats.disk_bytes;
 }
 
-static void less_room(void **state)
+TEST(less_room)
 {
     struct fixture *f = *state;
     append(f, 1, 20000, 400);
@@ -116,7 +115,7 @@ static void less_room(void **state)
     assert_int_equal(f->rig.damage_count, 0);
 }
 
-static void any_size(void **state)
+TEST(any_size)
 {
     struct fixture *f = *state;
     static const uint32_t lens[] = { 0, 10, 4000, 5000, 9000, 300000, 2000000, 2900000, 20 };
@@ -134,7 +133,7 @@ static void any_size(void **state)
 }
 
 /* A flipped bit costs its run, and each message of it has its name. */
-static void damage_stays_in_its_run(void **state)
+TEST(damage_stays_in_its_run)
 {
     struct fixture *f = *state;
     append(f, 1, 4000, 400);
@@ -164,7 +163,7 @@ static void damage_stays_in_its_run(void **state)
     assert_true(store_rig_damage_named(&f->rig, text));
 }
 
-static void files_are_scanned(void **state)
+TEST(files_are_scanned)
 {
     struct fixture *f = *state;
     append(f, 1, 3000, 400);
@@ -188,7 +187,7 @@ static void files_are_scanned(void **state)
 }
 
 /* A run is never written again: an erased message goes with its file, and the others are moved before. */
-static void erased_bodies_go_with_their_file(void **state)
+TEST(erased_bodies_go_with_their_file)
 {
     struct fixture *f = *state;
     append(f, 1, 100, 400);
@@ -213,7 +212,7 @@ static void erased_bodies_go_with_their_file(void **state)
 }
 
 /* What never was on the disk is overwritten before it goes there. */
-static void erased_before_it_was_written(void **state)
+TEST(erased_before_it_was_written)
 {
     struct fixture *f = *state;
     struct rb_message secret = {
@@ -229,7 +228,7 @@ static void erased_before_it_was_written(void **state)
 }
 
 /* Files of before stay as they are, and so does their version. */
-static void turned_on_and_off(void **state)
+TEST(turned_on_and_off)
 {
     struct fixture *f = *state;
     uint64_t seq = 1;
@@ -253,7 +252,7 @@ static uint8_t version_of(struct fixture *f, const char *name)
 }
 
 /* A server that knows no runs must refuse them, and can read everything else. */
-static void versions(void **state)
+TEST(versions)
 {
     struct fixture *f = *state;
     append(f, 1, 100, 400);
@@ -268,7 +267,7 @@ static void versions(void **state)
     assert_int_equal(version_of(f, DIRECTORY "/1.ckpt"), 3);
 }
 
-static void runs(void **state)
+TEST_WITH(runs, NULL, NULL)
 {
     enum { BYTES = 5 * 4096 };
     static uint8_t pages[BYTES], packed[BYTES], again[2 * BYTES];
@@ -290,20 +289,4 @@ static void runs(void **state)
     assert_int_equal(rb_store_unpacked_bytes(rb_slice_of(packed, len), 1, 2, 4096, &holes), 4096);
     rb_store_unpack(rb_slice_of(packed, len), 1, 2, 4096, again, BYTES);
     assert_memory_equal(again, packed, len);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(less_room, setup, teardown),
-        cmocka_unit_test_setup_teardown(any_size, setup, teardown),
-        cmocka_unit_test_setup_teardown(damage_stays_in_its_run, setup, teardown),
-        cmocka_unit_test_setup_teardown(files_are_scanned, setup, teardown),
-        cmocka_unit_test_setup_teardown(erased_bodies_go_with_their_file, setup, teardown),
-        cmocka_unit_test_setup_teardown(erased_before_it_was_written, setup, teardown),
-        cmocka_unit_test_setup_teardown(turned_on_and_off, setup, teardown),
-        cmocka_unit_test_setup_teardown(versions, setup, teardown),
-        cmocka_unit_test(runs),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,12 +1,9 @@
 /* test_msgstore_pin.c - what a pin costs, and its limits. The simulator of stores checks what it reads. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "msgstore_rig.h"
 #include "ringbus/msgpin.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 #define COUNT 100u
 #define LEN 60000u
@@ -22,7 +19,7 @@ static struct rb_msgpin *pin_half_removed(struct fixture *f, const char *directo
     return pin;
 }
 
-static void reading_frees_what_was_kept(void **state)
+TEST(reading_frees_what_was_kept)
 {
     struct fixture *f = *state;
     struct rb_msgpin *const pin = pin_half_removed(f, NULL);
@@ -39,7 +36,7 @@ static void reading_frees_what_was_kept(void **state)
     rb_msgpin_destroy(pin);
 }
 
-static void pin_lets_go_when_memory_is_short(void **state)
+TEST(pin_lets_go_when_memory_is_short)
 {
     struct fixture *f = *state;
     struct rb_msgpin *const pin = pin_half_removed(f, NULL);
@@ -52,23 +49,10 @@ static void pin_lets_go_when_memory_is_short(void **state)
     rb_msgpin_destroy(pin);
 }
 
-static void pin_may_outlive_its_store(void **state)
+TEST(pin_may_outlive_its_store)
 {
     struct fixture *f = *state;
     struct rb_msgpin *const pin = pin_half_removed(f, DIRECTORY);
     reopen_store(f);
     rb_msgpin_destroy(pin);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(reading_frees_what_was_kept, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(pin_lets_go_when_memory_is_short, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(pin_may_outlive_its_store, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,16 +1,13 @@
 /* test_msgstore_rest.c - a small store that nobody uses gives its memory back, and whatever is done
  * to it next finds all of it there. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "ringbus/msgstore.h"
 #include "storage/index/index.h"
 #include "store_rig.h"
+#include "test.h"
 
 #define ROUND_NS UINT64_C(4000000000)
 #define RESTING_BYTES_MAX 4096u /* all that such a store counts in the budget */
@@ -95,7 +92,9 @@ static int teardown(void **state)
     return 0;
 }
 
-static void a_read_wakes_it(void **state)
+TEST_FIXTURE(setup, teardown);
+
+TEST(a_read_wakes_it)
 {
     struct fixture *f = *state;
     expect(f, 2);
@@ -103,7 +102,7 @@ static void a_read_wakes_it(void **state)
     let_rest(f); /* and it is closed so */
 }
 
-static void a_store_in_use_does_not_rest(void **state)
+TEST(a_store_in_use_does_not_rest)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 4; i++) {
@@ -116,7 +115,7 @@ static void a_store_in_use_does_not_rest(void **state)
     }
 }
 
-static void a_checkpoint_has_all_of_it(void **state)
+TEST(a_checkpoint_has_all_of_it)
 {
     struct fixture *f = *state;
     assert_int_equal(store_rig_checkpoint(&f->rig, f->store, 1, RB_S("blob")), RB_OK);
@@ -127,7 +126,7 @@ static void a_checkpoint_has_all_of_it(void **state)
     }
 }
 
-static void an_erased_message_never_reaches_the_disk(void **state)
+TEST(an_erased_message_never_reaches_the_disk)
 {
     struct fixture *f = *state;
     assert_true(rb_msgstore_remove(f->store, 2, true));
@@ -139,7 +138,7 @@ static void an_erased_message_never_reaches_the_disk(void **state)
 }
 
 /* Waking cannot be refused: the memory is the store's all the time. */
-static void it_wakes_without_a_budget(void **state)
+TEST(it_wakes_without_a_budget)
 {
     struct fixture *f = *state;
     uint64_t limit = f->rig.budget.limit_bytes;
@@ -148,7 +147,7 @@ static void it_wakes_without_a_budget(void **state)
     f->rig.budget.limit_bytes = limit;
 }
 
-static void a_full_page_stays_as_it_is(void **state)
+TEST(a_full_page_stays_as_it_is)
 {
     struct fixture *f = *state;
     append(f, 600);
@@ -160,17 +159,4 @@ static void a_full_page_stays_as_it_is(void **state)
     for (uint64_t seq = 1; seq <= f->last; seq++) {
         expect(f, seq);
     }
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_read_wakes_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_store_in_use_does_not_rest, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_checkpoint_has_all_of_it, setup, teardown),
-        cmocka_unit_test_setup_teardown(an_erased_message_never_reaches_the_disk, setup, teardown),
-        cmocka_unit_test_setup_teardown(it_wakes_without_a_budget, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_full_page_stays_as_it_is, setup, teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,14 @@
 /* test_msgstore_view.c - a view has the store as it was when the view began, whatever happens to the store meanwhile; its files
  * are a store elsewhere. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include <cmocka.h>
-
 #include "msgstore_rig.h"
 #include "ringbus/msgview.h"
+#include "test.h"
+
+TEST_FIXTURE(msgstore_rig_setup, msgstore_rig_teardown);
 
 #define PIECE 8192u
 
@@ -101,7 +100,7 @@ static void check_copy(struct fixture *f, uint64_t index, const char *blob, uint
 }
 
 /* The store loses all messages of the view, and checkpoints and merges its files, before the first byte is read. */
-static void has_the_state_at_its_beginning(void **state)
+TEST(has_the_state_at_its_beginning)
 {
     struct fixture *f = *state;
     struct seen seen;
@@ -134,7 +133,7 @@ static void has_the_state_at_its_beginning(void **state)
 }
 
 /* A copy goes on like any store. */
-static void copy_takes_messages_and_checkpoints(void **state)
+TEST(copy_takes_messages_and_checkpoints)
 {
     struct fixture *f = *state;
     struct seen seen;
@@ -156,7 +155,7 @@ static void copy_takes_messages_and_checkpoints(void **state)
 }
 
 /* The next opening removes what is left of a view, and has the newest checkpoint. */
-static void leaves_nothing_after_a_crash(void **state)
+TEST(leaves_nothing_after_a_crash)
 {
     struct fixture *f = *state;
     struct seen seen;
@@ -185,7 +184,7 @@ static void leaves_nothing_after_a_crash(void **state)
     f->store = NULL;
 }
 
-static void ends_at_any_moment(void **state)
+TEST(ends_at_any_moment)
 {
     struct fixture *f = *state;
     struct seen seen;
@@ -219,7 +218,7 @@ static void ends_at_any_moment(void **state)
 }
 
 /* A full disk costs the view, not the store. */
-static void fails_alone(void **state)
+TEST(fails_alone)
 {
     struct fixture *f = *state;
     struct seen seen;
@@ -238,20 +237,4 @@ static void fails_alone(void **state)
     wait_for_view(f, &seen);
     rb_msgview_end(f->store);
     store_rig_settle(&f->rig);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(has_the_state_at_its_beginning, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(copy_takes_messages_and_checkpoints, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(leaves_nothing_after_a_crash, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(ends_at_any_moment, msgstore_rig_setup,
-                                        msgstore_rig_teardown),
-        cmocka_unit_test_setup_teardown(fails_alone, msgstore_rig_setup, msgstore_rig_teardown),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }
