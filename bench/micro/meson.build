@@ -7,8 +7,7 @@ executable('bench_tls', 'bench_tls.c', '../../tests/support/tls_pair.c', depende
   c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', build_by_default: false)
 executable('bench_transport', 'bench_transport.c', dependencies: lib_transport, build_by_default: false)
 executable('bench_js_consumer', 'bench_js_consumer.c', '../../tests/support/consumer_rig.c', '../../tests/support/consumer_rig_calls.c',
-  include_directories: include_directories('../../tests/support'), dependencies: [rig['store_rig'], consumer_wraps, lib_js, dep_cmocka],
-  build_by_default: false)
+  dependencies: [optimised_rigs, consumer_wraps, lib_js], build_by_default: false)
 executable('bench_index', 'bench_index.c', dependencies: lib_storage, build_by_default: false)
 executable('bench_wal', 'bench_wal.c', dependencies: lib_storage, build_by_default: false)
 executable('bench_msgstore', 'bench_msgstore.c', dependencies: lib_storage, build_by_default: false)

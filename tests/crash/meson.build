@@ -1,3 +1,2 @@
 # Real disks, real SIGKILL (docs/testing.md).
-executable('wal_kill', 'wal_kill.c',
-  include_directories: include_directories('../support'), dependencies: [rig['log_rig'], lib_storage])
+executable('wal_kill', 'wal_kill.c', dependencies: [optimised_rigs, lib_storage])

@@ -7,7 +7,7 @@ fuzz_targets = {
   'route': lib_proto,
   'gateway': lib_cluster,
   'lane': lib_cluster,
-  'link': [lib_server, lib_transport, lib_core, lib_base, declare_dependency(include_directories: '../sim')],
+  'link': simulated_nodes,
   'connect': lib_proto,
   'header': lib_proto,
   'proxy': lib_proto,
@@ -38,17 +38,6 @@ fuzz_targets = {
   'segment': lib_storage,
   'checkpoint': lib_storage,
 }
-fuzz_support = {
-  'ocsp': rig['cert_rig'],
-  'tls_hello': rig['cert_rig'],
-  'tls_record': rig['cert_rig'],
-  'jwt': rig['jwt_rig'],
-  'link': [rig['node'], rig['seed']],
-  'wal': rig['log_rig'],
-  'segment': rig['store_rig'],
-  'checkpoint': rig['store_rig'],
-  'monitor': rig['fake_view'],
-}
 if get_option('fuzz')
   fuzz_driver = declare_dependency(compile_args: '-fsanitize=fuzzer', link_args: '-fsanitize=fuzzer')
 else
@@ -57,8 +46,7 @@ else
 endif
 fuzzers = []
 foreach name, lib : fuzz_targets
-  fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', override_options: quick_to_compile,
-    include_directories: [inc_public, include_directories('../support')], dependencies: [fuzz_support.get(name, []), lib, fuzz_driver],
+  fuzzers += executable('fuzz_' + name, 'fuzz_' + name + '.c', dependencies: [rigs, lib, fuzz_driver], kwargs: quick_to_compile,
     build_by_default: get_option('sanitizers') == 'address' or get_option('b_coverage'))
 endforeach
 alias_target('fuzzers', fuzzers)

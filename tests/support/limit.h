@@ -31,5 +31,3 @@ static inline bool runs_timed_checks(void)
 }
 
 #define assert_timed(condition) assert_true(!runs_timed_checks() || (condition))
-/** In main(): leaves the tests whose names begin with "timed_" out of the gate. */
-#define SELECT_TESTS() cmocka_set_skip_filter(runs_timed_checks() ? NULL : "timed_*")

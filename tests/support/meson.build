@@ -10,35 +10,59 @@ endif
 
 dep_cmocka = dependency('cmocka')
 inc_support = include_directories('.')
-# Under the sanitizers a test takes longer to optimise than to run.
-quick_to_compile = get_option('sanitizers') == 'none' or get_option('fuzz') ? [] : ['optimization=0']
+inc_sim = include_directories('../sim', '../sim/cluster')
+rig_headers = declare_dependency(compile_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', dependencies: dep_cmocka,
+  include_directories: [inc_support, inc_public, inc_base, inc_json, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core,
+                        inc_cluster, inc_js, inc_mqtt, inc_server, inc_transport, inc_storage])
 
-test_main = declare_dependency(include_directories: inc_support,
-  link_with: static_library('test_main', 'test_main.c', dependencies: [dep_cmocka, lib_base]), dependencies: dep_cmocka)
+# Most tests take longer to optimise than to run. Fortified functions need the optimiser, and so do two of GCC's warnings.
+quick_to_compile = get_option('fuzz') ? {} : {'override_options': ['optimization=0'],
+  'c_args': ['-U_FORTIFY_SOURCE'] + cc.get_supported_arguments('-Wno-format-truncation', '-Wno-format-overflow')}
 
-# Files that several programs link, each compiled once: rig[NAME].
-rig = {}
-foreach path : [
-  'auth_rig', 'cert_rig', 'cluster_rig', 'config_rig', 'consumer_rig', 'consumer_rig_calls', 'disk_copy', 'disk_suite',
-  'docs_rig', 'fake_view', 'index_rig', 'js_lanes', 'js_worker', 'jwt_rig', 'log_rig', 'msgstore_rig', 'notes', 'old_archive',
-  'pipe_client', 'pipe_rig', 'raft_owner', 'raft_rig', 'replication_rig', 'servers_ask', 'shards_rig', 'socket_suite',
-  'socket_threads', 'socket_unix', 'store_rig', 'sublist_rig', 'suite_many', 'suite_rig', 'tls_pair', 'tls_rig',
-  'transport_suite', 'wal_rig', 'wire_client', 'ws_rig', '../sim/seed', '../sim/sweep', '../sim/cluster/node',
-]
+# A program takes the rigs that it calls from two archives, so no two rigs may define the same symbol.
+# Simulators, benchmarks and long tests spend their time in the optimised ones.
+optimised_rigs = declare_dependency(dependencies: rig_headers, link_with: static_library('optimised_rigs',
+  'disk_copy.c', 'js_rig.c', 'log_rig.c', 'raft_owner.c', 'servers_rig.c', 'store_rig.c',
+  include_directories: inc_sim, dependencies: rig_headers))
+rigs = declare_dependency(dependencies: optimised_rigs, link_with: static_library('rigs',
+  'auth_rig.c', 'cert_rig.c', 'cluster_rig.c', 'config_rig.c', 'consumer_rig.c', 'consumer_rig_calls.c', 'disk_suite.c',
+  'docs_rig.c', 'fake_view.c', 'index_rig.c', 'js_worker.c', 'jwt_rig.c', 'msgstore_rig.c', 'notes.c', 'old_archive.c',
+  'pipe_client.c', 'pipe_rig.c', 'replication_rig.c', 'servers_ask.c', 'shards_rig.c', 'sublist_rig.c', 'suite_rig.c',
+  'tcp_path.c', 'tls_pair.c', 'tls_rig.c', 'wal_rig.c', 'wire_client.c', 'ws_rig.c',
+  include_directories: inc_sim, dependencies: rig_headers, kwargs: quick_to_compile))
+# Apart, because it has names of log_rig.c.
+raft_rig = declare_dependency(sources: files('raft_rig.c'))
+
+test_main = declare_dependency(dependencies: rigs,
+  link_whole: static_library('test_main', 'test_main.c', dependencies: rig_headers, kwargs: quick_to_compile))
+# Whole, because nothing calls a test that registers itself.
+transport_suites = declare_dependency(link_whole: static_library('transport_suites',
+  'socket_suite.c', 'socket_threads.c', 'socket_unix.c', 'suite_many.c', 'transport_suite.c',
+  dependencies: rig_headers, kwargs: quick_to_compile))
+
+# The calls that consumer_rig_calls.c takes.
+consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
+  'rb_js_stream_propose', 'rb_js_stream_go_on', 'rb_js_stream_go_offline', 'rb_js_defer', 'rb_account_deliver',
+  'rb_js_stream_release', 'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
+  'rb_account_has', 'rb_account_watch', 'rb_account_unwatch', 'rb_account_wanted', 'rb_js_listen', 'rb_account_unlisten']))
+
+# What the simulators link by name.
+rig = {'disk_copy': optimised_rigs, 'log_rig': optimised_rigs, 'raft_owner': optimised_rigs, 'store_rig': optimised_rigs}
+foreach path : ['js_lanes', '../sim/seed', '../sim/sweep', '../sim/cluster/node']
   name = path.split('/')[-1]
-  rig += {name: declare_dependency(include_directories: inc_support, link_whole: static_library('rig_' + name, path + '.c',
-    c_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', build_by_default: false, dependencies: dep_cmocka,
-    include_directories: [inc_public, inc_base, inc_json, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core, inc_cluster, inc_js,
-                          inc_mqtt, inc_server, inc_transport, inc_storage, include_directories('../sim')]))}
+  rig += {name: declare_dependency(include_directories: inc_support,
+    link_whole: static_library('rig_' + name, path + '.c', include_directories: inc_sim, dependencies: rig_headers))}
 endforeach
 
 # JetStream of one shard by hand.
-lib_js_rig_real_static = static_library('jsrigreal', 'js_rig.c',
-  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage],
-  dependencies: [lib_js, lib_core, lib_storage, lib_base])
-lib_js_rig_real = declare_dependency(link_with: lib_js_rig_real_static,
-  include_directories: [inc_public, inc_base, inc_json, inc_core, inc_js, inc_storage, include_directories('.')],
-  dependencies: [lib_js, lib_core, lib_storage, lib_base])
+lib_js_rig_real = declare_dependency(dependencies: [optimised_rigs, lib_js])
+# Several servers of a cluster, each with a whole JetStream, in one thread.
+servers_rig = declare_dependency(include_directories: inc_sim, dependencies: [rig['seed'], rig['js_lanes'], lib_js_rig_real])
+# Whole servers with up to 4 shards, or up to 64. A program can have only one of the two.
+simulated_nodes = declare_dependency(include_directories: inc_sim, dependencies: [rig['node'], rig['seed'], lib_server])
+wide_nodes = declare_dependency(compile_args: '-DSHARDS_MAX=64', include_directories: inc_sim)
+many_shards = declare_dependency(dependencies: [wide_nodes, rig['seed'], lib_server], link_with: static_library('many_shards',
+  'relay_rig.c', '../sim/cluster/node.c', dependencies: [rig_headers, wide_nodes], kwargs: quick_to_compile))
 
 # Homes of several servers with groups of several members, for their simulator and tests.
 voters_world = declare_dependency(
@@ -46,14 +70,3 @@ voters_world = declare_dependency(
     include_directories: include_directories('../sim'), dependencies: [lib_js, lib_raft, lib_storage]),
   include_directories: include_directories('../sim', '../sim/voters'),
   dependencies: [rig['disk_copy'], rig['seed'], lib_js, lib_raft, lib_storage])
-
-# Several servers of a cluster, each with a whole JetStream, in one thread.
-servers_rig = declare_dependency(
-  link_with: static_library('serversrig', 'servers_rig.c', include_directories: include_directories('../sim'), dependencies: lib_js_rig_real),
-  include_directories: include_directories('../sim'), dependencies: [rig['seed'], rig['js_lanes'], lib_js_rig_real])
-
-# The calls that consumer_rig_calls.c takes.
-consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
-  'rb_js_stream_propose', 'rb_js_stream_go_on', 'rb_js_stream_go_offline', 'rb_js_defer', 'rb_account_deliver',
-  'rb_js_stream_release', 'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
-  'rb_account_has', 'rb_account_watch', 'rb_account_unwatch', 'rb_account_wanted', 'rb_js_listen', 'rb_account_unlisten']))

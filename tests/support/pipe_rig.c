@@ -11,10 +11,17 @@
 #include "transport/pipe/pipe.h"
 #include "transport/uring/uring.h"
 #include "uring_allowed.h"
+#include "uring_allowed.h"
 
 /* ---- a shard: epoll and pipes behind a mux ---- */
 
 bool over_uring; /* the base; else epoll */
+
+bool switch_to_uring(void)
+{
+    over_uring = uring_allowed();
+    return over_uring;
+}
 
 void wake_shard(void *ctx)
 {

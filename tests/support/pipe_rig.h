@@ -41,6 +41,8 @@ struct hand {
     }
 
 extern bool over_uring;
+/** A TEST_STEP(): shards use io_uring from here on, if the kernel allows it. */
+bool switch_to_uring(void);
 void wake_shard(void *ctx);
 void open_shard(struct shard *shard, uint32_t ring_bytes, uint32_t pipe_count_max);
 void end_shard(struct shard *shard);

@@ -36,6 +36,7 @@ struct raw {
 
 /* socket_suite.c */
 extern const struct socket_driver *socket_running;
+int socket_setup(void **state);
 double seconds(clockid_t clock);
 /* Ends a member, and checks that all counted memory was freed. */
 void shut_member(struct socket_member *member);
@@ -43,16 +44,3 @@ void open_raw_v4(struct raw *raw, uint32_t recv_buffers);
 void shut_raw(struct raw *raw);
 void poll_raw(struct raw *raw, int64_t timeout_ns);
 int dial(const struct rb_addr *addr);
-
-/* socket_unix.c */
-void a_unix_listener_serves_and_cleans_up(void **state);
-void a_stale_socket_file_is_replaced(void **state);
-void a_living_socket_is_in_use(void **state);
-void what_is_no_socket_is_left_alone(void **state);
-void unlisten_removes_only_its_own_file(void **state);
-
-/* socket_threads.c */
-void spread_deals_connections_to_every_member(void **state);
-void spread_keeps_what_nobody_else_takes(void **state);
-void wakes_are_not_lost(void **state);
-void wakes_from_outside_are_not_lost(void **state);

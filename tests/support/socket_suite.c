@@ -18,7 +18,15 @@
 #include "test.h"
 #include "transport/drain.h"
 
+TEST_FIXTURE(socket_setup, NULL);
+
 const struct socket_driver *socket_running;
+
+int socket_setup(void **state)
+{
+    socket_running = *state;
+    return 0;
+}
 
 double seconds(clockid_t clock)
 {
@@ -180,7 +188,7 @@ static void reset(int fd)
     close(fd);
 }
 
-static void a_reset_is_told_as_reset(void **state)
+TEST_IN(peers, a_reset_is_told_as_reset)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -194,7 +202,7 @@ static void a_reset_is_told_as_reset(void **state)
 }
 
 /* A client that ends its side still gets its answers. */
-static void sends_work_after_the_peers_orderly_end(void **state)
+TEST_IN(peers, sends_work_after_the_peers_orderly_end)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -220,7 +228,7 @@ static void sends_work_after_the_peers_orderly_end(void **state)
 }
 
 /* A send that meets a reset: SENT with the error and one FAILED, also without receive credit. */
-static void a_send_into_a_reset_fails_once(void **state)
+TEST_IN(sockets, a_send_into_a_reset_fails_once)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -244,7 +252,7 @@ static void a_send_into_a_reset_fails_once(void **state)
 }
 
 /* A peer that neither reads nor ends cannot hold a closed connection for long. */
-static void a_silent_peer_is_closed_in_bounded_time(void **state)
+TEST_IN(peers, a_silent_peer_is_closed_in_bounded_time)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -261,7 +269,7 @@ static void a_silent_peer_is_closed_in_bounded_time(void **state)
 
 /* A client that is refused in the middle of a slow payload may send all of it, and reads the
  * reason. */
-static void timed_a_slow_peer_may_finish_what_it_says(void **state)
+TEST_IN(peers, timed_a_slow_peer_may_finish_what_it_says)
 {
     static const uint8_t part[10000];
     struct raw raw;
@@ -289,7 +297,7 @@ static void timed_a_slow_peer_may_finish_what_it_says(void **state)
 }
 
 /* Two buffers serve 200 connections that all have bytes, and everything arrives. */
-static void few_buffers_serve_many_connections(void **state)
+TEST_IN(peers, few_buffers_serve_many_connections)
 {
     enum { COUNT = 200, BYTES = 100000 };
     struct raw raw;
@@ -333,7 +341,7 @@ static int *open_with_crowd(struct raw *raw)
 }
 
 /* Every connection owes two events at once, SENT and FAILED: they come over several turns. */
-static void a_crowd_is_served_over_several_turns(void **state)
+TEST_IN(peers, a_crowd_is_served_over_several_turns)
 {
     struct raw raw;
     int *fds = open_with_crowd(&raw);
@@ -354,7 +362,7 @@ static void a_crowd_is_served_over_several_turns(void **state)
 }
 
 /* Silent peers that were closed together do not all end in one turn. */
-static void a_silent_crowd_is_closed_over_several_turns(void **state)
+TEST_IN(sockets, a_silent_crowd_is_closed_over_several_turns)
 {
     struct raw raw;
     int *fds = open_with_crowd(&raw);
@@ -387,7 +395,7 @@ static int use_up_descriptors(int *fds, int cap)
 
 /* Without free descriptors, there is one event per pause and no busy loop; waiting clients are
  * served later. */
-static void accept_survives_a_shortage_of_descriptors(void **state)
+TEST_IN(sockets, accept_survives_a_shortage_of_descriptors)
 {
     struct raw raw;
     struct rlimit before, low;
@@ -423,7 +431,7 @@ static void accept_survives_a_shortage_of_descriptors(void **state)
 }
 
 /* Without memory for a slot, a connection is refused. */
-static void accept_refuses_beyond_the_budget(void **state)
+TEST_IN(sockets, accept_refuses_beyond_the_budget)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -442,7 +450,7 @@ static void accept_refuses_beyond_the_budget(void **state)
     shut_raw(&raw);
 }
 
-static void a_wildcard_v6_listener_takes_v4(void **state)
+TEST_IN(sockets, a_wildcard_v6_listener_takes_v4)
 {
     struct raw raw;
     open_raw(&raw, 0, (struct rb_addr){ .family = 6 });
@@ -455,7 +463,7 @@ static void a_wildcard_v6_listener_takes_v4(void **state)
     shut_raw(&raw);
 }
 
-static void listening_reports_what_is_wrong(void **state)
+TEST_IN(sockets, listening_reports_what_is_wrong)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -477,7 +485,7 @@ static void listening_reports_what_is_wrong(void **state)
 }
 
 /* An idle transport with open connections sleeps; a turn without work costs no processor time. */
-static void idle_is_asleep(void **state)
+TEST_IN(sockets, idle_is_asleep)
 {
     struct raw raw;
     open_raw_v4(&raw, 0);
@@ -499,7 +507,7 @@ static void idle_is_asleep(void **state)
 }
 
 /* A forked child of an embedding program has a copy of each descriptor. */
-static void copied_descriptors_keep_nothing_open(void **state)
+TEST_IN(sockets, copied_descriptors_keep_nothing_open)
 {
     enum { COPIES = 128 };
     struct raw raw;
@@ -529,46 +537,4 @@ static void copied_descriptors_keep_nothing_open(void **state)
         }
     }
     close(fd);
-}
-
-/* ---- wakes from threads that have no transport ---- */
-
-int peer_suite_run(const struct socket_driver *driver)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(a_reset_is_told_as_reset),
-        cmocka_unit_test(sends_work_after_the_peers_orderly_end),
-        cmocka_unit_test(a_silent_peer_is_closed_in_bounded_time),
-        cmocka_unit_test(timed_a_slow_peer_may_finish_what_it_says),
-        cmocka_unit_test(few_buffers_serve_many_connections),
-        cmocka_unit_test(a_crowd_is_served_over_several_turns),
-    };
-    socket_running = driver;
-    SELECT_TESTS();
-    return cmocka_run_group_tests_name(driver->name, cases, NULL, NULL);
-}
-
-int socket_suite_run(const struct socket_driver *driver)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(a_send_into_a_reset_fails_once),
-        cmocka_unit_test(a_silent_crowd_is_closed_over_several_turns),
-        cmocka_unit_test(accept_survives_a_shortage_of_descriptors),
-        cmocka_unit_test(accept_refuses_beyond_the_budget),
-        cmocka_unit_test(a_wildcard_v6_listener_takes_v4),
-        cmocka_unit_test(listening_reports_what_is_wrong),
-        cmocka_unit_test(idle_is_asleep),
-        cmocka_unit_test(copied_descriptors_keep_nothing_open),
-        cmocka_unit_test(a_unix_listener_serves_and_cleans_up),
-        cmocka_unit_test(a_stale_socket_file_is_replaced),
-        cmocka_unit_test(a_living_socket_is_in_use),
-        cmocka_unit_test(what_is_no_socket_is_left_alone),
-        cmocka_unit_test(unlisten_removes_only_its_own_file),
-        cmocka_unit_test(spread_deals_connections_to_every_member),
-        cmocka_unit_test(spread_keeps_what_nobody_else_takes),
-        cmocka_unit_test(wakes_are_not_lost),
-        cmocka_unit_test(wakes_from_outside_are_not_lost),
-    };
-    socket_running = driver;
-    return peer_suite_run(driver) + cmocka_run_group_tests_name(driver->name, cases, NULL, NULL);
 }

@@ -16,10 +16,10 @@ struct socket_member {
 
 /**
  * Functions with which the tests create and use a driver; they fail the running test if they
- * cannot.
+ * cannot. It is the state of a TEST_GROUP() with the suite "peers", for any driver that the kernel's
+ * sockets can reach, or also with "sockets", for drivers over them.
  */
 struct socket_driver {
-    const char *name;
     struct rb_addr address; /* to listen on; family 0: 127.0.0.1 */
     void *(*group_create)(uint32_t member_count);
     void (*group_destroy)(void *group);
@@ -33,11 +33,3 @@ struct socket_driver {
 /** Two groups of one member, on 127.0.0.1; for suite_driver.open and .shut. */
 void socket_pair_open(const struct socket_driver *driver, struct suite_world *ret_world);
 void socket_pair_shut(struct suite_world *world);
-
-/**
- * Runs the cases about peers, for any driver that the kernel's sockets can reach; returns the
- * number of failed ones.
- */
-int peer_suite_run(const struct socket_driver *driver);
-/** Runs these and all others, for drivers over the kernel's sockets. */
-int socket_suite_run(const struct socket_driver *driver);

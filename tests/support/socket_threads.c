@@ -13,6 +13,8 @@
 #include "socket_suite.h"
 #include "test.h"
 
+TEST_FIXTURE(socket_setup, NULL);
+
 /* ---- several members, a thread each ---- */
 
 #define MEMBERS 3
@@ -83,7 +85,7 @@ static void *work(void *arg)
     return NULL;
 }
 
-void spread_deals_connections_to_every_member(void **state)
+TEST_IN(sockets, spread_deals_connections_to_every_member)
 {
     struct team *team = calloc(1, sizeof(*team));
     team->group = socket_running->group_create(MEMBERS);
@@ -124,7 +126,7 @@ void spread_deals_connections_to_every_member(void **state)
 }
 
 /* A member whose ring is gone gets no connections: the one that accepted keeps them. */
-void spread_keeps_what_nobody_else_takes(void **state)
+TEST_IN(sockets, spread_keeps_what_nobody_else_takes)
 {
     void *group;
     struct socket_member members[2];
@@ -199,7 +201,7 @@ static void *run_baton(void *arg)
     return NULL;
 }
 
-void wakes_are_not_lost(void **state)
+TEST_IN(sockets, wakes_are_not_lost)
 {
     struct baton baton = { 0 };
     struct runner runners[2];
@@ -242,7 +244,7 @@ static void *wake_from_outside(void *arg)
     return NULL;
 }
 
-void wakes_from_outside_are_not_lost(void **state)
+TEST_IN(sockets, wakes_from_outside_are_not_lost)
 {
     struct socket_member member;
     struct rb_event *events;

@@ -12,6 +12,8 @@
 
 #include "test.h"
 
+TEST_FIXTURE(socket_setup, NULL);
+
 struct folder {
     char path[64], socket[96];
 };
@@ -51,7 +53,7 @@ static int unix_socket(const char *path, bool listens)
     return fd;
 }
 
-void a_unix_listener_serves_and_cleans_up(void **state)
+TEST_IN(sockets, a_unix_listener_serves_and_cleans_up)
 {
     struct folder folder;
     make_folder(&folder);
@@ -85,7 +87,7 @@ void a_unix_listener_serves_and_cleans_up(void **state)
 }
 
 /* A socket file that a killed server left behind does not keep the next one from starting. */
-void a_stale_socket_file_is_replaced(void **state)
+TEST_IN(sockets, a_stale_socket_file_is_replaced)
 {
     struct folder folder;
     make_folder(&folder);
@@ -104,7 +106,7 @@ void a_stale_socket_file_is_replaced(void **state)
     remove_folder(&folder);
 }
 
-void a_living_socket_is_in_use(void **state)
+TEST_IN(sockets, a_living_socket_is_in_use)
 {
     struct folder folder;
     make_folder(&folder);
@@ -121,7 +123,7 @@ void a_living_socket_is_in_use(void **state)
     remove_folder(&folder);
 }
 
-void what_is_no_socket_is_left_alone(void **state)
+TEST_IN(sockets, what_is_no_socket_is_left_alone)
 {
     struct folder folder;
     make_folder(&folder);
@@ -147,7 +149,7 @@ void what_is_no_socket_is_left_alone(void **state)
 }
 
 /* A file that replaced the socket's own file is not removed. */
-void unlisten_removes_only_its_own_file(void **state)
+TEST_IN(sockets, unlisten_removes_only_its_own_file)
 {
     struct folder folder;
     make_folder(&folder);

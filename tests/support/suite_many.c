@@ -10,6 +10,8 @@
 #include "test.h"
 #include "transport_suite.h"
 
+TEST_FIXTURE(suite_setup, suite_teardown);
+
 /* ---- many of everything ---- */
 
 /* The next `len` bytes of the stream in `slice_count` slices of uneven length. */
@@ -27,7 +29,7 @@ static void send_next(struct side *side, struct record *record, size_t len, uint
     record->given_bytes += len;
 }
 
-void gathered_sends_of_many_sizes_arrive(void **state)
+TEST_IN(contract, gathered_sends_of_many_sizes_arrive)
 {
     static const size_t sizes[] = { 1,
                                     2,
@@ -71,7 +73,7 @@ void gathered_sends_of_many_sizes_arrive(void **state)
 }
 
 /* Both ends send and neither reads: both are held. Then one reads, and only the other continues. */
-void back_pressure_holds_either_way(void **state)
+TEST_IN(contract, back_pressure_holds_either_way)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -94,7 +96,7 @@ void back_pressure_holds_either_way(void **state)
     close_both(f, server, client);
 }
 
-void unknown_ids_are_stale(void **state)
+TEST_IN(contract, unknown_ids_are_stale)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -119,7 +121,7 @@ void unknown_ids_are_stale(void **state)
 }
 
 /* Like close_both, but while sending, from either end and for many at once. */
-void closing_amid_sends_tells_each_once(void **state)
+TEST_IN(contract, closing_amid_sends_tells_each_once)
 {
     struct fixture *f = *state;
     enum { COUNT = 24 };
@@ -169,7 +171,7 @@ static uint32_t crowd_size(const struct suite_driver *driver)
 }
 
 /* Thousands of connections: each sends and receives a few bytes, then all end at once. */
-void a_great_crowd_is_served(void **state)
+TEST_IN(contract, a_great_crowd_is_served)
 {
     struct fixture *f = *state;
     uint32_t count = crowd_size(f->driver);
@@ -283,7 +285,7 @@ static uint32_t end_side(struct side *side)
 }
 
 /* Makes random calls in random order; record_event() checks the rules. */
-void any_order_of_calls_keeps_the_contract(void **state)
+TEST_IN(contract, any_order_of_calls_keeps_the_contract)
 {
     struct fixture *f = *state;
     struct rb_env draw = { 0 };

@@ -1,6 +1,7 @@
 /* suite_rig.c - records the events of two transports and polls them until something is true. */
 #include "suite_rig.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "ringbus/bounds.h"
@@ -183,4 +184,47 @@ void close_both(struct fixture *f, struct record *server, struct record *client)
     PUMP_UNTIL(f, server->count[RB_EVENT_FAILED] == 1);
     ask_close(&f->server, server);
     PUMP_UNTIL(f, closed(server) && closed(client));
+}
+
+/* Rows of 256 bytes repeat, and copying them is far quicker than byte_at(). */
+static void make_pattern(void)
+{
+    pattern = malloc(PATTERN_BYTES);
+    assert_non_null(pattern);
+    for (size_t i = 0; i < 256 * 256; i++) {
+        pattern[i] = byte_at(i);
+    }
+    for (size_t i = 256 * 256; i < PATTERN_BYTES; i += 256) {
+        memcpy(pattern + i, pattern + 256 * byte_at(i), 256);
+    }
+}
+
+int suite_setup(void **state)
+{
+    struct fixture *f = calloc(1, sizeof(*f));
+    assert_non_null(f);
+    if (pattern == NULL) {
+        make_pattern();
+    }
+    f->driver = *state;
+    f->pattern = pattern;
+    f->driver->open(&f->world);
+    f->server.t = f->world.server;
+    f->client.t = f->world.client;
+    struct rb_listen_options options = { .addr = f->world.listen_addr, .backlog = 128 };
+    if ((f->driver->without & SUITE_NO_LISTENERS) == 0) {
+        assert_int_equal(rb_transport_listen(f->server.t, &options, &f->listener, &f->bound),
+                         RB_OK);
+        assert_int_not_equal(f->bound.port, 0);
+    }
+    *state = f;
+    return 0;
+}
+
+int suite_teardown(void **state)
+{
+    struct fixture *f = *state;
+    f->driver->shut(&f->world);
+    free(f);
+    return 0;
 }

@@ -80,10 +80,6 @@ void ask_close(struct side *side, struct record *record);
 bool closed(const struct record *record);
 void close_both(struct fixture *f, struct record *server, struct record *client);
 
-/* suite_many.c */
-void gathered_sends_of_many_sizes_arrive(void **state);
-void back_pressure_holds_either_way(void **state);
-void unknown_ids_are_stale(void **state);
-void closing_amid_sends_tells_each_once(void **state);
-void a_great_crowd_is_served(void **state);
-void any_order_of_calls_keeps_the_contract(void **state);
+/* Replaces the driver in *state by a fixture. */
+int suite_setup(void **state);
+int suite_teardown(void **state);

@@ -12,11 +12,11 @@
 #include "suite_rig.h"
 #include "test.h"
 
+TEST_FIXTURE(suite_setup, suite_teardown);
+
 #define STUCK_BYTES ((size_t)16 << 20) /* more than the buffers of both sockets hold */
 
-/* ---- cases ---- */
-
-static void connecting_gives_one_event_at_each_end(void **state)
+TEST_IN(contract, connecting_gives_one_event_at_each_end)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -53,7 +53,7 @@ static void send_more(struct side *side, struct record *record, struct fixture *
     *at = end;
 }
 
-static void bytes_arrive_whole_and_in_order_both_ways(void **state)
+TEST_IN(contract, bytes_arrive_whole_and_in_order_both_ways)
 {
     struct fixture *f = *state;
     const uint64_t total = 3 << 20;
@@ -81,7 +81,7 @@ static void bytes_arrive_whole_and_in_order_both_ways(void **state)
     close_both(f, server, client);
 }
 
-static void one_long_send_arrives_whole(void **state)
+TEST_IN(contract, one_long_send_arrives_whole)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -100,7 +100,7 @@ static void one_long_send_arrives_whole(void **state)
     close_both(f, server, client);
 }
 
-static void a_send_of_nothing_is_sent(void **state)
+TEST_IN(contract, a_send_of_nothing_is_sent)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -113,7 +113,7 @@ static void a_send_of_nothing_is_sent(void **state)
     close_both(f, server, client);
 }
 
-static void a_second_send_is_refused_until_sent(void **state)
+TEST_IN(contract, a_second_send_is_refused_until_sent)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -130,7 +130,7 @@ static void a_second_send_is_refused_until_sent(void **state)
     close_both(f, server, client);
 }
 
-static void after_closed_the_id_is_stale(void **state)
+TEST_IN(contract, after_closed_the_id_is_stale)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -151,7 +151,7 @@ static void after_closed_the_id_is_stale(void **state)
     close_both(f, next_server, next_client);
 }
 
-static void the_end_of_the_peer_is_told_once(void **state)
+TEST_IN(contract, the_end_of_the_peer_is_told_once)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -170,7 +170,7 @@ static void the_end_of_the_peer_is_told_once(void **state)
     assert_int_equal(client->count[RB_EVENT_FAILED], 0);
 }
 
-static void a_send_cut_by_close_is_told_before_closed(void **state)
+TEST_IN(contract, a_send_cut_by_close_is_told_before_closed)
 {
     struct fixture *f = *state;
     uint8_t *much = calloc(1, STUCK_BYTES);
@@ -196,7 +196,7 @@ static void a_send_cut_by_close_is_told_before_closed(void **state)
 
 /* The server sends "-ERR ..." and closes while the client is in the middle of a payload. The client
  * must see an end, not a reset: a client whose write fails might never read the error. */
-static void last_words_arrive_while_the_peer_still_sends(void **state)
+TEST_IN(contract, last_words_arrive_while_the_peer_still_sends)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -219,7 +219,7 @@ static void last_words_arrive_while_the_peer_still_sends(void **state)
     PUMP_UNTIL(f, closed(server) && closed(client));
 }
 
-static void without_credit_nothing_more_is_received(void **state)
+TEST_IN(contract, without_credit_nothing_more_is_received)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -240,7 +240,7 @@ static void without_credit_nothing_more_is_received(void **state)
     close_both(f, server, client);
 }
 
-static void credit_withdrawn_before_the_first_byte_holds(void **state)
+TEST_IN(contract, credit_withdrawn_before_the_first_byte_holds)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -255,7 +255,7 @@ static void credit_withdrawn_before_the_first_byte_holds(void **state)
     close_both(f, server, client);
 }
 
-static void connecting_to_nobody_fails_and_closes(void **state)
+TEST_IN(listeners, connecting_to_nobody_fails_and_closes)
 {
     struct fixture *f = *state;
     rb_transport_unlisten(f->server.t, f->listener);
@@ -268,7 +268,7 @@ static void connecting_to_nobody_fails_and_closes(void **state)
     PUMP_UNTIL(f, closed(client));
 }
 
-static void connections_outlive_their_listener(void **state)
+TEST_IN(listeners, connections_outlive_their_listener)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -285,7 +285,7 @@ static void connections_outlive_their_listener(void **state)
     close_both(f, server, client);
 }
 
-static void a_taken_address_is_refused(void **state)
+TEST_IN(listeners, a_taken_address_is_refused)
 {
     struct fixture *f = *state;
     struct rb_listen_options same = { .addr = f->bound, .backlog = 16 };
@@ -294,7 +294,7 @@ static void a_taken_address_is_refused(void **state)
     assert_int_equal(rb_transport_listen(f->server.t, &same, &listener, &bound), RB_ERR_IN_USE);
 }
 
-static void closing_while_connecting_ends_both(void **state)
+TEST_IN(contract, closing_while_connecting_ends_both)
 {
     struct fixture *f = *state;
     struct record *client = connect_only(f, &f->bound);
@@ -309,7 +309,7 @@ static void closing_while_connecting_ends_both(void **state)
     }
 }
 
-static void events_carry_what_set_user_gave(void **state)
+TEST_IN(contract, events_carry_what_set_user_gave)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -324,7 +324,7 @@ static void events_carry_what_set_user_gave(void **state)
     close_both(f, server, client);
 }
 
-static void many_connections_do_not_mix(void **state)
+TEST_IN(contract, many_connections_do_not_mix)
 {
     struct fixture *f = *state;
     enum { COUNT = 60 };
@@ -355,7 +355,7 @@ static void many_connections_do_not_mix(void **state)
     }
 }
 
-static void destroy_ends_what_is_open(void **state)
+TEST_IN(contract, destroy_ends_what_is_open)
 {
     struct fixture *f = *state;
     struct record *server, *client;
@@ -365,87 +365,4 @@ static void destroy_ends_what_is_open(void **state)
     pump_quiet(f);
     assert_true(server->sending);
     connect_only(f, &f->bound); /* the teardown destroys all of it */
-}
-
-/* ---- fixture ---- */
-
-static const struct suite_driver *suite_running;
-
-static int set_up(void **state)
-{
-    struct fixture *f = calloc(1, sizeof(*f));
-    assert_non_null(f);
-    f->driver = suite_running;
-    f->pattern = pattern;
-    suite_running->open(&f->world);
-    f->server.t = f->world.server;
-    f->client.t = f->world.client;
-    struct rb_listen_options options = { .addr = f->world.listen_addr, .backlog = 128 };
-    if ((suite_running->without & SUITE_NO_LISTENERS) == 0) {
-        assert_int_equal(rb_transport_listen(f->server.t, &options, &f->listener, &f->bound),
-                         RB_OK);
-        assert_int_not_equal(f->bound.port, 0);
-    }
-    *state = f;
-    return 0;
-}
-
-static int tear_down(void **state)
-{
-    struct fixture *f = *state;
-    f->driver->shut(&f->world);
-    free(f);
-    return 0;
-}
-
-#define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
-
-/* Cases with listeners come first; drivers without listeners run only the rest. */
-static const struct CMUnitTest all_cases[] = {
-    CASE(connecting_to_nobody_fails_and_closes),
-    CASE(connections_outlive_their_listener),
-    CASE(a_taken_address_is_refused),
-    CASE(connecting_gives_one_event_at_each_end),
-    CASE(bytes_arrive_whole_and_in_order_both_ways),
-    CASE(one_long_send_arrives_whole),
-    CASE(a_send_of_nothing_is_sent),
-    CASE(a_second_send_is_refused_until_sent),
-    CASE(after_closed_the_id_is_stale),
-    CASE(the_end_of_the_peer_is_told_once),
-    CASE(a_send_cut_by_close_is_told_before_closed),
-    CASE(last_words_arrive_while_the_peer_still_sends),
-    CASE(without_credit_nothing_more_is_received),
-    CASE(credit_withdrawn_before_the_first_byte_holds),
-    CASE(closing_while_connecting_ends_both),
-    CASE(events_carry_what_set_user_gave),
-    CASE(many_connections_do_not_mix),
-    CASE(gathered_sends_of_many_sizes_arrive),
-    CASE(back_pressure_holds_either_way),
-    CASE(unknown_ids_are_stale),
-    CASE(closing_amid_sends_tells_each_once),
-    CASE(a_great_crowd_is_served),
-    CASE(any_order_of_calls_keeps_the_contract),
-    CASE(destroy_ends_what_is_open),
-};
-
-#define CASE_COUNT (sizeof(all_cases) / sizeof(all_cases[0]))
-#define LISTENER_CASE_COUNT 3
-
-int suite_run(const struct suite_driver *driver)
-{
-    suite_running = driver;
-    pattern = malloc(PATTERN_BYTES);
-    rb_assert(pattern != NULL);
-    for (size_t i = 0; i < PATTERN_BYTES; i++) {
-        pattern[i] = byte_at(i);
-    }
-    size_t first = (driver->without & SUITE_NO_LISTENERS) != 0 ? LISTENER_CASE_COUNT : 0;
-    cmocka_set_test_filter(driver->only);
-    cmocka_set_skip_filter(driver->skip);
-    int failed_count =
-        _cmocka_run_group_tests(driver->name, all_cases + first, CASE_COUNT - first, NULL, NULL);
-    cmocka_set_test_filter(NULL);
-    cmocka_set_skip_filter(NULL);
-    free(pattern);
-    return failed_count;
 }

@@ -12,19 +12,17 @@ struct suite_world {
     void *ctx;               /* the driver's own */
 };
 
-/** Features that a driver lacks; cases about them are left out. */
+/** Features that a driver lacks; checks of them are left out. */
 enum {
     SUITE_NO_LISTENERS = 1, /* no addresses either: connections are made in another way */
     SUITE_NO_DRAIN = 2,     /* after the peer's close, sends fail at once */
 };
 
+/** The state of a TEST_GROUP() with the suite "contract", and "listeners" if the driver has them. */
 struct suite_driver {
-    const char *name;
     uint32_t without;
     /* of connections in the big case; 0: 2000, as the limit of descriptors allows */
     uint32_t crowd_count;
-    const char *only; /* the cases whose names match this pattern ("many_*"); NULL: all */
-    const char *skip; /* and those that do not match this one; NULL: all */
     /** Fills the world; fails the running test when it cannot. */
     void (*open)(struct suite_world *ret_world);
     /** Called before each round of polls: lets time pass. May be NULL. */
@@ -32,6 +30,3 @@ struct suite_driver {
     /** Destroys both transports. Connections may be open. */
     void (*shut)(struct suite_world *world);
 };
-
-/** Runs every case as one cmocka group; returns the number of failed ones. */
-int suite_run(const struct suite_driver *driver);

@@ -7,8 +7,6 @@
 
 #include "ringbus/ring.h"
 
-#define TEST_SKIPPED 77 /* the exit code that meson counts as skipped */
-
 static inline bool uring_allowed(void)
 {
     char why[128];

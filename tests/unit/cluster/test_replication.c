@@ -1,17 +1,13 @@
 /* test_lanes.c - servers with different numbers of shards exchange frames of all sizes, over TLS and with a password,
  * while connections break. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include <cmocka.h>
-
 #include "cluster/cluster.h"
 #include "replication_rig.h"
 #include "limit.h"
+#include "test.h"
 #include "tls_pair.h"
 
 #define SERVERS 3
@@ -206,6 +202,9 @@ static void join(struct lane_server *server, const char *name, uint32_t home_cou
 
 static int setup(void **state)
 {
+    for (size_t i = 0; i < sizeof(counting); i++) {
+        counting[i] = (uint8_t)i;
+    }
     char *certs = certs_create();
     join(&servers[0], "one", 1, "secret", certs, &user);
     join(&servers[1], "three", 3, "secret", certs, &user);
@@ -226,6 +225,8 @@ static int teardown(void **state)
     certs_remove(*state);
     return 0;
 }
+
+TEST_GROUP(.setup = setup, .teardown = teardown);
 
 /* Calls `look` for each lane between homes; returns the number for which it is true. */
 static uint32_t count_flows(bool (*look)(const struct flow *flow))
@@ -289,7 +290,7 @@ static void exchange(uint32_t breaks)
 }
 
 /* Each home hears of both others, and of neither the one without the password nor the one without homes. */
-static void meets(void **state)
+TEST(meets)
 {
     (void)state;
     for (uint32_t i = 0; i < SERVERS; i++) {
@@ -297,7 +298,7 @@ static void meets(void **state)
     }
 }
 
-static void all_arrive_in_order(void **state)
+TEST(all_arrive_in_order)
 {
     (void)state;
     atomic_store(&lossless, true);
@@ -307,7 +308,7 @@ static void all_arrive_in_order(void **state)
     assert_null(atomic_load(&fault));
 }
 
-static void order_stays_when_connections_break(void **state)
+TEST(order_stays_when_connections_break)
 {
     (void)state;
     atomic_store(&lossless, false);
@@ -358,7 +359,7 @@ static void fill(struct lane_home *home, void *arg)
 }
 
 /* Too much waits for a server that does not read: refused, then room() follows. */
-static void full_then_room(void **state)
+TEST(full_then_room)
 {
     static struct rb_task task = { .run = hold_shard };
     struct filling filling = { 0 };
@@ -396,7 +397,7 @@ static void add_figures(struct lane_home *home, void *arg)
 }
 
 /* What is shown: not all that was sent has arrived. */
-static void frames_are_counted(void **state)
+TEST(frames_are_counted)
 {
     struct rb_channel_stats sum = { 0 };
     (void)state;
@@ -409,7 +410,7 @@ static void frames_are_counted(void **state)
     assert_true(sum.refused > 0);
 }
 
-static void strangers_hear_nothing(void **state)
+TEST(strangers_hear_nothing)
 {
     (void)state;
     assert_int_equal(atomic_load(&strangers), 0);
@@ -418,7 +419,7 @@ static void strangers_hear_nothing(void **state)
     }
 }
 
-static void others_hear_of_the_end(void **state)
+TEST(others_hear_of_the_end)
 {
     lane_server_stop(&servers[2]);
     wait_for(&met[0], 1);
@@ -426,21 +427,4 @@ static void others_hear_of_the_end(void **state)
     join(&servers[2], "two", 2, "secret", *state, &user);
     wait_for(&met[0], 2);
     wait_for(&met[1], 6);
-}
-
-int main(void)
-{
-    for (size_t i = 0; i < sizeof(counting); i++) {
-        counting[i] = (uint8_t)i;
-    }
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(meets),
-        cmocka_unit_test(all_arrive_in_order),
-        cmocka_unit_test(order_stays_when_connections_break),
-        cmocka_unit_test(full_then_room),
-        cmocka_unit_test(frames_are_counted),
-        cmocka_unit_test(strangers_hear_nothing),
-        cmocka_unit_test(others_hear_of_the_end),
-    };
-    return cmocka_run_group_tests(tests, setup, teardown);
 }

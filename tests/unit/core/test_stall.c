@@ -1,16 +1,12 @@
 /* A receiver that falls behind slows the publishers that feed it, and only those. Whole servers over a simulated
  * network, in virtual time. A fan-out to many queue groups of another server needs the same. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "core/conn/conn.h"
 #include "node.h"
+#include "test.h"
 
 #define NODES 2
 #define SHARDS 3
@@ -157,28 +153,13 @@ static uint64_t sum_at(const struct node *node, size_t offset)
 }
 
 struct burst {
-    const char *name;
     uint32_t size, subscriber_node, clients_between;
     const char *publisher, *subject, *subscriber, *sub;
 };
 
-static const struct burst bursts[] = {
-    { "burst_of_small_messages_to_another_shard", 128, 0, 0, "a", "x", "a", "SUB x 1\r\n" },
-    { "burst_of_large_messages_to_another_shard", 65536, 0, 0, "a", "x", "a", "SUB x 1\r\n" },
-    { "burst_on_the_same_shard", 4096, 0, SHARDS - 1, "a", "x", "a", "SUB x 1\r\n" },
-    { "burst_by_a_queue_group", 4096, 0, 0, "a", "x", "a", "SUB x q 1\r\n" },
-    { "burst_by_a_stream_import", 4096, 0, 0, "b", "b.stream", "a", "SUB b.stream 1\r\n" },
-    { "burst_by_a_service_import", 4096, 0, 0, "a", "b.service", "b", "SUB b.service 1\r\n" },
-    { "burst_by_a_route", 4096, 1, 0, "a", "x", "a", "SUB x 1\r\n" },
-    { "burst_by_a_route_from_another_shard", 16384, 1, 1, "a", "x", "a", "SUB x q 1\r\n" },
-    { "burst_by_a_route_from_a_third_shard", 4096, 1, 2, "b", "b.stream", "a",
-      "SUB b.stream 1\r\n" },
-};
-
 /* The subscriber reads 10 MB/s. The burst takes its time, and the servers never hold much more than max_pending each. */
-static void a_burst_reaches_a_slower_subscriber(void **state)
+static void expect_burst(const struct burst *burst)
 {
-    const struct burst *burst = *state;
     struct world *w = begin("max_pending: 1MB");
     uint64_t count = 8 * MB / burst->size;
     struct client *sub = join(w, burst->subscriber_node, burst->subscriber, burst->sub, 10000);
@@ -196,7 +177,52 @@ static void a_burst_reaches_a_slower_subscriber(void **state)
     end(w);
 }
 
-static void without_the_stall_the_subscriber_is_dropped_until_a_reload(void **state)
+TEST(burst_of_small_messages_to_another_shard)
+{
+    expect_burst(&(struct burst){ 128, 0, 0, "a", "x", "a", "SUB x 1\r\n" });
+}
+
+TEST(burst_of_large_messages_to_another_shard)
+{
+    expect_burst(&(struct burst){ 65536, 0, 0, "a", "x", "a", "SUB x 1\r\n" });
+}
+
+TEST(burst_on_the_same_shard)
+{
+    expect_burst(&(struct burst){ 4096, 0, SHARDS - 1, "a", "x", "a", "SUB x 1\r\n" });
+}
+
+TEST(burst_by_a_queue_group)
+{
+    expect_burst(&(struct burst){ 4096, 0, 0, "a", "x", "a", "SUB x q 1\r\n" });
+}
+
+TEST(burst_by_a_stream_import)
+{
+    expect_burst(&(struct burst){ 4096, 0, 0, "b", "b.stream", "a", "SUB b.stream 1\r\n" });
+}
+
+TEST(burst_by_a_service_import)
+{
+    expect_burst(&(struct burst){ 4096, 0, 0, "a", "b.service", "b", "SUB b.service 1\r\n" });
+}
+
+TEST(burst_by_a_route)
+{
+    expect_burst(&(struct burst){ 4096, 1, 0, "a", "x", "a", "SUB x 1\r\n" });
+}
+
+TEST(burst_by_a_route_from_another_shard)
+{
+    expect_burst(&(struct burst){ 16384, 1, 1, "a", "x", "a", "SUB x q 1\r\n" });
+}
+
+TEST(burst_by_a_route_from_a_third_shard)
+{
+    expect_burst(&(struct burst){ 4096, 1, 2, "b", "b.stream", "a", "SUB b.stream 1\r\n" });
+}
+
+TEST(without_the_stall_the_subscriber_is_dropped_until_a_reload)
 {
     struct world *w = begin("max_pending: 1MB, no_fast_producer_stall: true");
     struct client *sub = join(w, 0, "a", "SUB x 1\r\n", 10000),
@@ -214,7 +240,7 @@ static void without_the_stall_the_subscriber_is_dropped_until_a_reload(void **st
     end(w);
 }
 
-static void a_stopped_subscriber_slows_only_its_publisher_and_only_to_the_floor(void **state)
+TEST(a_stopped_subscriber_slows_only_its_publisher_and_only_to_the_floor)
 {
     struct world *w = begin("max_pending: 8MB");
     (void)join(w, 0, "a", "SUB x 1\r\n", 0);
@@ -239,7 +265,7 @@ static void a_stopped_subscriber_slows_only_its_publisher_and_only_to_the_floor(
     end(w);
 }
 
-static void the_slowest_of_several_subscribers_sets_the_pace(void **state)
+TEST(the_slowest_of_several_subscribers_sets_the_pace)
 {
     struct world *w = begin("max_pending: 1MB");
     for (uint32_t i = 0; i < 5; i++) {
@@ -254,7 +280,7 @@ static void the_slowest_of_several_subscribers_sets_the_pace(void **state)
 }
 
 /* All of the burst is in the mail before the subscriber's shard can name the publisher. */
-static void mail_under_way_does_not_end_the_subscriber(void **state)
+TEST(mail_under_way_does_not_end_the_subscriber)
 {
     struct world *w = begin("max_pending: 1MB");
     struct client *sub = join(w, 0, "a", "SUB x 1\r\n", 10000);
@@ -276,7 +302,7 @@ static void mail_under_way_does_not_end_the_subscriber(void **state)
     end(w);
 }
 
-static void short_memory_slows_the_publisher_and_never_ends_it(void **state)
+TEST(short_memory_slows_the_publisher_and_never_ends_it)
 {
     struct world *w = begin("");
     struct client *sub = join(w, 0, "a", "SUB x 1\r\n", 10000);
@@ -298,7 +324,7 @@ static void short_memory_slows_the_publisher_and_never_ends_it(void **state)
 }
 
 /* The link is slower than the floor, and a PONG takes longer than two PINGs may stay unanswered. */
-static void a_slow_route_stops_its_publisher_and_stays(void **state)
+TEST(a_slow_route_stops_its_publisher_and_stays)
 {
     struct world *w = begin("max_pending: 4MB, PING: '300ms'");
     struct client *sub = join(w, 1, "a", "SUB x 1\r\n", UNLIMITED);
@@ -313,7 +339,7 @@ static void a_slow_route_stops_its_publisher_and_stays(void **state)
     end(w);
 }
 
-static void a_route_that_stands_still_does_not_stop_the_subject(void **state)
+TEST(a_route_that_stands_still_does_not_stop_the_subject)
 {
     struct world *w = begin("max_pending: 1MB");
     struct client *far = join(w, 1, "a", "SUB x 1\r\n", UNLIMITED),
@@ -349,36 +375,12 @@ static void publish_to_groups(struct world *w, uint32_t count, uint32_t name_len
     end(w);
 }
 
-static void every_queue_group_of_another_server_gets_the_message(void **state)
+TEST(every_queue_group_of_another_server_gets_the_message)
 {
     publish_to_groups(begin(""), 600, 10, 600);
 }
 
-static void groups_beyond_a_line_are_counted_and_the_route_stays(void **state)
+TEST(groups_beyond_a_line_are_counted_and_the_route_stays)
 {
     publish_to_groups(begin(""), 400, 200, 320);
-}
-
-int main(void)
-{
-    enum { BURSTS = sizeof(bursts) / sizeof(bursts[0]) };
-    struct CMUnitTest of_bursts[BURSTS];
-    for (size_t i = 0; i < BURSTS; i++) {
-        of_bursts[i] = (struct CMUnitTest){ .name = bursts[i].name,
-                                            .test_func = a_burst_reaches_a_slower_subscriber,
-                                            .initial_state = (void *)(uintptr_t)&bursts[i] };
-    }
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(without_the_stall_the_subscriber_is_dropped_until_a_reload),
-        cmocka_unit_test(a_stopped_subscriber_slows_only_its_publisher_and_only_to_the_floor),
-        cmocka_unit_test(the_slowest_of_several_subscribers_sets_the_pace),
-        cmocka_unit_test(mail_under_way_does_not_end_the_subscriber),
-        cmocka_unit_test(short_memory_slows_the_publisher_and_never_ends_it),
-        cmocka_unit_test(a_slow_route_stops_its_publisher_and_stays),
-        cmocka_unit_test(a_route_that_stands_still_does_not_stop_the_subject),
-        cmocka_unit_test(every_queue_group_of_another_server_gets_the_message),
-        cmocka_unit_test(groups_beyond_a_line_are_counted_and_the_route_stays),
-    };
-    return cmocka_run_group_tests(of_bursts, NULL, NULL) +
-           cmocka_run_group_tests(tests, NULL, NULL);
 }

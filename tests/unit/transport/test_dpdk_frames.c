@@ -2,17 +2,13 @@
  *
  * A third of them are for nobody, a third for the listener, a third for a connection that is open:
  * near its sequence numbers, with any flags, options and lengths, and mostly with checksums that are
- * right, so that they come far. Afterwards the port still serves. An argument is another seed.
+ * right, so that they come far. Afterwards the port still serves. RINGBUS_SEED gives another seed.
  * Frames made by hand also show what the port does when a handshake loses segments, and with segments
  * that are old or out of its window.
  */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -27,10 +23,10 @@
 #include <unistd.h>
 
 #include "ringbus/env.h"
+#include "test.h"
 #include "transport/dpdk/dpdk.h"
 #include "veth.h"
 
-#define SKIPPED 77
 #define FRAME_COUNT 30000
 #define SEED 7
 #define SHIFT 2 /* so that what follows the header of 14 bytes is aligned */
@@ -216,7 +212,7 @@ static size_t draw_icmp(struct cable *cable, uint8_t *frame)
     return len;
 }
 
-static void any_frame_does_no_harm(void **state)
+TEST(any_frame_does_no_harm)
 {
     struct cable *cable = *state;
     _Alignas(4) uint8_t room[SHIFT + 1514];
@@ -320,13 +316,13 @@ static uint32_t send_bytes(struct cable *cable, uint32_t seq, uint32_t ack, uint
     return ntohl(hear_as_stranger(cable).ack_seq);
 }
 
-static void handshake_outlasts_losses(void **state)
+TEST(handshake_outlasts_losses)
 {
     struct cable *cable = *state;
     assert_int_equal(send_bytes(cable, 100, shake_hands(cable, 0, 4), 0, 10), 110);
 }
 
-static void an_old_or_guessed_segment_is_not_taken(void **state)
+TEST(an_old_or_guessed_segment_is_not_taken)
 {
     struct cable *cable = *state;
     const uint32_t next = shake_hands(cable, 5000, 0);
@@ -337,7 +333,7 @@ static void an_old_or_guessed_segment_is_not_taken(void **state)
 }
 
 /* lwIP would keep it whole, and fail an assertion once the bytes before it have come. */
-static void an_early_segment_may_not_reach_beyond_the_window(void **state)
+TEST(an_early_segment_may_not_reach_beyond_the_window)
 {
     struct cable *cable = *state;
     const uint32_t next = shake_hands(cable, 0, 0), last = 100 + 65000; /* the window is 65,535 */
@@ -357,11 +353,14 @@ static int tap_cable(const char *name)
     return fd >= 0 && bind(fd, (struct sockaddr *)&at, sizeof(at)) == 0 ? fd : -1;
 }
 
-int main(int argc, char **argv)
+static struct rb_dpdk_port *port;
+static struct cable cable;
+
+static bool open_cable(void)
 {
     if (!veth_enter()) {
         printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
-        return SKIPPED;
+        return false;
     }
     veth_create("rb0", "rb1", "10.79.0.1/24");
     static const char *const eal[] = { "--no-huge", "-m", "128",
@@ -370,9 +369,8 @@ int main(int argc, char **argv)
                                              .eal_count = 4,
                                              .networks.ipv4 = { .address = own, .prefix = 24 },
                                              .networks.ipv6 = { .address = own6, .prefix = 64 } };
-    struct cable cable = { .client = -1, .stranger_port = 9000, .fd = tap_cable("rb1") };
-    struct rb_dpdk_port *port;
-    struct rb_budget budget = { 0 };
+    cable = (struct cable){ .client = -1, .stranger_port = 9000, .fd = tap_cable("rb1") };
+    static struct rb_budget budget;
     char why[RB_DPDK_WHY_MAX];
     uint32_t listener;
     struct rb_listen_options listen = { .addr = own, .backlog = 64 };
@@ -380,17 +378,20 @@ int main(int argc, char **argv)
         rb_dpdk_transport_create(port, 0, &budget, &cable.t) != RB_OK ||
         rb_transport_listen(cable.t, &listen, &listener, &cable.bound) != RB_OK) {
         fprintf(stderr, "%s\n", why);
-        return 1;
+        abort();
     }
-    rb_env_seed(&cable.draw, argc > 1 ? strtoull(argv[1], NULL, 10) : SEED);
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test_prestate(handshake_outlasts_losses, &cable),
-        cmocka_unit_test_prestate(an_old_or_guessed_segment_is_not_taken, &cable),
-        cmocka_unit_test_prestate(an_early_segment_may_not_reach_beyond_the_window, &cable),
-        cmocka_unit_test_prestate(any_frame_does_no_harm, &cable),
-    };
-    int failed_count = cmocka_run_group_tests_name("dpdk: frames", cases, NULL, NULL);
+    const char *seed = getenv("RINGBUS_SEED");
+    rb_env_seed(&cable.draw, seed != NULL ? strtoull(seed, NULL, 10) : SEED);
+    return true;
+}
+
+static bool close_cable(void)
+{
     rb_transport_destroy(cable.t);
     rb_dpdk_close(port);
-    return failed_count;
+    return true;
 }
+
+TEST_STEP(open_cable);
+TEST_GROUP(.state = &cable);
+TEST_STEP(close_cable);

@@ -1,12 +1,8 @@
 /* test_dpdk_neighbours.c - a DPDK port and those that are in its network: it knows more of them than a small office has, and tells where it
  * is whenever its cable is put in. The other end of the port is an interface of the kernel (a tap) with many addresses. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <arpa/inet.h>
 #include <linux/if_packet.h>
@@ -17,10 +13,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "test.h"
 #include "transport/dpdk/dpdk.h"
 #include "veth.h"
 
-#define SKIPPED 77
 #define NEIGHBOURS 200
 #define PATIENCE_SECONDS 30
 
@@ -66,7 +62,7 @@ static void wait_for_bytes(struct cable *cable, uint64_t bytes)
     }
 }
 
-static void knows_many_neighbours(void **state)
+TEST(knows_many_neighbours)
 {
     struct cable *cable = *state;
     int clients[NEIGHBOURS];
@@ -96,7 +92,7 @@ static void knows_many_neighbours(void **state)
     }
 }
 
-static void announces_itself_with_each_link(void **state)
+TEST(announces_itself_with_each_link)
 {
     struct cable *cable = *state;
     for (uint32_t i = 0; i < 2; i++) {
@@ -113,29 +109,31 @@ static void announces_itself_with_each_link(void **state)
     }
 }
 
-int main(void)
+static struct rb_dpdk_port *port;
+static struct cable cable;
+
+static bool open_cable(void)
 {
     if (!veth_enter()) {
         printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
-        return SKIPPED;
+        return false;
     }
     static const char *const eal[] = { "--no-huge", "-m", "128", "--vdev=net_tap0,iface=rb0" };
     const struct rb_dpdk_options options = { .eal = eal,
                                              .eal_count = 4,
                                              .networks.ipv4 = { .address = own, .prefix = 24 } };
-    struct rb_dpdk_port *port;
-    struct rb_budget budget = { 0 };
+    static struct rb_budget budget;
     char why[RB_DPDK_WHY_MAX];
     if (access("/dev/net/tun", R_OK | W_OK) != 0 || rb_dpdk_open(&options, &port, why) != RB_OK) {
         printf("SKIP all: no tap port: %s\n", access("/dev/net/tun", R_OK) != 0 ? "no tun" : why);
-        return SKIPPED;
+        return false;
     }
     for (uint32_t i = 0; i < NEIGHBOURS; i++) {
         char address[32];
         (void)snprintf(address, sizeof(address), "10.79.0.%u/24", i + 10);
         veth_set_up("rb0", address);
     }
-    struct cable cable = { .fd = socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC, htons(ETH_P_ALL)) };
+    cable = (struct cable){ .fd = socket(AF_PACKET, SOCK_RAW | SOCK_CLOEXEC, htons(ETH_P_ALL)) };
     struct sockaddr_ll at = { .sll_family = AF_PACKET,
                               .sll_protocol = htons(ETH_P_ALL),
                               .sll_ifindex = (int)if_nametoindex("rb0") };
@@ -145,14 +143,18 @@ int main(void)
         rb_dpdk_transport_create(port, 0, &budget, &cable.t) != RB_OK ||
         rb_transport_listen(cable.t, &listen, &listener, &cable.bound) != RB_OK) {
         fprintf(stderr, "no transport over the port\n");
-        return 1;
+        abort();
     }
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test_prestate(knows_many_neighbours, &cable),
-        cmocka_unit_test_prestate(announces_itself_with_each_link, &cable),
-    };
-    int failed_count = cmocka_run_group_tests_name("dpdk: neighbours", cases, NULL, NULL);
+    return true;
+}
+
+static bool close_cable(void)
+{
     rb_transport_destroy(cable.t);
     rb_dpdk_close(port);
-    return failed_count;
+    return true;
 }
+
+TEST_STEP(open_cable);
+TEST_GROUP(.state = &cable);
+TEST_STEP(close_cable);

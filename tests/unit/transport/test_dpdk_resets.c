@@ -1,13 +1,9 @@
 /* test_dpdk_resets.c - a tap that behaves as ena does: its watchdog is a timer of the thread that started the port, it asks for
  * a reset by an event, and it refuses an offload that it has offered. The linker puts the wrap_ functions in DPDK's place. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <arpa/inet.h>
 #include <time.h>
@@ -17,11 +13,11 @@
 #include <rte_ethdev.h>
 #include <rte_timer.h>
 
+#include "test.h"
 #include "transport/dpdk/dpdk.h"
 #include "veth.h"
 #include "wrap.h"
 
-#define SKIPPED 77
 #define PATIENCE_SECONDS 30
 #define RESET_US 200000
 #define BLOCK_BYTES 50000
@@ -212,7 +208,7 @@ static void shut_rig(struct rig *rig)
     assert_int_equal(device.polls_in_reset, 0);
 }
 
-static void a_connection_outlasts_resets(void **state)
+TEST(a_connection_outlasts_resets)
 {
     struct rig rig;
     struct rb_dpdk_stats stats;
@@ -232,7 +228,7 @@ static void a_connection_outlasts_resets(void **state)
     shut_rig(&rig);
 }
 
-static void a_bond_goes_on_while_a_reset_fails(void **state)
+TEST(a_bond_goes_on_while_a_reset_fails)
 {
     struct rig rig;
     open_rig(&rig, RB_BOND_ACTIVE_BACKUP);
@@ -259,7 +255,7 @@ static uint16_t refuse_offloads(void *queue, struct rte_mbuf **mbufs, uint16_t c
     return taken;
 }
 
-static void a_refused_offload_is_done_in_software(void **state)
+TEST(a_refused_offload_is_done_in_software)
 {
     struct rig rig;
     if (RTE_VER_YEAR > 22) {
@@ -273,22 +269,19 @@ static void a_refused_offload_is_done_in_software(void **state)
     shut_rig(&rig);
 }
 
-int main(void)
+static bool make_bridge(void)
 {
     if (access("/dev/net/tun", R_OK | W_OK) != 0 || !veth_enter() ||
         system("ip link add br0 address 02:00:00:00:00:01 type bridge") != 0) { /* NOLINT */
         printf("SKIP all: a network of its own with taps and a bridge needs root\n");
-        return SKIPPED;
+        return false;
     }
     device.faked = true;
     veth_set_up("br0", "10.80.0.1/24");
     for (size_t i = 0; i < sizeof(block); i++) {
         block[i] = (uint8_t)(i * 2654435761U >> 13);
     }
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(a_connection_outlasts_resets),
-        cmocka_unit_test(a_refused_offload_is_done_in_software),
-        cmocka_unit_test(a_bond_goes_on_while_a_reset_fails),
-    };
-    return cmocka_run_group_tests_name("dpdk: resets", cases, NULL, NULL);
+    return true;
 }
+
+TEST_STEP(make_bridge);

@@ -1,22 +1,17 @@
 /* test_pipe_mux.c - a mux of pipes and sockets: sleep, fairness, stale ids. */
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <time.h>
-
-#include <cmocka.h>
 
 #include "limit.h"
 #include "ringbus/bounds.h"
 #include "pipe_rig.h"
+#include "test.h"
 #include "transport/mux/mux.h"
 #include "transport/pipe/pipe.h"
-#include "uring_allowed.h"
 
 /* Pipes that nobody uses cost no wake, no event and no processor time. */
-static void an_idle_pipe_lets_the_base_sleep(void **state)
+TEST(an_idle_pipe_lets_the_base_sleep)
 {
     struct hand h;
     open_hand(&h, 0);
@@ -71,7 +66,7 @@ static int64_t quiet_idle(struct rb_transport *t)
     return quiet->idle_ns++;
 }
 
-static void a_member_may_say_how_long_the_base_sleeps(void **state)
+TEST(a_member_may_say_how_long_the_base_sleeps)
 {
     struct quiet base = { .base.ops = &quiet_ops }, member = { .base.ops = &quiet_ops };
     struct rb_mux_member members[2] = {
@@ -115,7 +110,7 @@ static void wake_nobody(void *ctx)
 }
 
 /* Both the base and a member that always has something are heard. */
-static void a_busy_base_starves_nobody(void **state)
+TEST(a_busy_base_starves_nobody)
 {
     struct busy *busy = calloc(1, sizeof(*busy));
     busy->base.ops = &busy_ops;
@@ -153,7 +148,7 @@ static void a_busy_base_starves_nobody(void **state)
     free(busy);
 }
 
-static void ids_of_no_member_are_stale(void **state)
+TEST(ids_of_no_member_are_stale)
 {
     struct hand h;
     open_hand(&h, 0);
@@ -166,20 +161,6 @@ static void ids_of_no_member_are_stale(void **state)
     shut_hand(&h);
 }
 
-int main(void)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(an_idle_pipe_lets_the_base_sleep),
-        cmocka_unit_test(a_member_may_say_how_long_the_base_sleeps),
-        cmocka_unit_test(a_busy_base_starves_nobody),
-        cmocka_unit_test(ids_of_no_member_are_stale),
-    };
-    int failed_count =
-        cmocka_run_group_tests_name("mux of pipes and sockets over epoll", cases, NULL, NULL);
-    if (!uring_allowed()) {
-        return failed_count;
-    }
-    over_uring = true;
-    return failed_count +
-           cmocka_run_group_tests_name("mux of pipes and sockets over io_uring", cases, NULL, NULL);
-}
+TEST_GROUP(.name = "mux of pipes and sockets over epoll");
+TEST_STEP(switch_to_uring);
+TEST_GROUP(.name = "mux of pipes and sockets over io_uring");

@@ -1,19 +1,14 @@
 /* test_pipe_threads.c - pipes of programs that run on threads of their own. */
 #include <pthread.h>
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include <cmocka.h>
-
 #include "ringbus/env.h"
 #include "pipe_rig.h"
+#include "test.h"
 #include "transport/pipe/pipe.h"
-#include "uring_allowed.h"
 
 #define LONG_NS (10000 * MS)
 
@@ -176,7 +171,7 @@ static void *write_stream(void *arg)
 }
 
 /* Both ways at once, everybody blocking, rings of the smallest size: a lost wake would stop it. */
-static void streams_pass_whole_through_small_rings(void **state)
+TEST(streams_pass_whole_through_small_rings)
 {
     struct echo_shard *echo = start_echo(4096);
     struct program programs[PROGRAMS] = { 0 };
@@ -198,7 +193,7 @@ static void streams_pass_whole_through_small_rings(void **state)
 }
 
 /* Each side sleeps before the other answers. */
-static void round_trips_lose_no_wake(void **state)
+TEST(round_trips_lose_no_wake)
 {
     struct echo_shard *echo = start_echo(0);
     struct rb_pipe *pipe;
@@ -224,7 +219,7 @@ static void *block_in_read(void *arg)
     return NULL;
 }
 
-static void shutdown_ends_a_read_that_waits(void **state)
+TEST(shutdown_ends_a_read_that_waits)
 {
     struct echo_shard *echo = start_echo(0);
     struct program program = { 0 };
@@ -263,7 +258,7 @@ static void *connect_and_close(void *arg)
 }
 
 /* Connections come and go on several threads, and the shard ends in the middle of it. */
-static void the_shard_may_end_amid_everything(void **state)
+TEST(the_shard_may_end_amid_everything)
 {
     for (int round = 0; round < 5; round++) {
         struct hand h;
@@ -295,22 +290,6 @@ static void the_shard_may_end_amid_everything(void **state)
     }
 }
 
-/* ---- the mux ---- */
-
-int main(void)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(streams_pass_whole_through_small_rings),
-        cmocka_unit_test(round_trips_lose_no_wake),
-        cmocka_unit_test(shutdown_ends_a_read_that_waits),
-        cmocka_unit_test(the_shard_may_end_amid_everything),
-    };
-    int failed_count =
-        cmocka_run_group_tests_name("programs on threads over epoll", cases, NULL, NULL);
-    if (!uring_allowed()) {
-        return failed_count;
-    }
-    over_uring = true;
-    return failed_count +
-           cmocka_run_group_tests_name("programs on threads over io_uring", cases, NULL, NULL);
-}
+TEST_GROUP(.name = "programs on threads over epoll");
+TEST_STEP(switch_to_uring);
+TEST_GROUP(.name = "programs on threads over io_uring");

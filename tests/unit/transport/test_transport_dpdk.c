@@ -5,13 +5,9 @@
  *
  * DPDK starts once per process, so what must not start is tried by children.
  */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -24,12 +20,12 @@
 #include <rte_memory.h>
 
 #include "socket_suite.h"
+#include "test.h"
 #include "transport/dpdk/dpdk.h"
 #include "transport/epoll/epoll.h"
 #include "transport_suite.h"
 #include "veth.h"
 
-#define SKIPPED 77
 #define POLL_NS 250000
 
 static const char *const eal[] = { "--no-huge", "-m", "160", "--vdev=net_af_packet0,iface=rb0",
@@ -136,16 +132,10 @@ static void shut_member(struct socket_member *member)
     rb_transport_destroy(member->t);
 }
 
-static int run_peers(void)
-{
-    const struct socket_driver driver = { .name = "dpdk: peers",
-                                          .address = own,
-                                          .group_create = no_group,
-                                          .group_destroy = no_group_destroy,
-                                          .member_open = open_member,
-                                          .member_shut = shut_member };
-    return peer_suite_run(&driver);
-}
+static struct socket_driver peers = { .group_create = no_group,
+                                      .group_destroy = no_group_destroy,
+                                      .member_open = open_member,
+                                      .member_shut = shut_member };
 
 /* ---- what cannot start says why ---- */
 
@@ -180,21 +170,21 @@ static struct rb_dpdk_options with_eal(const char *const *args, uint32_t count)
     return options;
 }
 
-static void a_wrong_argument_is_quoted(void **state)
+TEST_IN(dpdk_start, a_wrong_argument_is_quoted)
 {
     static const char *const args[] = { "--no-huge", "--sideways" };
     struct rb_dpdk_options options = with_eal(args, 2);
     open_in_child(&options, RB_ERR_INVALID, "--sideways");
 }
 
-static void a_request_for_help_does_not_end_the_process(void **state)
+TEST_IN(dpdk_start, a_request_for_help_does_not_end_the_process)
 {
     static const char *const args[] = { "--help" };
     struct rb_dpdk_options options = with_eal(args, 1);
     open_in_child(&options, RB_ERR_INVALID, "--help");
 }
 
-static void missing_huge_pages_are_named(void **state)
+TEST_IN(dpdk_start, missing_huge_pages_are_named)
 {
     struct rb_dpdk_options options = with_eal(NULL, 0);
     FILE *pages = fopen("/proc/sys/vm/nr_hugepages", "re");
@@ -207,7 +197,7 @@ static void missing_huge_pages_are_named(void **state)
     open_in_child(&options, RB_ERR_MEMORY, "nr_hugepages");
 }
 
-static void a_missing_port_is_named_beside_those_there_are(void **state)
+TEST_IN(dpdk_start, a_missing_port_is_named_beside_those_there_are)
 {
     struct rb_dpdk_options options = cable;
     options.port = "net_af_packet7";
@@ -221,7 +211,7 @@ static void a_missing_port_is_named_beside_those_there_are(void **state)
     open_in_child(&options, RB_ERR_MISSING, "No such device");
 }
 
-static void wrong_options_are_refused_with_their_limits(void **state)
+TEST_IN(dpdk_start, wrong_options_are_refused_with_their_limits)
 {
     struct rb_dpdk_options options = cable;
     options.networks.ipv4.prefix = 0;
@@ -239,14 +229,6 @@ static void wrong_options_are_refused_with_their_limits(void **state)
     options.mbufs = 1000000;
     open_in_child(&options, RB_ERR_MEMORY, "fewer mbufs");
 }
-
-static const struct CMUnitTest start_cases[] = {
-    cmocka_unit_test(a_wrong_argument_is_quoted),
-    cmocka_unit_test(a_request_for_help_does_not_end_the_process),
-    cmocka_unit_test(missing_huge_pages_are_named),
-    cmocka_unit_test(a_missing_port_is_named_beside_those_there_are),
-    cmocka_unit_test(wrong_options_are_refused_with_their_limits),
-};
 
 /* ---- what is particular to this driver ---- */
 
@@ -318,7 +300,7 @@ static int dial(struct solo *solo, uint16_t from)
     return fd;
 }
 
-static void a_second_port_is_refused(void **state)
+TEST(a_second_port_is_refused)
 {
     struct rb_dpdk_port *second;
     char why[RB_DPDK_WHY_MAX];
@@ -331,7 +313,7 @@ static void a_second_port_is_refused(void **state)
     shut_solo(&solo);
 }
 
-static void an_echo_is_answered(void **state)
+TEST(an_echo_is_answered)
 {
     struct solo solo;
     open_solo(&solo);
@@ -363,7 +345,7 @@ static void an_echo_is_answered(void **state)
 }
 
 /* We ended the last connection, so we remember it; the peer does not, and comes from there again. */
-static void a_peer_may_use_its_port_again_at_once(void **state)
+TEST(a_peer_may_use_its_port_again_at_once)
 {
     struct solo solo;
     open_solo(&solo);
@@ -379,7 +361,7 @@ static void a_peer_may_use_its_port_again_at_once(void **state)
     shut_solo(&solo);
 }
 
-static void received_bytes_are_not_copied(void **state)
+TEST(received_bytes_are_not_copied)
 {
     static const uint8_t block[1 << 16];
     struct solo solo;
@@ -393,7 +375,7 @@ static void received_bytes_are_not_copied(void **state)
 }
 
 /* A list of routes often names the server itself. */
-static void the_port_can_connect_to_itself(void **state)
+TEST(the_port_can_connect_to_itself)
 {
     struct solo solo;
     struct rb_conn_id id;
@@ -406,7 +388,7 @@ static void the_port_can_connect_to_itself(void **state)
 }
 
 /* More bytes without a reader than the port has frames: they move elsewhere, and others are served. */
-static void bytes_without_a_reader_do_not_stop_the_port(void **state)
+TEST(bytes_without_a_reader_do_not_stop_the_port)
 {
     enum { COUNT = 40 };
     struct solo solo;
@@ -440,7 +422,7 @@ static void bytes_without_a_reader_do_not_stop_the_port(void **state)
 }
 
 /* Peers that come, send, and vanish at any point, in and out of order. */
-static void nothing_is_left_of_those_who_are_gone(void **state)
+TEST(nothing_is_left_of_those_who_are_gone)
 {
     static const struct linger at_once = { .l_onoff = 1 };
     static const uint8_t block[30000];
@@ -469,18 +451,8 @@ static void nothing_is_left_of_those_who_are_gone(void **state)
     shut_solo(&solo);
 }
 
-static const struct CMUnitTest own_cases[] = {
-    cmocka_unit_test(a_second_port_is_refused),
-    cmocka_unit_test(an_echo_is_answered),
-    cmocka_unit_test(a_peer_may_use_its_port_again_at_once),
-    cmocka_unit_test(received_bytes_are_not_copied),
-    cmocka_unit_test(the_port_can_connect_to_itself),
-    cmocka_unit_test(bytes_without_a_reader_do_not_stop_the_port),
-    cmocka_unit_test(nothing_is_left_of_those_who_are_gone),
-};
-
 /* With room for two connections. */
-static void one_connection_too_many_is_refused(void **state)
+TEST_IN(dpdk_limits, one_connection_too_many_is_refused)
 {
     struct solo solo;
     open_solo(&solo);
@@ -503,7 +475,7 @@ static void one_connection_too_many_is_refused(void **state)
     shut_solo(&solo);
 }
 
-static void what_has_no_route_fails_at_once(void **state)
+TEST_IN(dpdk_limits, what_has_no_route_fails_at_once)
 {
     struct solo solo;
     open_solo(&solo);
@@ -519,52 +491,74 @@ static void what_has_no_route_fails_at_once(void **state)
     shut_solo(&solo);
 }
 
-static const struct CMUnitTest small_cases[] = {
-    cmocka_unit_test(one_connection_too_many_is_refused),
-    cmocka_unit_test(what_has_no_route_fails_at_once),
-};
+/* ---- the ports, one after the other ---- */
 
-int main(void)
+static bool make_network(void)
 {
     if (!veth_enter()) {
         printf("SKIP all: a network of its own needs root (CAP_SYS_ADMIN, CAP_NET_ADMIN)\n");
-        return SKIPPED;
+        return false;
     }
     veth_create("rb0", "rb1", "10.77.0.1/24");
-    int failed_count = cmocka_run_group_tests_name("dpdk: the start", start_cases, NULL, NULL);
+    return true;
+}
 
+static bool open_cable(void)
+{
     open_port(&cable);
-    static const struct suite_driver server = { .name = "dpdk: the contract, as the server",
-                                                .open = open_server,
-                                                .shut = shut_world };
-    failed_count += suite_run(&server);
-    failed_count += cmocka_run_group_tests_name("dpdk: its own", own_cases, NULL, NULL);
-    rb_dpdk_close(port);
+    return true;
+}
 
+static bool switch_to_tap(void)
+{
+    rb_dpdk_close(port);
     open_port(&tap);
     veth_set_up("rbtap", "10.78.0.1/24");
-    static const struct suite_driver client = { .name = "dpdk: the contract, as the client",
-                                                .skip = "any_*", /* the longest; once is enough */
-                                                .open = open_client,
-                                                .shut = shut_world };
-    failed_count += suite_run(&client);
-    failed_count += run_peers();
-    rb_dpdk_close(port);
-
-    struct rb_dpdk_options small = cable;
-    small.conns_max = 2;
-    open_port(&small);
-    failed_count += cmocka_run_group_tests_name("dpdk: limits", small_cases, NULL, NULL);
-    rb_dpdk_close(port);
-
-    struct rb_dpdk_options lossy = cable;
-    lossy.drop_percent = 5;
-    open_port(&lossy);
-    static const struct suite_driver torn = { .name = "dpdk: 5 of 100 frames lost",
-                                              .only = "bytes_*",
-                                              .open = open_server,
-                                              .shut = shut_world };
-    failed_count += suite_run(&torn);
-    rb_dpdk_close(port);
-    return failed_count;
+    peers.address = own;
+    return true;
 }
+
+static bool switch_to_small_port(void)
+{
+    struct rb_dpdk_options options = cable;
+    options.conns_max = 2;
+    rb_dpdk_close(port);
+    open_port(&options);
+    return true;
+}
+
+static bool switch_to_lossy_port(void)
+{
+    struct rb_dpdk_options options = cable;
+    options.drop_percent = 5;
+    rb_dpdk_close(port);
+    open_port(&options);
+    return true;
+}
+
+static bool close_port(void)
+{
+    rb_dpdk_close(port);
+    return true;
+}
+
+static const struct suite_driver as_server = { .open = open_server, .shut = shut_world };
+static const struct suite_driver as_client = { .open = open_client, .shut = shut_world };
+
+TEST_STEP(make_network);
+TEST_GROUP(.name = "dpdk: the start", .suites = "dpdk_start");
+TEST_STEP(open_cable);
+TEST_GROUP(.name = "dpdk: the contract, as the server", .suites = "contract listeners",
+           .state = &as_server);
+TEST_GROUP(.name = "dpdk: its own");
+TEST_STEP(switch_to_tap);
+/* Without the longest test: once is enough. */
+TEST_GROUP(.name = "dpdk: the contract, as the client", .suites = "contract listeners",
+           .state = &as_client, .skip = "any_*");
+TEST_GROUP(.name = "dpdk: peers", .suites = "peers", .state = &peers);
+TEST_STEP(switch_to_small_port);
+TEST_GROUP(.name = "dpdk: limits", .suites = "dpdk_limits");
+TEST_STEP(switch_to_lossy_port);
+TEST_GROUP(.name = "dpdk: 5 of 100 frames lost", .suites = "contract", .state = &as_server,
+           .only = "bytes_*");
+TEST_STEP(close_port);

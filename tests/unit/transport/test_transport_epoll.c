@@ -1,11 +1,6 @@
 /* test_transport_epoll.c - the suites over epoll. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-
-#include <cmocka.h>
-
 #include "socket_suite.h"
+#include "test.h"
 #include "transport/epoll/epoll.h"
 
 static void *create_group(uint32_t member_count)
@@ -40,8 +35,7 @@ static void shut_member(struct socket_member *member)
     rb_transport_destroy(member->t);
 }
 
-static const struct socket_driver epoll_driver = { .name = "epoll: sockets",
-                                                   .group_create = create_group,
+static const struct socket_driver epoll_driver = { .group_create = create_group,
                                                    .group_destroy = destroy_group,
                                                    .group_wake = wake_group,
                                                    .member_open = open_member,
@@ -52,12 +46,7 @@ static void open_pair(struct suite_world *ret_world)
     socket_pair_open(&epoll_driver, ret_world);
 }
 
-static const struct suite_driver epoll_suite = { .name = "epoll: the contract",
-                                                 .open = open_pair,
-                                                 .shut = socket_pair_shut };
+static const struct suite_driver epoll_suite = { .open = open_pair, .shut = socket_pair_shut };
 
-int main(void)
-{
-    int failed_count = suite_run(&epoll_suite);
-    return failed_count + socket_suite_run(&epoll_driver);
-}
+TEST_GROUP(.name = "epoll: the contract", .suites = "contract listeners", .state = &epoll_suite);
+TEST_GROUP(.name = "epoll: sockets", .suites = "peers sockets", .state = &epoll_driver);

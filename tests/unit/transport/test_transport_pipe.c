@@ -1,22 +1,17 @@
 /* test_transport_pipe.c - in-process pipes behind a mux: the contract suite, and a program that
  * reads and writes by hand. */
 #include <poll.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 #include <time.h>
-
-#include <cmocka.h>
 
 #include "limit.h"
 #include "pipe_client.h"
 #include "pipe_rig.h"
+#include "test.h"
 #include "transport/epoll/epoll.h"
 #include "transport/mux/mux.h"
 #include "transport/pipe/pipe.h"
 #include "transport_suite.h"
-#include "uring_allowed.h"
 
 /* ---- the suite ---- */
 
@@ -40,8 +35,7 @@ static void shut_pipes(struct suite_world *world)
     free(shard);
 }
 
-static const struct suite_driver pipe_suite = { .name = "pipes: the contract",
-                                                .without = SUITE_NO_LISTENERS | SUITE_NO_DRAIN,
+static const struct suite_driver pipe_suite = { .without = SUITE_NO_LISTENERS | SUITE_NO_DRAIN,
                                                 .open = open_pipes,
                                                 .shut = shut_pipes };
 
@@ -87,15 +81,14 @@ static void shut_two(struct suite_world *world)
     free(two);
 }
 
-static const struct suite_driver two_suite = { .name = "mux of two networks: the contract",
-                                               .crowd_count = 1000,
+static const struct suite_driver two_suite = { .crowd_count = 1000,
                                                .open = open_two,
                                                .shut = shut_two };
 
 /* ---- the shard's side by hand ---- */
 
 /* The ring is the bound: a write takes what fits and says so; credit lets it go on. */
-static void a_write_without_a_reader_times_out(void **state)
+TEST(a_write_without_a_reader_times_out)
 {
     enum { BYTES = 10000 };
     struct hand h;
@@ -121,7 +114,7 @@ static void a_write_without_a_reader_times_out(void **state)
     shut_hand(&h);
 }
 
-static void a_read_without_bytes_times_out(void **state)
+TEST(a_read_without_bytes_times_out)
 {
     struct hand h;
     open_hand(&h, 0);
@@ -139,7 +132,7 @@ static void a_read_without_bytes_times_out(void **state)
     shut_hand(&h);
 }
 
-static void sends_work_after_the_programs_orderly_end(void **state)
+TEST(sends_work_after_the_programs_orderly_end)
 {
     struct hand h;
     open_hand(&h, 0);
@@ -167,7 +160,7 @@ static void sends_work_after_the_programs_orderly_end(void **state)
 }
 
 /* A send that waits for a program that goes away: SENT with the error, FAILED, no lost wake. */
-static void a_send_to_a_program_that_left_fails(void **state)
+TEST(a_send_to_a_program_that_left_fails)
 {
     struct hand h;
     open_hand(&h, 4096);
@@ -196,7 +189,7 @@ static bool readable(int fd)
     return poll(&pollfd, 1, 0) == 1;
 }
 
-static void the_descriptor_tells_when_to_go_on(void **state)
+TEST(the_descriptor_tells_when_to_go_on)
 {
     struct hand h;
     open_hand(&h, 4096);
@@ -237,7 +230,7 @@ static void the_descriptor_tells_when_to_go_on(void **state)
     shut_hand(&h);
 }
 
-static void connecting_has_bounds(void **state)
+TEST(connecting_has_bounds)
 {
     struct hand h;
     open_hand(&h, 4096);
@@ -261,7 +254,7 @@ static void connecting_has_bounds(void **state)
     }
 }
 
-static void the_end_of_the_shard_reaches_who_was_not_accepted(void **state)
+TEST(the_end_of_the_shard_reaches_who_was_not_accepted)
 {
     struct hand h;
     open_hand(&h, 4096);
@@ -278,7 +271,7 @@ static void the_end_of_the_shard_reaches_who_was_not_accepted(void **state)
 }
 
 /* Without memory the pipe is broken and both sides are told. */
-static void accept_refuses_beyond_the_budget(void **state)
+TEST(accept_refuses_beyond_the_budget)
 {
     struct hand h;
     open_hand(&h, 4096);
@@ -297,7 +290,7 @@ static void accept_refuses_beyond_the_budget(void **state)
     shut_hand(&h);
 }
 
-static void a_strange_ring_is_refused(void **state)
+TEST(a_strange_ring_is_refused)
 {
     static const uint32_t sizes[] = { 1, 2048, 5000, 3U << 30 };
     for (int i = 0; i < 4; i++) {
@@ -307,29 +300,9 @@ static void a_strange_ring_is_refused(void **state)
     }
 }
 
-/* ---- the mux ---- */
-
-int main(void)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(a_write_without_a_reader_times_out),
-        cmocka_unit_test(a_read_without_bytes_times_out),
-        cmocka_unit_test(sends_work_after_the_programs_orderly_end),
-        cmocka_unit_test(a_send_to_a_program_that_left_fails),
-        cmocka_unit_test(the_descriptor_tells_when_to_go_on),
-        cmocka_unit_test(connecting_has_bounds),
-        cmocka_unit_test(the_end_of_the_shard_reaches_who_was_not_accepted),
-        cmocka_unit_test(accept_refuses_beyond_the_budget),
-        cmocka_unit_test(a_strange_ring_is_refused),
-    };
-    int failed_count = suite_run(&pipe_suite);
-    failed_count += suite_run(&two_suite);
-    failed_count +=
-        cmocka_run_group_tests_name("pipes and mux over epoll: their own", cases, NULL, NULL);
-    if (!uring_allowed()) {
-        return failed_count;
-    }
-    over_uring = true;
-    return failed_count +
-           cmocka_run_group_tests_name("pipes and mux over io_uring: their own", cases, NULL, NULL);
-}
+TEST_GROUP(.name = "pipes: the contract", .suites = "contract", .state = &pipe_suite);
+TEST_GROUP(.name = "mux of two networks: the contract", .suites = "contract listeners",
+           .state = &two_suite);
+TEST_GROUP(.name = "pipes and mux over epoll: their own");
+TEST_STEP(switch_to_uring);
+TEST_GROUP(.name = "pipes and mux over io_uring: their own");

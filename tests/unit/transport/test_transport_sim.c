@@ -1,12 +1,8 @@
 /* test_transport_sim.c - the contract suite over the simulated network: calm, and with short writes,
  * cut deliveries and uneven delays. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
 #include <stdlib.h>
 
-#include <cmocka.h>
-
+#include "test.h"
 #include "transport/sim/sim.h"
 #include "transport_suite.h"
 
@@ -68,18 +64,13 @@ static void shut_nodes(struct suite_world *world)
     free(nodes);
 }
 
-int main(void)
-{
-    const struct suite_driver calm = { .name = "sim: the contract",
-                                       .crowd_count = 300,
-                                       .open = open_calm,
-                                       .step = step,
-                                       .shut = shut_nodes };
-    const struct suite_driver rough = { .name = "sim: the contract in rough weather",
-                                        .crowd_count = 300,
-                                        .open = open_rough,
-                                        .step = step,
-                                        .shut = shut_nodes };
-    int failed_count = suite_run(&calm);
-    return failed_count + suite_run(&rough);
-}
+static const struct suite_driver calm = {
+    .crowd_count = 300, .open = open_calm, .step = step, .shut = shut_nodes
+};
+static const struct suite_driver rough = {
+    .crowd_count = 300, .open = open_rough, .step = step, .shut = shut_nodes
+};
+
+TEST_GROUP(.name = "sim: the contract", .suites = "contract listeners", .state = &calm);
+TEST_GROUP(.name = "sim: the contract in rough weather", .suites = "contract listeners",
+           .state = &rough);

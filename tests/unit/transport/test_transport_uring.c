@@ -1,11 +1,7 @@
 /* test_transport_uring.c - the suites over io_uring; then slots and the ring. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#include <cmocka.h>
 
 #include <liburing.h>
 #include <sys/resource.h>
@@ -18,6 +14,7 @@
 #include "transport/slot.h"
 #include "transport/uring/uring.h"
 #include "socket_suite.h"
+#include "test.h"
 #include "uring_allowed.h"
 
 #define MS 1000000L
@@ -70,8 +67,7 @@ static void shut_member(struct socket_member *member)
     rb_ring_destroy(member->ring);
 }
 
-static const struct socket_driver uring_driver = { .name = "io_uring: sockets",
-                                                   .group_create = create_group,
+static const struct socket_driver uring_driver = { .group_create = create_group,
                                                    .group_destroy = destroy_group,
                                                    .group_wake = wake_group,
                                                    .member_open = open_member,
@@ -82,13 +78,11 @@ static void open_pair(struct suite_world *ret_world)
     socket_pair_open(&uring_driver, ret_world);
 }
 
-static const struct suite_driver uring_suite = { .name = "io_uring: the contract",
-                                                 .open = open_pair,
-                                                 .shut = socket_pair_shut };
+static const struct suite_driver uring_suite = { .open = open_pair, .shut = socket_pair_shut };
 
 /* ---- slots ---- */
 
-static void slots_find_only_the_current_generation(void **state)
+TEST(slots_find_only_the_current_generation)
 {
     struct rb_budget budget = { 0 };
     struct rb_slots slots;
@@ -111,7 +105,7 @@ static void slots_find_only_the_current_generation(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void slots_grow_without_moving(void **state)
+TEST(slots_grow_without_moving)
 {
     enum { COUNT = 1000 };
     struct rb_budget budget = { 0 };
@@ -133,7 +127,7 @@ static void slots_grow_without_moving(void **state)
     assert_int_equal(budget.used_bytes, 0);
 }
 
-static void slots_refuse_beyond_the_budget(void **state)
+TEST(slots_refuse_beyond_the_budget)
 {
     struct rb_budget budget = { .limit_bytes = 100000 };
     struct rb_slots slots;
@@ -172,7 +166,7 @@ static void on_tally(void *ctx, uint64_t data, int32_t res, uint32_t flags)
 }
 
 /* More than the submission and the completion queue hold: nothing is lost, order is kept. */
-static void ring_takes_more_entries_than_its_queues(void **state)
+TEST(ring_takes_more_entries_than_its_queues)
 {
     struct rb_ring *ring = make_ring(8);
     struct tally tally = { 0 };
@@ -192,7 +186,7 @@ static void ring_takes_more_entries_than_its_queues(void **state)
     rb_ring_destroy(ring);
 }
 
-static void ring_separates_kinds(void **state)
+TEST(ring_separates_kinds)
 {
     struct rb_ring *ring = make_ring(8);
     struct tally a = { 0 }, b = { .next = (UINT64_C(1) << 56) - 1 };
@@ -215,7 +209,7 @@ static double seconds(clockid_t clock)
 }
 
 /* Waiting is sleeping: time passes, the processor does not notice. */
-static void ring_waits_asleep_until_the_timeout(void **state)
+TEST(ring_waits_asleep_until_the_timeout)
 {
     struct rb_ring *ring = make_ring(8);
     double begin = seconds(CLOCK_MONOTONIC), cpu_begin = seconds(CLOCK_THREAD_CPUTIME_ID);
@@ -228,7 +222,7 @@ static void ring_waits_asleep_until_the_timeout(void **state)
     rb_ring_destroy(ring);
 }
 
-static void ring_reports_what_the_kernel_offers(void **state)
+TEST(ring_reports_what_the_kernel_offers)
 {
     struct rb_ring *ring = make_ring(8);
     const struct rb_ring_features *features = rb_ring_features(ring);
@@ -239,7 +233,7 @@ static void ring_reports_what_the_kernel_offers(void **state)
 }
 
 /* No descriptor is left: refused with words, nothing leaks, and it works again afterwards. */
-static void ring_refusal_is_explained(void **state)
+TEST(ring_refusal_is_explained)
 {
     struct rlimit before, none;
     getrlimit(RLIMIT_NOFILE, &before);
@@ -257,7 +251,7 @@ static void ring_refusal_is_explained(void **state)
 
 /* ---- the transport ---- */
 
-static void a_strange_number_of_buffers_is_refused(void **state)
+TEST(a_strange_number_of_buffers_is_refused)
 {
     struct rb_uring_group *group;
     assert_int_equal(rb_uring_group_create(1, &group), RB_OK);
@@ -271,23 +265,7 @@ static void a_strange_number_of_buffers_is_refused(void **state)
     rb_uring_group_destroy(group);
 }
 
-int main(void)
-{
-    const struct CMUnitTest cases[] = {
-        cmocka_unit_test(slots_find_only_the_current_generation),
-        cmocka_unit_test(slots_grow_without_moving),
-        cmocka_unit_test(slots_refuse_beyond_the_budget),
-        cmocka_unit_test(ring_takes_more_entries_than_its_queues),
-        cmocka_unit_test(ring_separates_kinds),
-        cmocka_unit_test(ring_waits_asleep_until_the_timeout),
-        cmocka_unit_test(ring_reports_what_the_kernel_offers),
-        cmocka_unit_test(ring_refusal_is_explained),
-        cmocka_unit_test(a_strange_number_of_buffers_is_refused),
-    };
-    if (!uring_allowed()) {
-        return TEST_SKIPPED;
-    }
-    int failed_count = suite_run(&uring_suite);
-    failed_count += socket_suite_run(&uring_driver);
-    return failed_count + cmocka_run_group_tests_name("io_uring: its own", cases, NULL, NULL);
-}
+TEST_STEP(uring_allowed);
+TEST_GROUP(.name = "io_uring: the contract", .suites = "contract listeners", .state = &uring_suite);
+TEST_GROUP(.name = "io_uring: sockets", .suites = "peers sockets", .state = &uring_driver);
+TEST_GROUP(.name = "io_uring: its own");

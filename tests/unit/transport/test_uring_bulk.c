@@ -1,10 +1,6 @@
 /* test_uring_bulk.c - large receive buffers (transport.h, rule 8): the stream stays whole, kept
  * bytes stay as they are, and readers cannot keep more than a bound. */
-#include <setjmp.h>
-#include <stdarg.h>
 #include <stdlib.h>
-
-#include <cmocka.h>
 
 #include <netinet/in.h>
 #include <sys/socket.h>
@@ -13,6 +9,7 @@
 #include "ringbus/bounds.h"
 #include "ringbus/buf.h"
 #include "ringbus/ring.h"
+#include "test.h"
 #include "transport/uring/uring.h"
 #include "uring_allowed.h"
 
@@ -171,7 +168,10 @@ static int teardown(void **state)
     return 0;
 }
 
-static void large_buffers_come_only_on_request(void **state)
+TEST_STEP(uring_allowed);
+TEST_FIXTURE(setup, teardown);
+
+TEST(large_buffers_come_only_on_request)
 {
     struct fixture *f = *state;
     transfer(f, 8);
@@ -184,7 +184,7 @@ static void large_buffers_come_only_on_request(void **state)
     assert_true(f->offered == 0 && f->longest == RB_RECV_BYTES);
 }
 
-static void a_change_of_buffers_loses_no_byte(void **state)
+TEST(a_change_of_buffers_loses_no_byte)
 {
     struct fixture *f = *state;
     for (uint32_t i = 0; i < 200; i++) {
@@ -198,7 +198,7 @@ static void a_change_of_buffers_loses_no_byte(void **state)
     assert_true(f->offered > 0 && f->unoffered > 0);
 }
 
-static void readers_keep_a_bounded_number(void **state)
+TEST(readers_keep_a_bounded_number)
 {
     struct fixture *f = *state;
     uint64_t before = f->budget.used_bytes;
@@ -217,22 +217,11 @@ static void readers_keep_a_bounded_number(void **state)
     transfer(f, 4);
 }
 
-static void without_a_budget_the_small_buffers_serve(void **state)
+TEST(without_a_budget_the_small_buffers_serve)
 {
     struct fixture *f = *state;
     f->budget.limit_bytes = f->budget.used_bytes + 2 * RB_RECV_BULK_BYTES;
     set_bulk(f, true);
     transfer(f, 4);
     assert_true(f->offered == 0 && f->longest == RB_RECV_BYTES);
-}
-
-int main(void)
-{
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(large_buffers_come_only_on_request, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_change_of_buffers_loses_no_byte, setup, teardown),
-        cmocka_unit_test_setup_teardown(readers_keep_a_bounded_number, setup, teardown),
-        cmocka_unit_test_setup_teardown(without_a_budget_the_small_buffers_serve, setup, teardown),
-    };
-    return uring_allowed() ? cmocka_run_group_tests(tests, NULL, NULL) : TEST_SKIPPED;
 }

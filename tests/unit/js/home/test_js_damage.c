@@ -1,19 +1,15 @@
 /* One bit, or one block, of any file of the store goes bad while the server is down, after a clean stop and after a kill. All that
  * another file still holds must be served afterwards. */
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <cmocka.h>
 
 #include "js/consumer/consumer.h"
 #include "disk_copy.h"
 #include "js/lifecycle/checkpoint.h"
 #include "js_rig.h"
 #include "storage/disk/sim.h"
+#include "test.h"
 
 #define MESSAGES 40
 #define PLACES 150 /* spread over all bytes that are used */
@@ -198,9 +194,8 @@ static void make_store(struct js_rig *rig, bool stopped)
     }
 }
 
-static void damage_everywhere(void **state)
+static void damage_everywhere(const struct damage *damage)
 {
-    const struct damage *damage = *state;
     struct js_rig *rig = malloc(sizeof(*rig));
     struct kept *kept = malloc(sizeof(*kept));
     assert_true(rig != NULL && kept != NULL);
@@ -217,8 +212,28 @@ static void damage_everywhere(void **state)
     assert_int_equal(wrong, 0);
 }
 
+TEST(bit_after_stop)
+{
+    damage_everywhere(&(struct damage){ .stopped = true, .block = false });
+}
+
+TEST(bit_after_kill)
+{
+    damage_everywhere(&(struct damage){ .stopped = false, .block = false });
+}
+
+TEST(block_after_stop)
+{
+    damage_everywhere(&(struct damage){ .stopped = true, .block = true });
+}
+
+TEST(block_after_kill)
+{
+    damage_everywhere(&(struct damage){ .stopped = false, .block = true });
+}
+
 /* Everything is in the checkpoints after a clean stop. */
-static void log_is_gone(void **state)
+TEST(log_is_gone)
 {
     struct js_rig *rig = malloc(sizeof(*rig));
     assert_non_null(rig);
@@ -236,19 +251,4 @@ static void log_is_gone(void **state)
     }
     js_rig_deinit(rig);
     free(rig);
-}
-
-int main(void)
-{
-    static const struct damage bit_after_stop = { true, false }, bit_after_kill = { false, false },
-                               block_after_stop = { true, true },
-                               block_after_kill = { false, true };
-    const struct CMUnitTest tests[] = {
-        { "bit_after_stop", damage_everywhere, NULL, NULL, (void *)(uintptr_t)&bit_after_stop },
-        { "bit_after_kill", damage_everywhere, NULL, NULL, (void *)(uintptr_t)&bit_after_kill },
-        { "block_after_stop", damage_everywhere, NULL, NULL, (void *)(uintptr_t)&block_after_stop },
-        { "block_after_kill", damage_everywhere, NULL, NULL, (void *)(uintptr_t)&block_after_kill },
-        cmocka_unit_test(log_is_gone),
-    };
-    return cmocka_run_group_tests(tests, NULL, NULL);
 }

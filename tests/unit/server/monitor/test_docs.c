@@ -288,7 +288,7 @@ TEST(debug_vars_hide_arguments)
     struct fixture *f = *state;
     const char *text = ask(f, RB_DOC_EXPVARZ, "");
     assert_non_null(strstr(text, "\"cmdline\": [\n    \""));
-    assert_non_null(strstr(text, "test_docs\"\n  ],\n  \"memstats\": {\n    \"Alloc\": "));
+    assert_non_null(strstr(text, "test_server\"\n  ],\n  \"memstats\": {\n    \"Alloc\": "));
 }
 
 /* The process */
@@ -311,7 +311,7 @@ TEST(stacksz_names_threads)
 {
     struct rb_out text = { .max = 1 << 20 };
     rb_page_stacksz(&text);
-    assert_non_null(strstr(rb_out_text(&text), "test_docs"));
+    assert_non_null(strstr(rb_out_text(&text), "test_server"));
     rb_out_deinit(&text);
 }
 
