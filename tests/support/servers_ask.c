@@ -31,16 +31,22 @@ void servers_found(struct servers_asker *asker, struct servers *all, struct seed
     servers_run_for(all, 3000);
 }
 
-static uint32_t hear(struct servers_asker *asker, const char *to)
+/* `before`: the last message of each server before the request; thousands may precede it. */
+static uint32_t hear(struct servers_asker *asker, const char *to,
+                     const struct js_rig_message *const *before)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < asker->all->count; i++) {
         const struct server *server = &asker->all->server[i];
-        const struct js_rig_message *message = js_rig_nth(&server->rig, to, 0);
-        count += js_rig_heard(&server->rig, to);
-        if (message != NULL) {
-            asker->from = server;
-            (void)snprintf(asker->answer, sizeof(asker->answer), "%s", message->body);
+        const struct js_rig_message *message =
+            before[i] == NULL ? server->rig.first : before[i]->next;
+        for (; message != NULL; message = message->next) {
+            const bool answers = strcmp(message->to, to) == 0;
+            count += answers;
+            if (answers && asker->from != server) {
+                asker->from = server;
+                (void)snprintf(asker->answer, sizeof(asker->answer), "%s", message->body);
+            }
         }
     }
     return count;
@@ -54,10 +60,14 @@ uint32_t servers_ask(struct servers_asker *asker, const char *subject, const cha
     (void)snprintf(to, sizeof(to), "in.%u", ++asker->inbox);
     asker->answer[0] = '\0';
     asker->from = NULL;
+    const struct js_rig_message *before[SERVERS_RIG_MAX] = { NULL };
+    for (uint32_t i = 0; i < asker->all->count; i++) {
+        before[i] = asker->all->server[i].rig.last;
+    }
     servers_publish(asker->all, subject, to, headers, body);
     for (uint32_t i = 0; i < ms && count == 0; i++) {
         servers_run_for(asker->all, 1);
-        count = hear(asker, to);
+        count = hear(asker, to, before);
     }
     return count;
 }

@@ -8,7 +8,6 @@
 #include <stdlib.h>
 
 #include "ringbus/bounds.h"
-#include "ringbus/check.h"
 #include "suite_rig.h"
 #include "test.h"
 

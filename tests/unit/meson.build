@@ -53,6 +53,10 @@ unit_files = {
 # In transport/. Most need root: a network of their own, with the kernel's TCP at the other end.
 dpdk_files = ['dpdk_fit', 'dpdk_frames', 'dpdk_headers', 'dpdk_neighbours', 'dpdk_resets', 'transport_dpdk']
 
+# DPDK's TCP sender, where the product lacks it.
+dpdk_sender = dep_dpdk.found() ? [] : declare_dependency(
+  link_with: static_library('dpdk_sender', dpdk_sender_sources, dependencies: rig_headers))
+
 # What each program links beside the rigs.
 unit_programs = {
   'base': lib_base,
@@ -64,7 +68,7 @@ unit_programs = {
   'tls': lib_tls,
   'core': simulated_nodes,
   'cluster': simulated_nodes,
-  'transport': [transport_suites, declare_dependency(sources: dep_dpdk.found() ? [] : dpdk_sender_sources), lib_transport],
+  'transport': [transport_suites, dpdk_sender, lib_transport],
   'storage': lib_storage,
   'js': [many_shards, servers_rig, voters_world, consumer_wraps, declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock')],
   'server': [many_shards, declare_dependency(link_args: '-Wl,--wrap=getifaddrs')],
@@ -75,7 +79,7 @@ with_threads = ['base', 'storage', 'auth', 'cluster', 'core', 'transport']
 # Those that take longest begin first, so that none is left alone on one core at the end.
 long_tests = ['js_damage', 'js_power_cuts', 'js_stream', 'msgstore_mark']
 # Optimising these saves more time in their run than it costs.
-optimised_tests = []
+optimised_tests = ['map']
 
 listed_files = []
 threaded_tests = []
