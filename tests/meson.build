@@ -1,3 +1,4 @@
+subdir('sim/common')
 subdir('support')
 subdir('sim')
 subdir('unit')

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/node.h"
+#include "node.h"
 #include "ringbus/check.h"
 
 #define ROUNDS 60

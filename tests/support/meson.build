@@ -10,7 +10,6 @@ endif
 
 dep_cmocka = dependency('cmocka')
 inc_support = include_directories('.')
-inc_sim = include_directories('../sim', '../sim/cluster')
 rig_headers = declare_dependency(compile_args: '-DRB_SOURCE_DIR="' + meson.project_source_root() + '"', dependencies: dep_cmocka,
   include_directories: [inc_support, inc_public, inc_base, inc_json, inc_proto, inc_raft, inc_auth, inc_jwt, inc_tls, inc_core,
                         inc_cluster, inc_js, inc_mqtt, inc_server, inc_transport, inc_storage])
@@ -27,8 +26,8 @@ optimised_rigs = declare_dependency(dependencies: rig_headers, link_with: static
 rigs = declare_dependency(dependencies: optimised_rigs, link_with: static_library('rigs',
   'auth_rig.c', 'cert_rig.c', 'cluster_rig.c', 'config_rig.c', 'consumer_rig.c', 'consumer_rig_calls.c', 'disk_suite.c',
   'docs_rig.c', 'fake_view.c', 'index_rig.c', 'js_worker.c', 'jwt_rig.c', 'msgstore_rig.c', 'notes.c', 'old_archive.c',
-  'pipe_client.c', 'pipe_rig.c', 'replication_rig.c', 'servers_ask.c', 'shards_rig.c', 'sublist_rig.c', 'suite_rig.c',
-  'tcp_path.c', 'tls_pair.c', 'tls_rig.c', 'wal_rig.c', 'wire_client.c', 'ws_rig.c',
+  'pipe_client.c', 'pipe_rig.c', 'relay_rig.c', 'replication_rig.c', 'servers_ask.c', 'shards_rig.c', 'sublist_rig.c',
+  'suite_rig.c', 'tcp_path.c', 'tls_pair.c', 'tls_rig.c', 'wal_rig.c', 'wire_client.c', 'ws_rig.c',
   include_directories: inc_sim, dependencies: rig_headers, kwargs: quick_to_compile))
 # Apart, because it has names of log_rig.c.
 raft_rig = declare_dependency(sources: files('raft_rig.c'))
@@ -48,25 +47,8 @@ consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
 
 # What the simulators link by name.
 rig = {'disk_copy': optimised_rigs, 'log_rig': optimised_rigs, 'raft_owner': optimised_rigs, 'store_rig': optimised_rigs}
-foreach path : ['js_lanes', '../sim/seed', '../sim/sweep', '../sim/cluster/node']
-  name = path.split('/')[-1]
-  rig += {name: declare_dependency(include_directories: inc_support,
-    link_whole: static_library('rig_' + name, path + '.c', include_directories: inc_sim, dependencies: rig_headers))}
-endforeach
 
-# JetStream of one shard by hand.
-lib_js_rig_real = declare_dependency(dependencies: [optimised_rigs, lib_js])
-# Several servers of a cluster, each with a whole JetStream, in one thread.
-servers_rig = declare_dependency(include_directories: inc_sim, dependencies: [rig['seed'], rig['js_lanes'], lib_js_rig_real])
-# Whole servers with up to 4 shards, or up to 64. A program can have only one of the two.
-simulated_nodes = declare_dependency(include_directories: inc_sim, dependencies: [rig['node'], rig['seed'], lib_server])
-wide_nodes = declare_dependency(compile_args: '-DSHARDS_MAX=64', include_directories: inc_sim)
-many_shards = declare_dependency(dependencies: [wide_nodes, rig['seed'], lib_server], link_with: static_library('many_shards',
-  'relay_rig.c', '../sim/cluster/node.c', dependencies: [rig_headers, wide_nodes], kwargs: quick_to_compile))
-
-# Homes of several servers with groups of several members, for their simulator and tests.
-voters_world = declare_dependency(
-  link_whole: static_library('votersworld', '../sim/voters/group.c', '../sim/voters/home.c', '../sim/voters/hurt.c', '../sim/voters/lanes.c',
-    include_directories: include_directories('../sim'), dependencies: [lib_js, lib_raft, lib_storage]),
-  include_directories: include_directories('../sim', '../sim/voters'),
-  dependencies: [rig['disk_copy'], rig['seed'], lib_js, lib_raft, lib_storage])
+# JetStream of one shard by hand, or of several servers in one thread; whole servers.
+lib_js_rig_real = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_js])
+servers_rig = lib_js_rig_real
+simulated_nodes = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_server])

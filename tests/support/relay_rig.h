@@ -16,7 +16,7 @@ struct world {
     struct {
         uint64_t ns,
             replication_ns; /* of a shard's next turn; of one for replication or the meta group */
-    } due[RELAY_RIG_SERVERS][SHARDS_MAX];
+    } due[RELAY_RIG_SERVERS][RB_SHARDS_MAX];
     struct rb_sim_peer *client;
     uint32_t stream_count;
     uint64_t

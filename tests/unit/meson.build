@@ -72,8 +72,8 @@ unit_programs = {
   'cluster': simulated_nodes,
   'transport': [transport_suites, dpdk_sender, lib_transport],
   'storage': lib_storage,
-  'js': [many_shards, servers_rig, voters_world, consumer_wraps, declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock')],
-  'server': [many_shards, declare_dependency(link_args: '-Wl,--wrap=getifaddrs')],
+  'js': [simulated_nodes, servers_rig, voters_world, consumer_wraps, declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock')],
+  'server': [simulated_nodes, declare_dependency(link_args: '-Wl,--wrap=getifaddrs')],
 }
 
 # Tests in these folders and in server/ have threads or use the kernel's I/O: they also run under TSan, and without io_uring.

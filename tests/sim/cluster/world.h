@@ -1,6 +1,6 @@
 /* world.h - a simulated cluster, its clients, and what they may expect (docs/testing.md).
  *
- *   run.c --seed--> a plan, then actions --> client.c: every message is checked as it comes
+ *   run.c --seed--> a plan, then actions --> messages.c: every message is checked as it comes
  *             |                              node.c: servers that pause, end, start again
  *             `--heal, quiet--> check.c: what is missing, and what every node knows of the others
  *
@@ -164,7 +164,7 @@ bool node_is_joined(const struct node *node, const struct node *other);
 uint32_t node_route_count(const struct node *node, const struct node *other);
 void node_trace_routes(const struct node *node, const struct node *other);
 
-/* client.c */
+/* messages.c */
 /** NULL: there were too many. */
 struct client *client_open(struct world *w, uint32_t node, uint32_t account);
 void client_close(struct client *client, bool reset);

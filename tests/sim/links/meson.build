@@ -1,5 +1,4 @@
 # Clusters that are joined by gateways and leaf nodes (tests/sim/README.md).
 ringbus_sim_links = executable('ringbus_sim_links', 'sites.c', 'interest.c', '../cluster/main.c', '../cluster/run.c',
-  '../cluster/pool.c', '../cluster/client.c', '../cluster/check.c', '../cluster/replication.c',
-  c_args: '-DSIMULATOR="ringbus_sim_links"', include_directories: include_directories('..'),
-  dependencies: [rig['sweep'], rig['seed'], rig['node'], lib_server, lib_transport, lib_core, lib_base])
+  '../cluster/pool.c', '../cluster/messages.c', '../cluster/check.c', '../cluster/replication.c',
+  c_args: '-DSIMULATOR="ringbus_sim_links"', dependencies: system_libraries)

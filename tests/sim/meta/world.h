@@ -70,7 +70,7 @@ struct world {
     uint64_t records[RECORDS_MAX]; /* hash of what each says, on any server */
 };
 
-/* client.c */
+/* proposals.c */
 void client_turn(struct world *world);
 /** True if no change waits for its outcome. */
 bool client_rests(const struct world *world);

@@ -1,3 +1,3 @@
 # Message stores alone, on the simulated disk (docs/testing.md).
 ringbus_sim_store = executable('ringbus_sim_store', 'main.c', 'run.c', 'run_calls.c', 'run_open.c', 'run_view.c', 'run_pin.c', 'run_mend.c', 'run_wipe.c', 'model.c',
-  include_directories: include_directories('..', '../../support'), dependencies: [rig['sweep'], rig['seed'], rig['store_rig'], lib_storage])
+  dependencies: [sim_common, rig['store_rig'], lib_storage])

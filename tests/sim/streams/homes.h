@@ -175,7 +175,7 @@ bool erase_hear(struct home *home, const struct js_rig_message *message);
 /** After check_end(); it takes some seconds. */
 void erase_check(struct world *world);
 
-/* client.c */
+/* workload.c */
 void client_turn(struct world *world);
 /** Looks at all that a home sent to clients. */
 void client_hear(struct home *home);

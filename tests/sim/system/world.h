@@ -1,7 +1,7 @@
 /* world.h - whole servers with JetStream, their clients, and what those may expect
  * (tests/sim/README.md).
  *
- *   run.c: rounds --> faults.c, disks.c --> servers.c <--NATS protocol--> client.c
+ *   run.c: rounds --> hurt.c, disks.c --> servers.c <--NATS protocol--> client.c
  *     |                                                     workload.c --^  `--> answers.c
  *     `--heal, quiet point--> check.c: what every server has
  *
@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "cluster/node.h"
+#include "node.h"
 #include "edge.h"
 #include "ledger.h"
 
@@ -209,7 +209,7 @@ void disks_copy(struct world *w, struct rb_disk *const from[SHARDS_MAX],
                 struct rb_disk *to[SHARDS_MAX]);
 void disks_destroy(struct rb_disk *disks[SHARDS_MAX]);
 
-/* faults.c */
+/* hurt.c */
 /** Ends or pauses a server, or cuts, slows or heals links. */
 void fault_any(struct world *w);
 void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns);

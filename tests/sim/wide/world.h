@@ -2,7 +2,7 @@
  * (tests/sim/README.md). */
 #pragma once
 
-#include "cluster/node.h"
+#include "node.h"
 #include "ringbus/bounds.h"
 
 #define SITES_MAX 28
@@ -58,7 +58,7 @@ void server_crash(struct world *w, uint32_t server, bool lost_power, uint64_t do
 void server_wipe(struct world *w, uint32_t server);
 void sites_end(struct world *w);
 
-/* client.c */
+/* workload.c */
 /** Reads answers, and repeats what has none. True if something arrived. */
 bool clients_turn(struct world *w);
 /** Sends a request that the meta leader answers, unless one waits. */

@@ -1,4 +1,4 @@
-/* client_hear.c - messages that a client hears, byte by byte against the publications of the
+/* session_hear.c - messages that a client hears, byte by byte against the publications of the
  * seed. */
 #include "world.h"
 

@@ -1,4 +1,4 @@
-/* client.c - a client that believes nothing and compares every byte with the operations it sent.
+/* session.c - a client that believes nothing and compares every byte with the operations it sent.
  *
  * 1. Answers (+OK, PONG, -ERR) come in the order of the operations; `expects` is that order.
  * 2. A message names its publication, by its reply subject or by the first bytes of its body; line

@@ -1,4 +1,4 @@
-/* client.c - clients as bytes on a simulated connection, and what holds for each message the moment
+/* messages.c - clients as bytes on a simulated connection, and what holds for each message the moment
  * it comes:
  *
  * 1. It came by a subscription of the publisher's account that matches and had not ended.

@@ -1,4 +1,4 @@
-/* faults.c - what happens to servers, disks and links, and which streams may be lost by it. */
+/* hurt.c - what happens to servers, disks and links, and which streams may be lost by it. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* client.c - publishes messages until they are acknowledged, and consumes them; asks whichever home leads.
+/* workload.c - publishes messages until they are acknowledged, and consumes them; asks whichever home leads.
  *
  * 1. A message has one sequence, however often it was sent.
  * 2. A delivery whose ack was confirmed never comes again, unless a leader sends it that has not heard yet

@@ -1,4 +1,4 @@
-/* client.c - the client of each site. It places its site's stream, and publishes to that of the site
+/* workload.c - the client of each site. It places its site's stream, and publishes to that of the site
  * before it, one message at a time, until each has its PubAck. */
 #include <stdio.h>
 #include <stdlib.h>

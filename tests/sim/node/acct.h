@@ -3,7 +3,7 @@
  *
  *   acct_policy.c: policies of a seed, as the model sees them, and as the server takes them
  *   acct_model.c:  what follows from a policy: who is who, who may, where a message goes
- *   acct_client.c: sessions over the sim net: what they say, and the answers they may get
+ *   acct_session.c: sessions over the sim net: what they say, and the answers they may get
  *   acct_answer.c: answers to what a session says, errors and ends among them
  *   acct_hear.c:   messages, judged by the model
  *   acct_check.c:  what must be true at quiet points
@@ -335,7 +335,7 @@ void acct_pub_points(struct sim_world *w, const struct acct_pub *pub, uint32_t p
 /** A maximum that is known to the server ends the subscription. */
 void acct_sub_count_down(struct acct_sub *sub);
 
-/* acct_client.c */
+/* acct_session.c */
 struct acct_answer *acct_find_answer(struct acct_session *s, const char *subject);
 struct acct_session *acct_session_open(struct sim_world *w);
 void acct_session_connect(struct acct_session *s, const struct acct_creds *creds);

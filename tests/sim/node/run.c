@@ -1,4 +1,4 @@
-/* main.c - ringbus_sim: seeds in, verdicts out (docs/testing.md).
+/* run.c - ringbus_sim: seeds in, verdicts out (docs/testing.md).
  *
  *   ringbus_sim --seed N [--trace]   one seed, verbosely
  *   ringbus_sim --seeds FROM..TO     a range

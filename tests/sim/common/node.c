@@ -107,7 +107,7 @@ static bool share(struct node *node)
 /* A disk without names stands for a directory that is not there. */
 static uint32_t count_homes(const struct node *node)
 {
-    uint32_t count = SHARDS_MAX;
+    uint32_t count = RB_SHARDS_MAX;
     while (count > 0 && (node->disks[count - 1] == NULL ||
                          rb_sim_disk_name(node->disks[count - 1], 0) == NULL)) {
         count--;
@@ -117,7 +117,7 @@ static uint32_t count_homes(const struct node *node)
 
 static void remove_retired_homes(struct node *node)
 {
-    for (uint32_t i = node->shard_count; i < SHARDS_MAX && node->disks[i] != NULL; i++) {
+    for (uint32_t i = node->shard_count; i < RB_SHARDS_MAX && node->disks[i] != NULL; i++) {
         rb_sim_disk_cut(node->disks[i]);
         for (const char *name; (name = rb_sim_disk_name(node->disks[i], 0)) != NULL;) {
             char copy[RB_DISK_NAME_MAX + 1];
@@ -320,9 +320,10 @@ void node_end(struct node *node)
 
 void node_crash(struct node *node, bool lost_power)
 {
-    struct rb_msgstore_home *stores[SHARDS_MAX];
+    struct rb_msgstore_home *stores[RB_SHARDS_MAX];
     uint32_t count = 0;
-    for (uint32_t i = 0; i < SHARDS_MAX && node->disks[i] != NULL && node->parts[0] != NULL; i++) {
+    for (uint32_t i = 0; i < RB_SHARDS_MAX && node->disks[i] != NULL && node->parts[0] != NULL;
+         i++) {
         (lost_power ? rb_sim_disk_cut : rb_sim_disk_kill)(node->disks[i]);
     }
     for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {

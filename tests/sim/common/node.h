@@ -1,5 +1,4 @@
-/* node.h - a simulated server: real shards over simulated transports and disks. The simulators in cluster/,
- * links/ and system/ share it. */
+/* node.h - a simulated server: real shards over simulated transports and disks.  */
 #pragma once
 
 #include <stdbool.h>
@@ -14,9 +13,7 @@
 #include "server/shard/shard.h"
 #include "transport/sim/sim.h"
 
-#ifndef SHARDS_MAX
-#define SHARDS_MAX 4
-#endif
+#define SHARDS_MAX 4 /* that the simulators of several servers draw */
 #define CONFIG_BYTES 4096
 #define CLIENT_PORT 4222
 #define ROUTE_PORT 6222
@@ -41,10 +38,10 @@ struct node {
     bool log_all;
     bool misnamed; /* JetStream has to refuse the start; the node then ends */
     void (*logged)(struct node *node, const char *line); /* NULL: lines are only traced */
-    struct rb_disk *disks[SHARDS_MAX];     /* simulated, one for each home, if JetStream is on */
-    uint64_t paused_until_ns, start_ns;    /* while it is up, down */
-    uint64_t stalled_until_ns[SHARDS_MAX]; /* a single shard gets no turn */
-    uint64_t behind_ns;                    /* of its wall clock */
+    struct rb_disk *disks[RB_SHARDS_MAX];     /* simulated, one for each home, if JetStream is on */
+    uint64_t paused_until_ns, start_ns;       /* while it is up, down */
+    uint64_t stalled_until_ns[RB_SHARDS_MAX]; /* a single shard gets no turn */
+    uint64_t behind_ns;                       /* of its wall clock */
 
     uint32_t start_count;
     enum node_state state;
@@ -62,12 +59,12 @@ struct node {
     struct rb_account_table accounts;
     struct rb_work *work;
     struct rb_log log;
-    struct rb_env net_env, envs[SHARDS_MAX];
-    struct rb_budget budgets[SHARDS_MAX];
-    struct rb_transport *transports[SHARDS_MAX];
-    struct rb_shard *shards[SHARDS_MAX];
-    struct rb_jetstream *jetstream;              /* NULL: it is off */
-    struct rb_jetstream_part *parts[SHARDS_MAX]; /* NULL: it is off, or has crashed */
+    struct rb_env net_env, envs[RB_SHARDS_MAX];
+    struct rb_budget budgets[RB_SHARDS_MAX];
+    struct rb_transport *transports[RB_SHARDS_MAX];
+    struct rb_shard *shards[RB_SHARDS_MAX];
+    struct rb_jetstream *jetstream;                 /* NULL: it is off */
+    struct rb_jetstream_part *parts[RB_SHARDS_MAX]; /* NULL: it is off, or has crashed */
 };
 
 /** `config` is the text of a configuration file with a `server_name`. False: the seed has failed. */

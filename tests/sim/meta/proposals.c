@@ -1,4 +1,4 @@
-/* client.c - proposes to make, change and delete streams, on whichever server leads. */
+/* proposals.c - proposes to make, change and delete streams, on whichever server leads. */
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-/* cluster.c - the simulated node: shards over simulated transports, turned in random order. */
+/* turns.c - the simulated node: shards over simulated transports, turned in random order. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

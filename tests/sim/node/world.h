@@ -1,8 +1,8 @@
 /* world.h - one simulated node, its clients, and what they may expect (docs/testing.md).
  *
- *   main.c --seed--> workload.c: a plan, then actions --> client.c: sessions over the sim net,
+ *   run.c --seed--> workload.c: a plan, then actions --> session.c: sessions over the sim net,
  *                        |                                  every byte checked against the model
- *                        `--quiet--> cluster.c: drain --> checker.c: what is missing, interest
+ *                        `--quiet--> turns.c: drain --> checker.c: what is missing, interest
  */
 #pragma once
 
@@ -165,7 +165,7 @@ struct sim_world {
     uint8_t *scratch;
 };
 
-/* main.c */
+/* run.c */
 /** Keeps the first failure; everybody stops when `failed` is set. */
 __attribute__((format(printf, 2, 3))) void sim_fail(struct sim_world *w, const char *format, ...);
 __attribute__((format(printf, 2, 3))) void sim_trace(struct sim_world *w, const char *format, ...);
@@ -174,7 +174,7 @@ void *sim_grow(void *items, uint32_t *cap, uint32_t need, size_t item_bytes);
 uint32_t sim_below(struct sim_world *w, uint32_t bound);
 bool sim_chance(struct sim_world *w, uint32_t permille);
 
-/* cluster.c */
+/* turns.c */
 bool sim_node_start(struct sim_world *w);
 /** One turn of shard `index`. */
 bool sim_turn(struct sim_world *w, uint32_t index);
@@ -187,7 +187,7 @@ void sim_pass_time(struct sim_world *w, uint64_t ns);
 /** Stops the shards, checks what must be left of them, frees everything of the node. */
 void sim_node_stop(struct sim_world *w);
 
-/* client.c */
+/* session.c */
 struct sim_session *sim_session_open(struct sim_world *w);
 void sim_session_connect(struct sim_session *s);
 void sim_session_sub(struct sim_session *s, uint32_t pattern, uint32_t queue, uint32_t max);
@@ -236,10 +236,10 @@ struct sim_heard {
     uint32_t header_len, total_len;
 };
 
-/* client.c */
+/* session.c */
 uint32_t sim_fill_payload(const struct sim_publication *pub, uint8_t *out);
 void sim_format_reply(const struct sim_publication *pub, char out[40]);
 
-/* client_hear.c */
+/* session_hear.c */
 bool sim_parse_message(struct rb_slice line, struct sim_heard *heard);
 void sim_hear_message(struct sim_session *s, const struct sim_heard *heard);

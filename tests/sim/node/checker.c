@@ -1,6 +1,6 @@
 /* checker.c - what must be true when nothing moves any more.
  *
- * 1. Exactly once: doubles and order are seen when they arrive (client.c); here what is missing.
+ * 1. Exactly once: doubles and order are seen when they arrive (session.c); here what is missing.
  *    A message is owed to a plain subscription that stood before it was published and still stands,
  *    once a PONG told the publisher that it was routed.
  * 2. A queue group owes one delivery, and order, unless a member went in the same epoch: the

@@ -1,4 +1,4 @@
-/* acct_client.c - sessions with credentials: operations, and the stream of answers.
+/* acct_session.c - sessions with credentials: operations, and the stream of answers.
  *
  * 1. Operations are answered in their order; an operation without an answer was carried out once a
  *    later one was answered. Which answers are possible follows from the policies that may have
