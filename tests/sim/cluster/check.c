@@ -53,7 +53,7 @@ static void check_publication(struct world *w, uint32_t number)
                 !pattern_takes(sub->pattern, pub->subject)) {
                 continue;
             }
-            w->totals.owed++;
+            w->totals->owed++;
             if (!subscription_has_got(w, sub, number)) {
                 seed_fail(&w->seed, "c%u.%u on %s at n%u did not get %u on %s from c%u at n%u", i,
                           j + 1, patterns[sub->pattern], to->node, number, subjects[pub->subject],
@@ -78,7 +78,7 @@ static void begin_epoch(struct world *w)
     memset(w->left, 0, sizeof(w->left));
     w->epoch++;
     w->epoch_pub = w->pub_count;
-    w->totals.quiets++;
+    w->totals->quiet_points++;
     for (uint32_t i = 0; i < w->client_count; i++) {
         struct client *client = &w->clients[i];
         for (uint32_t j = 0; j < client->sub_count; j++) {

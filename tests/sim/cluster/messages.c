@@ -24,19 +24,7 @@ const char *const queues[QUEUES] = { "one", "two" };
 
 bool pattern_takes(uint32_t pattern, uint32_t subject)
 {
-    const char *want = patterns[pattern], *is = subjects[subject];
-    while (*want != '\0' && *is != '\0') {
-        if (*want == '>') {
-            return true;
-        }
-        if (*want == '*') {
-            want++;
-            is += strcspn(is, ".");
-        } else if (*want++ != *is++) {
-            return false;
-        }
-    }
-    return *want == '\0' && *is == '\0';
+    return sim_match(patterns[pattern], subjects[subject]);
 }
 
 /** Its server is there, and has no reason to end the connection. */
@@ -44,21 +32,6 @@ static bool is_served(const struct world *w, const struct client *client)
 {
     const struct node *node = &w->nodes[client->node];
     return node->state == NODE_UP && node->start_count == client->start;
-}
-
-static void *grow(void *items, uint32_t *cap, uint32_t need, size_t item_bytes)
-{
-    if (need <= *cap) {
-        return items;
-    }
-    uint32_t grown = *cap * 2 > need ? *cap * 2 : need;
-    items = realloc(items, grown * item_bytes);
-    if (items == NULL) {
-        abort();
-    }
-    memset((uint8_t *)items + *cap * item_bytes, 0, (grown - *cap) * item_bytes);
-    *cap = grown;
-    return items;
 }
 
 static struct world *world_of(struct client *client)
@@ -98,7 +71,7 @@ struct client *client_open(struct world *w, uint32_t node, uint32_t account)
                    "CONNECT {\"verbose\":false,\"user\":\"u%u\",\"pass\":\"secret\"}\r\n", account);
     say(client, text);
     ping(client);
-    w->totals.clients++;
+    w->totals->clients++;
     seed_trace(&w->seed, "c%u connects to n%u, account A%u", client->index, node, account);
     return client;
 }
@@ -108,7 +81,7 @@ void client_subscribe(struct client *client, uint32_t pattern, uint32_t queue, u
     struct world *w = world_of(client);
     char text[128];
     uint32_t sid = client->sub_count + 1;
-    client->subs = grow(client->subs, &client->sub_cap, sid, sizeof(*client->subs));
+    client->subs = sim_grow(client->subs, &client->sub_cap, sid, sizeof(*client->subs));
     client->subs[client->sub_count++] =
         (struct subscription){ .pattern = pattern, .queue = queue, .born = w->epoch, .max = max };
     (void)snprintf(text, sizeof(text), "SUB %s %s %u\r\n", patterns[pattern],
@@ -149,7 +122,7 @@ static void end_subscription(struct client *client, struct subscription *sub)
         w->left[client->account][sub->queue] = true;
     }
     sub->ended = true;
-    w->totals.churned++;
+    w->totals->ended_subs++;
 }
 
 void client_unsubscribe(struct client *client, uint32_t index)
@@ -173,7 +146,7 @@ void client_publish(struct client *client, uint32_t subject, uint32_t len)
     struct world *w = world_of(client);
     char text[64];
     uint8_t *body = malloc(len + 2);
-    w->pubs = grow(w->pubs, &w->pub_cap, w->pub_count + 1, sizeof(*w->pubs));
+    w->pubs = sim_grow(w->pubs, &w->pub_cap, w->pub_count + 1, sizeof(*w->pubs));
     w->pubs[w->pub_count] =
         (struct publication){ .publisher = client->index, .subject = subject, .len = len };
     if (body == NULL) {
@@ -189,7 +162,7 @@ void client_publish(struct client *client, uint32_t subject, uint32_t len)
     free(body);
     seed_trace(&w->seed, "c%u: publishes %u on %s", client->index, w->pub_count, subjects[subject]);
     w->pub_count++;
-    w->totals.published++;
+    w->totals->published++;
 }
 
 /** The connection ends, whoever ended it. */
@@ -252,7 +225,7 @@ static void check_message(struct client *client, uint32_t sid, struct rb_slice s
         return;
     }
     *last = number + 1;
-    sub->got = grow(sub->got, &sub->got_cap, number - w->epoch_pub + 1, sizeof(*sub->got));
+    sub->got = sim_grow(sub->got, &sub->got_cap, number - w->epoch_pub + 1, sizeof(*sub->got));
     sub->got[number - w->epoch_pub] = true;
     sub->delivered++;
     if (sub->max > 0 && sub->delivered > sub->max && client->pongs >= sub->max_ping) {
@@ -260,7 +233,7 @@ static void check_message(struct client *client, uint32_t sid, struct rb_slice s
     } else if (sub->delivered == sub->max) {
         end_subscription(client, sub);
     }
-    w->totals.delivered++;
+    w->totals->delivered++;
 }
 
 /** Returns how many bytes the message has; 0: not all of them are there. */

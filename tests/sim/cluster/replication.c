@@ -88,7 +88,7 @@ static void take(void *ctx, struct rb_home_id from, enum rb_channel lane, struct
     track->last = body.number;
     track->got++;
     track->probed = false;
-    w->totals.frames++;
+    w->totals->frames++;
     seed_stir(&w->seed, body.number);
 }
 
@@ -121,7 +121,7 @@ static void send_one(struct lane_home *home, uint32_t to, uint32_t to_home, enum
         track->sent++;
     } else if (err == RB_ERR_STALE || err == RB_ERR_FULL) {
         track->refused = home->homes[to] > to_home;
-        w->totals.refused++;
+        w->totals->refused_frames++;
     } else {
         seed_fail(&w->seed, "n%u.%u cannot send a frame: %s", from, home->index, rb_err_text(err));
     }

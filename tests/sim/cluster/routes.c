@@ -4,7 +4,7 @@
 void topology_draw(struct world *w)
 {
     w->plan.node_count = 3 + seed_below(&w->seed, 3);
-    w->plan.lanes = w->number % 4 == 3;
+    w->plan.lanes = w->seed.number % 4 == 3;
 }
 
 bool topology_is_hurt(const struct world *w, uint32_t from, uint32_t to)

@@ -27,18 +27,10 @@ enum mood { CALM, CHURN, FAULTS };
 
 /* ---- the plan ---- */
 
-static uint32_t pick(struct world *w, const uint32_t *choices, uint32_t count)
-{
-    return choices[seed_below(&w->seed, count)];
-}
-#define PICK(w, ...)                                                                               \
-    pick((w), (const uint32_t[]){ __VA_ARGS__ },                                                   \
-         sizeof((const uint32_t[]){ __VA_ARGS__ }) / sizeof(uint32_t))
-
 static struct terms draw_terms(struct world *w)
 {
     static const char *const modes[] = { "off", "off", "accept", "s2_fast", "s2_best", "s2_auto" };
-    struct terms terms = { .pool_size = (int32_t)PICK(w, 0, 1, 3, 3, 5) };
+    struct terms terms = { .pool_size = (int32_t)SEED_PICK(&w->seed, 0, 1, 3, 3, 5) };
     terms.pool_size = terms.pool_size == 0 ? -1 : terms.pool_size;
     terms.pinned = terms.pool_size > 0 && seed_chance(&w->seed, 300);
     terms.compression = modes[seed_below(&w->seed, sizeof(modes) / sizeof(modes[0]))];
@@ -51,24 +43,24 @@ static void draw_plan(struct world *w)
     topology_draw(w);
     plan->client_count = 4 + seed_below(&w->seed, 12);
     plan->epoch_count = 2 + seed_below(&w->seed, 4);
-    plan->action_count = PICK(w, 20, 60, 150);
+    plan->action_count = SEED_PICK(&w->seed, 20, 60, 150);
     struct terms terms = draw_terms(w);
     for (uint32_t i = 0; i < NODES_MAX; i++) {
         w->terms[i] = terms;
     }
-    plan->fault_permille = PICK(w, 10, 40, 100);
-    plan->bulk_max = PICK(w, 0, 20, BULK_MAX);
+    plan->fault_permille = SEED_PICK(&w->seed, 10, 40, 100);
+    plan->bulk_max = SEED_PICK(&w->seed, 0, 20, BULK_MAX);
     plan->star = seed_chance(&w->seed, 300);
     plan->both_ways = seed_chance(&w->seed, 600);
     plan->log_all = seed_chance(&w->seed, 100);
-    plan->ping_ns = PICK(w, 1000, 2000, 5000) * MS;
+    plan->ping_ns = SEED_PICK(&w->seed, 1000, 2000, 5000) * MS;
     plan->net = (struct rb_sim_net_options){
-        .seed = w->number ^ 0x5eed,
-        .delay_max_ns = PICK(w, 0, 50, 1000, 5000) * 1000ull,
-        .split_permille = PICK(w, 0, 50, 300),
-        .short_write_permille = PICK(w, 0, 50, 300),
-        .window_bytes = PICK(w, 2, 16, 64, 256) * 1024,
-        .recv_bytes_max = PICK(w, 64, 1000, 4096, 65536),
+        .seed = w->seed.number ^ 0x5eed,
+        .delay_max_ns = SEED_PICK(&w->seed, 0, 50, 1000, 5000) * 1000ull,
+        .split_permille = SEED_PICK(&w->seed, 0, 50, 300),
+        .short_write_permille = SEED_PICK(&w->seed, 0, 50, 300),
+        .window_bytes = SEED_PICK(&w->seed, 2, 16, 64, 256) * 1024,
+        .recv_bytes_max = SEED_PICK(&w->seed, 64, 1000, 4096, 65536),
     };
 }
 
@@ -109,7 +101,7 @@ static bool start_node(struct world *w, struct node *node)
     for (uint32_t i = 0; i < node->shard_count && w->plan.lanes; i++) {
         lanes_use(node, i);
     }
-    w->totals.nodes++;
+    w->totals->nodes++;
     return true;
 }
 
@@ -195,7 +187,7 @@ static void settle(struct world *w)
             uint64_t took_ns = since - begin;
             seed_trace(&w->seed, "the cluster is whole after %llu ms",
                        (unsigned long long)(took_ns / MS));
-            w->totals.heal_ns = took_ns > w->totals.heal_ns ? took_ns : w->totals.heal_ns;
+            w->totals->heal_ns = took_ns > w->totals->heal_ns ? took_ns : w->totals->heal_ns;
             return;
         }
         if (w->now_ns - begin > WHOLE_NS) {
@@ -310,14 +302,14 @@ static void change_link(struct world *w, uint32_t a, uint32_t b)
     }
     if (seed_chance(&w->seed, 200)) {
         seed_trace(&w->seed, "connections between n%u and n%u break", a, b);
-        w->totals.breaks++;
+        w->totals->breaks++;
         hurt(w, a, b);
         rb_sim_net_break(w->net, a, b);
         return;
     }
     seed_trace(&w->seed, "n%u - n%u is cut%s%s", a, b, both ? "" : " one way",
                brief ? " for a moment" : "");
-    w->totals.cuts++;
+    w->totals->cuts++;
     rb_sim_net_set_link(w->net, a, b, cut);
     if (both) {
         rb_sim_net_set_link(w->net, b, a, cut);
@@ -336,8 +328,8 @@ static void change_link(struct world *w, uint32_t a, uint32_t b)
 static void end_node(struct world *w, struct node *node)
 {
     bool lost_power = seed_chance(&w->seed, 500);
-    w->totals.kills += lost_power;
-    w->totals.stops += !lost_power;
+    w->totals->kills += lost_power;
+    w->totals->stops += !lost_power;
     seed_trace(&w->seed, "n%u %s", node->index, lost_power ? "loses power" : "is stopped");
     hurt_all(w, node->index);
     node->start_ns = w->now_ns + seed_below(&w->seed, 5000) * MS;
@@ -363,7 +355,7 @@ static void reload(struct world *w, struct node *node)
     }
     hurt_all(w, node->index);
     w->terms[node->index] = terms;
-    w->totals.reloads++;
+    w->totals->reloads++;
     seed_trace(&w->seed, "n%u reloads: pool_size %d, compression %s%s", node->index,
                terms.pool_size, terms.compression, terms.pinned ? ", A1 alone" : "");
     write_config(node, config);
@@ -389,7 +381,7 @@ static void fault(struct world *w)
         bool brief = seed_chance(&w->seed, 500);
         node->paused_until_ns = w->now_ns + (brief ? seed_below(&w->seed, BRIEF_NS)
                                                    : seed_below(&w->seed, 20) * SECOND);
-        w->totals.pauses++;
+        w->totals->pauses++;
         seed_trace(&w->seed, "n%u pauses for %llu ms", at,
                    (unsigned long long)((node->paused_until_ns - w->now_ns) / MS));
         if (!brief) {
@@ -471,16 +463,10 @@ static void run(struct world *w)
     stop_all(w);
 }
 
-bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *w)
 {
-    static struct world world; /* what a failed seed leaves behind stays reachable: it is no leak */
-    struct world *w = &world;
-    memset(w, 0, sizeof(*w));
-    seed_begin(&w->seed, number, trace, failure, &w->now_ns);
-    w->number = number;
-    rb_env_seed(&w->lane_draw, number ^ 0x1a9e5);
-    w->totals = *totals;
+    w->seed.now_ns = &w->now_ns;
+    rb_env_seed(&w->lane_draw, w->seed.number ^ 0x1a9e5);
     draw_plan(w);
     if (rb_sim_net_create(&w->plan.net, &w->net) != RB_OK) {
         abort();
@@ -491,17 +477,16 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
         node->world = w;
         node->seed = &w->seed;
         node->net = w->net;
-        node->seed_number = number;
+        node->seed_number = w->seed.number;
         node->index = i;
         node->log_all = w->plan.log_all;
     }
     run(w);
-    *totals = w->totals;
-    *ret_digest = w->seed.digest;
     if (w->seed.failed) {
-        return false;
+        return;
     }
     rb_sim_net_destroy(w->net);
     clients_free(w);
-    return true;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

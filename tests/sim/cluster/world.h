@@ -15,6 +15,7 @@
 
 #include "core/replication.h"
 #include "node.h"
+#include "sweep.h"
 
 #define NODES_MAX 8
 #define SITES_MAX 4
@@ -98,12 +99,8 @@ struct lane_home {
     uint32_t homes[NODES_MAX]; /* of the nodes that are there; 0: is not */
 };
 
-/** For the summary: proof that a sweep reaches what it is meant to reach. */
-struct totals {
-    uint64_t heal_ns; /* the longest time until the cluster was whole */
-    uint64_t nodes, clients, published, delivered, owed, quiets, cuts, breaks, pauses, kills, stops,
-        churned, reloads, frames, refused;
-};
+SWEEP_TOTALS(heal_ns, nodes, clients, published, delivered, owed, quiet_points, cuts, breaks,
+             pauses, kills, stops, ended_subs, reloads, frames, refused_frames);
 
 /** Frames from one home to another, on one lane. */
 struct lane_track {
@@ -117,7 +114,7 @@ struct lane_track {
 
 struct world {
     struct seed seed;
-    uint64_t number, now_ns;
+    uint64_t now_ns;
     struct plan plan;
     struct rb_sim_net *net;
     struct node nodes[NODES_MAX];
@@ -135,7 +132,7 @@ struct world {
     struct rb_env lane_draw;         /* of its own: other draws stay as they are without lanes */
     bool probing;
     struct lane_track tracks[NODES_MAX][SHARDS_MAX][NODES_MAX][SHARDS_MAX][RB_CHANNEL_COUNT];
-    struct totals totals;
+    struct totals *totals;
 };
 
 /* The topology: routes.c and interest.c, or links/ */
@@ -197,7 +194,3 @@ void lanes_probe(struct world *w);
 bool lanes_probed(struct world *w);
 /** Connections for frames at a node. */
 uint32_t lanes_conn_count(const struct node *node);
-
-/* run.c */
-bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);

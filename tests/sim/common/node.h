@@ -20,8 +20,6 @@
 #define GATEWAY_PORT 7222
 #define LEAF_PORT 7422
 #define MQTT_PORT 1883
-#define MS 1000000ull
-#define SECOND (1000 * MS)
 
 enum node_state { NODE_DOWN, NODE_UP, NODE_ENDING };
 

@@ -1,17 +1,24 @@
-/* seed.h - what a run of a seed is drawn from, prints and ends with: shared by the simulators of one part each. */
+/* seed.h - what a run of a seed is drawn from, prints and ends with. */
 #pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "faults.h"
 #include "ringbus/env.h"
 
+#define MS 1000000ull
+#define SECOND (1000 * MS)
+
 struct seed {
+    uint64_t number;
+    bool variant; /* of the second kind (sweep.h) */
     struct rb_env draw;
     const uint64_t *now_ns; /* the simulation's time */
     uint64_t digest;        /* of what happened */
     char *failure;          /* 256 bytes: why it failed */
     bool trace, failed;
+    uint64_t faults[FAULT_COUNT]; /* how often each has happened */
 };
 
 /** True for the seeds whose disks are encrypted, in simulators that can do that. */
@@ -34,4 +41,18 @@ __attribute__((format(printf, 2, 3))) void seed_fail(struct seed *seed, const ch
 __attribute__((format(printf, 2, 3))) void seed_trace(struct seed *seed, const char *format, ...);
 uint32_t seed_below(struct seed *seed, uint32_t bound);
 bool seed_chance(struct seed *seed, uint32_t permille);
+/** The same, but draws nothing for a chance of 0. */
+static inline bool seed_maybe(struct seed *seed, uint32_t permille)
+{
+    return permille > 0 && seed_chance(seed, permille);
+}
+/** Draws one of the numbers. */
+#define SEED_PICK(seed, ...)                                                                       \
+    ((const uint32_t[]){ __VA_ARGS__ }[seed_below(                                                 \
+        seed, sizeof((const uint32_t[]){ __VA_ARGS__ }) / sizeof(uint32_t))])
 void seed_stir(struct seed *seed, uint64_t value);
+
+/** Grows a model's array so that `need` items fit; new ones are zeroed. */
+void *sim_grow(void *items, uint32_t *cap, uint32_t need, size_t item_bytes);
+/** Matches a subject without the server's code. */
+bool sim_match(const char *pattern, const char *subject);

@@ -3,8 +3,7 @@
 
 #include "js_rig.h"
 #include "model.h"
-#include "run.h"
-#include "seed.h"
+#include "sweep.h"
 
 #define STREAMS 5
 #define CONSUMERS 7
@@ -42,12 +41,15 @@ struct sim_ack {
     uint64_t seq;
 };
 
+SWEEP_TOTALS(sessions, publishes, confirmed, refused, changes, deliveries, redeliveries, acks, cuts,
+             kills, closes, cut_starts, full_starts, holds, flips, offline, unreadable, staged);
+
 struct run {
     struct js_rig rig;
     struct seed seed;
     bool held, flipped, full;
     bool packs; /* its streams are compressed */
-    struct run_totals *totals;
+    struct totals *totals;
     struct model_publish publishes[MODEL_MESSAGES + 2];
     uint32_t number, key, batch, life;
     struct sim_stream streams[STREAMS];

@@ -8,7 +8,6 @@
  */
 #include "js/lifecycle/checkpoint.h"
 #include "js/stream/stream.h"
-#include "run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -175,7 +174,7 @@ static void start(struct run *r)
             (void)js_rig_turn(&r->rig);
             step_time(r);
         }
-        r->totals->early++;
+        r->totals->cut_starts++;
         cut(r);
     }
     set_disk(r, NONE);
@@ -315,13 +314,10 @@ static void flip(struct run *r)
     js_rig_cut(&r->rig, false);
 }
 
-bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct run *r)
 {
-    struct run *r = calloc(1, sizeof(*r));
-    rb_assert(r != NULL);
-    r->totals = totals;
-    seed_begin(&r->seed, seed, traced, failure, &r->rig.now_ns);
+    const uint64_t seed = r->seed.number;
+    r->seed.now_ns = &r->rig.now_ns;
     r->packs =
         seed * UINT64_C(0x9E3779B97F4A7C15) >> 62 == 0; /* a quarter; others stay what they were */
     js_rig_init(&r->rig, seed ^ 0x5EED);
@@ -356,21 +352,20 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
         if (!r->seed.failed) {
             end(r, trouble);
         }
-        totals->sessions++;
+        r->totals->sessions++;
     }
     if (!r->seed.failed && seed_chance(&r->seed, 500)) {
         flip(r);
     }
-    for (uint32_t i = 0; r->seed.failed && traced && i < r->rig.log_count && i < JS_RIG_LOGS; i++) {
+    for (uint32_t i = 0; r->seed.failed && r->seed.trace && i < r->rig.log_count && i < JS_RIG_LOGS;
+         i++) {
         printf("log: %s\n", r->rig.logs[i]);
     }
     if (r->rig.js != NULL) {
         rb_sim_disk_hold(r->rig.disk, false);
         js_rig_cut(&r->rig, false);
     }
-    bool good = !r->seed.failed;
-    *ret_digest = r->seed.digest;
     js_rig_deinit(&r->rig);
-    free(r);
-    return good;
 }
+
+SWEEP_MAIN(run, run_seed, 0)

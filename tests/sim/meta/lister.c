@@ -10,7 +10,7 @@
 
 #include "world.h"
 
-#define NOTICE_NS (1500 * SERVERS_MS) /* pauses, and two elections' time */
+#define NOTICE_NS (1500 * MS) /* pauses, and two elections' time */
 
 static uint64_t acked_before(const struct user_stream *stream, uint64_t asked_ns, uint64_t by_ns)
 {

@@ -20,7 +20,7 @@ static void ended(struct rb_js_proposal *proposal, enum rb_err err)
     } else if (err == RB_ERR_LEADER) {
         rb_assert(change->lost_count < LOST_MAX);
         change->lost[change->lost_count++] = change->value;
-        world->totals->lost++;
+        world->totals->unknown_outcomes++;
     } else {
         world->totals->refused++;
     }

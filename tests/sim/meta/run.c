@@ -126,10 +126,10 @@ static void break_servers(struct world *world)
     struct servers *servers = &world->servers;
     struct server *server = some_server(world);
     if (seed_chance(seed, 2)) {
-        server->paused_until = servers->now_ns + seed_below(seed, 600) * SERVERS_MS;
+        server->paused_until = servers->now_ns + seed_below(seed, 600) * MS;
     }
     if (server->up && seed_chance(seed, 1)) {
-        server_hold_disk(server, servers->now_ns + 1 + seed_below(seed, 1500) * SERVERS_MS);
+        server_hold_disk(server, servers->now_ns + 1 + seed_below(seed, 1500) * MS);
     }
     if (seed_chance(seed, 1)) {
         server_close(server);
@@ -226,8 +226,7 @@ static void run_faults(struct world *world, uint64_t seed)
     world->alone = world->restores ? 0 : world->alone;
     world->hurries = seed % 7 >= 5;
     user_begin(world);
-    world->servers.lanes.delay_max_ns =
-        seed_chance(&world->seed, 200) ? 20 * SERVERS_MS : SERVERS_MS;
+    world->servers.lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
     run_for(world, FAULTS_MS, true);
     heal(world);
     run_for(world, HEAL_MS, false);
@@ -240,13 +239,9 @@ static void run_faults(struct world *world, uint64_t seed)
     }
 }
 
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *world)
 {
-    struct world *world = calloc(1, sizeof(*world));
-    rb_assert(world != NULL);
-    seed_begin(&world->seed, seed, trace, failure, &world->servers.now_ns);
-    world->totals = totals;
+    world->seed.now_ns = &world->servers.now_ns;
     world->busy = 50 + seed_below(&world->seed, 300);
     world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;
     world->servers.turned = check_turn;
@@ -256,15 +251,13 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     if (seed_chance(&world->seed, 500)) {
         draw_routes(world);
     }
-    if (seed % 5 == 4) {
+    if (world->seed.number % 5 == 4) {
         returns_run(world);
     } else {
-        run_faults(world, seed);
+        run_faults(world, world->seed.number);
     }
-    bool good = !world->seed.failed;
-    *ret_digest = world->seed.digest;
     servers_end(&world->servers);
     disk_copy_free(&world->backup);
-    free(world);
-    return good;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

@@ -298,7 +298,7 @@ void user_turn(struct world *world)
     for (uint32_t slot = 0; slot < STREAMS_MAX; slot++) {
         struct user_stream *stream = &world->streams[slot];
         bool waits = stream->state == USER_CREATES || stream->state == USER_DELETES;
-        if (waits && world->servers.now_ns > stream->asked_ns + AGAIN_MS * SERVERS_MS) {
+        if (waits && world->servers.now_ns > stream->asked_ns + AGAIN_MS * MS) {
             request(world, slot);
         }
         if (waits || world->silent) {

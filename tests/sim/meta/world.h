@@ -4,6 +4,7 @@
 
 #include "disk_copy.h"
 #include "servers_rig.h"
+#include "sweep.h"
 
 #define NAMES_MAX 12 /* streams */
 #define RECORDS_MAX 16384
@@ -44,10 +45,8 @@ struct user_stream {
     uint64_t applied[SERVERS_RIG_MAX]; /* the last sequence that each server has acknowledged */
 };
 
-struct totals {
-    uint64_t proposed, decided, refused, lost, leads, founded, crashes, closes, wipes, breaks,
-        compared, streams, acked, removed, emptied, damages, restores;
-};
+SWEEP_TOTALS(proposed, decided, refused, unknown_outcomes, leads, founded, crashes, closes, wipes,
+             breaks, compared, streams, acked, removed, emptied, damages, restores);
 
 struct world {
     struct seed seed;
@@ -104,7 +103,3 @@ void check_turn(void *ctx, struct server *server);
 bool check_rest(struct world *world);
 /** After all has healed. */
 void check_end(struct world *world);
-
-/* run.c */
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);

@@ -134,7 +134,6 @@ struct acct_choices {
 };
 
 /* acct_model.c */
-bool acct_match(const char *pattern, const char *subject);
 struct acct_verdict acct_judge(const struct acct_policy *p, const struct acct_creds *creds);
 /** A connection that was `old` stays what it is after the reload. */
 bool acct_same_identity(const struct acct_policy *before, struct acct_verdict old,
@@ -311,7 +310,6 @@ struct acct_world {
     char literals[16][ACCT_TEXT];
     uint32_t literal_count;
     uint32_t members_gone[ACCT_MAX]; /* sessions that ended in this epoch, by possible account */
-    uint64_t answered, denied_pubs, denied_subs, crossed, refused_logins, reloads, doomed;
 };
 
 static inline struct acct_world *acct_of(const struct sim_world *w)
@@ -382,8 +380,6 @@ void acct_hear_ok(struct acct_session *s);
 uint32_t acct_read_sid(const struct acct_session *s, const char *text);
 void acct_hear_error(struct acct_session *s, struct rb_slice line);
 void acct_hear_info(struct acct_session *s, struct rb_slice line);
-
-#define ACCT_MS 1000000ull
 
 /* acct_plan.c */
 /** Writes the policy to the trace. */

@@ -17,7 +17,7 @@ static enum certainty may_answer(const struct acct_session *s, const struct acct
     }
     const struct acct_answer *answer = &s->answers[pub->answer];
     int64_t max = perms->responses_max, ttl_ns = perms->responses_ttl_ns;
-    uint64_t now_ns = rb_sim_net_now(s->w->net);
+    uint64_t now_ns = s->w->now_ns;
     if (pub->other_login) { /* another identity heard the request, and this one may not answer */
         return pub->answer_settled ? NEVER : MAYBE;
     }
@@ -110,7 +110,7 @@ static void confirm_answer(struct sim_world *w, const struct acct_pub *pub)
         leg->pending--;
         leg->confirmed += !pub->denied && pub->account == leg->chains[0].at[0];
         leg->right_account = leg->confirmed > 0;
-        leg->active_ns = rb_sim_net_now(w->net);
+        leg->active_ns = w->now_ns;
     }
 }
 
@@ -139,7 +139,7 @@ static bool resolve(struct acct_session *s, const struct acct_expect *e, const c
         pub->denied = text != NULL;
         pub->policy_last = a->policy_new;
         pub->account = account_then(s, pub);
-        a->denied_pubs += pub->denied;
+        s->w->totals->denied_pubs += pub->denied;
         confirm_answer(w, pub);
         return true;
     }
@@ -155,7 +155,7 @@ static bool resolve(struct acct_session *s, const struct acct_expect *e, const c
             sub->state = text == NULL ? ACCT_LIVE : ACCT_REFUSED;
             sub->established = ++a->stamp;
         }
-        a->denied_subs += text != NULL;
+        s->w->totals->denied_subs += text != NULL;
         return true;
     }
     case ACCT_OP_UNSUB:
@@ -340,7 +340,7 @@ void acct_hear_error(struct acct_session *s, struct rb_slice line)
         if ((s->doom & doom) == 0 || (doom == ACCT_DOOM_CONNS && !conns_full(s))) {
             sim_fail(w, "c%u: -ERR '%s' for nothing", s->index, text);
         }
-        acct_of(w)->refused_logins += doom != ACCT_DOOM_PAYLOAD;
+        s->w->totals->refused_logins += doom != ACCT_DOOM_PAYLOAD;
         s->heard_doom = true;
         return;
     }

@@ -193,7 +193,7 @@ static bool way_is_sure(struct sim_world *w, const struct acct_pub *pub)
     }
     const struct acct_leg *leg = &a->legs[pub->leg];
     const struct acct_chain *chain = &leg->chains[0];
-    uint64_t age_ns = rb_sim_net_now(w->net) - a->pubs[leg->pub].said_ns;
+    uint64_t age_ns = w->now_ns - a->pubs[leg->pub].said_ns;
     return leg->chain_count == 1 && !leg->vague && !leg->ended && !others_answered(a, leg) &&
            way_is_kept(a, leg) && (int64_t)age_ns < chain->threshold_ns &&
            (!chain->single || leg->said == 1);
@@ -225,7 +225,7 @@ static uint32_t copies_least(struct sim_world *w, const struct receiver *r,
 static void check_pub_reloaded(struct sim_world *w, const struct receivers *all, uint32_t pub_index)
 {
     struct acct_pub *pub = &acct_of(w)->pubs[pub_index];
-    for (uint32_t i = 0; i < all->count && !w->failed; i++) {
+    for (uint32_t i = 0; i < all->count && !w->seed.failed; i++) {
         const struct receiver *r = &all->items[i];
         if (r->sub->queue != ACCT_PLAIN || r->sub->max > 0 || r->sub->established >= pub->stamp ||
             pub->session == r->s->index) {
@@ -291,14 +291,14 @@ static void check_leg(struct sim_world *w, const struct acct_leg *leg)
     struct acct_world *a = acct_of(w);
     const struct acct_pub *request = &a->pubs[leg->pub];
     const struct acct_session *s = a->sessions[request->session];
-    uint64_t age_ns = rb_sim_net_now(w->net) - request->said_ns;
+    uint64_t age_ns = w->now_ns - request->said_ns;
     bool listens = false;
     for (uint32_t i = 0; s->open && i < s->sub_count; i++) {
         const struct acct_sub *sub = &s->subs[i];
         struct acct_verdict verdict = acct_session_judge(s, s->login, a->policy_done);
         listens = listens ||
                   (sub->queue == ACCT_PLAIN && sub->state == ACCT_LIVE && sub->max == 0 &&
-                   sub->established < request->stamp && acct_match(sub->pattern, request->reply) &&
+                   sub->established < request->stamp && sim_match(sub->pattern, request->reply) &&
                    acct_may_hear(verdict.perms, request->reply, ""));
     }
     if (listens && !others_answered(a, leg) && leg->chain_count == 1 && !leg->vague &&
@@ -325,7 +325,7 @@ static void check_session(struct sim_world *w, struct acct_session *s)
     } else if (s->spoke && !verdict.accepted) {
         sim_fail(w, "c%u: is still here, though nobody may be", s->index);
     }
-    for (uint32_t i = 0; i < s->sub_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < s->sub_count && !w->seed.failed; i++) {
         const struct acct_sub *sub = &s->subs[i];
         if (sub->state == ACCT_LIVE &&
             !acct_may_subscribe(verdict.perms, sub->pattern, acct_queue_name(sub->queue))) {
@@ -397,7 +397,7 @@ static uint32_t check_interest(struct sim_world *w, const char *account, uint32_
     struct interests all = { .w = w };
     uint32_t local = 0;
     collect_interest(&all, id);
-    for (uint32_t i = 0; i < all.count && !w->failed; i++) {
+    for (uint32_t i = 0; i < all.count && !w->seed.failed; i++) {
         const struct interest *item = &all.items[i];
         bool own = kind_of(item) == RB_QUEUE_LOCAL; /* every shard has one; it counts once */
         bool service = strncmp(item->subject, "$SYS.", 5) == 0;
@@ -492,7 +492,7 @@ static void check_account(struct sim_world *w, uint32_t account, const struct re
     } else if (listed != subs + shadows) {
         sim_fail(w, "%s: %u subscriptions listed, %u of clients and %u for importers",
                  acct_names[account], listed, subs, shadows);
-    } else if (in_msgs < confirmed || in_msgs > w->totals.publications) {
+    } else if (in_msgs < confirmed || in_msgs > w->totals->publications) {
         sim_fail(w, "%s: in_msgs %llu, at least %llu were said", acct_names[account],
                  (unsigned long long)in_msgs, (unsigned long long)confirmed);
     } else if (a->max_conns[account] >= 0 && !a->moved && members > a->max_conns[account]) {
@@ -525,22 +525,22 @@ void acct_check_quiet(struct sim_world *w)
 {
     struct acct_world *a = acct_of(w);
     struct receivers all = { 0 };
-    for (uint32_t i = 0; i < a->session_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < a->session_count && !w->seed.failed; i++) {
         check_session(w, a->sessions[i]);
     }
     collect(a, &all);
-    for (uint32_t i = 0; i < ACCT_MAX && !w->failed; i++) {
+    for (uint32_t i = 0; i < ACCT_MAX && !w->seed.failed; i++) {
         check_account(w, i, &all);
     }
-    for (uint32_t i = a->epoch_pub; i < a->pub_count && !w->failed; i++) {
+    for (uint32_t i = a->epoch_pub; i < a->pub_count && !w->seed.failed; i++) {
         check_pub(w, &all, i);
     }
-    for (uint32_t i = 0; i < a->leg_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < a->leg_count && !w->seed.failed; i++) {
         check_leg(w, &a->legs[i]);
     }
     free(all.items);
     begin_epoch(a);
-    w->totals.quiets++;
+    w->totals->quiet_points++;
 }
 
 void acct_check_empty(struct sim_world *w)
@@ -548,7 +548,7 @@ void acct_check_empty(struct sim_world *w)
     for (uint32_t id = 0; id < w->accounts.slot_count; id++) {
         struct interests all = { .w = w };
         collect_interest(&all, id);
-        for (uint32_t i = 0; i < all.count && !w->failed; i++) {
+        for (uint32_t i = 0; i < all.count && !w->seed.failed; i++) {
             const struct interest *item = &all.items[i];
             if (kind_of(item) != RB_QUEUE_LOCAL && strncmp(item->subject, "_R_.", 4) != 0 &&
                 strncmp(item->subject, "$SYS.", 5) != 0) {

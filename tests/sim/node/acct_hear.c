@@ -132,7 +132,7 @@ static uint32_t need_leg(struct acct_session *s, const struct acct_pub *pub,
     }
     a->legs = sim_grow(a->legs, &a->leg_cap, a->leg_count + 1, sizeof(*a->legs));
     struct acct_leg *leg = &a->legs[a->leg_count];
-    *leg = (struct acct_leg){ .pub = pub_index, .active_ns = rb_sim_net_now(s->w->net) };
+    *leg = (struct acct_leg){ .pub = pub_index, .active_ns = s->w->now_ns };
     snprintf(leg->token, sizeof(leg->token), "%.47s", heard->reply);
     learn_chains(s, leg, pub, sub, heard->subject);
     return a->leg_count++;
@@ -144,7 +144,7 @@ static void remember_answer(struct acct_session *s, const struct acct_pub *pub,
     struct acct_world *a = acct_of(s->w);
     bool crossed = strncmp(heard->reply, "_R_.", 4) == 0;
     uint32_t leg = crossed ? need_leg(s, pub, sub, heard) : UINT32_MAX;
-    a->crossed += crossed;
+    s->w->totals->crossed += crossed;
     struct acct_answer *answer = acct_find_answer(s, heard->reply);
     if (answer == NULL) {
         s->answers = sim_grow(s->answers, &s->answer_cap, s->answer_count + 1, sizeof(*s->answers));
@@ -156,7 +156,7 @@ static void remember_answer(struct acct_session *s, const struct acct_pub *pub,
     }
     answer->copies++;
     answer->login = sub->login;
-    answer->heard_ns = rb_sim_net_now(s->w->net);
+    answer->heard_ns = s->w->now_ns;
 }
 
 /** The most copies that any mix of policies gives this subscription. The server removes
@@ -265,7 +265,7 @@ static void judge_response(struct acct_session *s, struct acct_pub *pub,
     if (strcmp(heard->subject, a->pubs[leg->pub].reply) != 0) {
         return;
     }
-    a->answered++;
+    s->w->totals->answered++;
     if (pub->root_delivered++ == 0 && fresh) {
         leg->came++;
         bool single = leg->chain_count > 0;
@@ -352,7 +352,7 @@ static void judge_message(struct acct_session *s, struct acct_sub *sub, struct a
     }
     sub->delivered++;
     pub->delivered++;
-    w->totals.deliveries++;
+    w->totals->deliveries++;
     acct_sub_count_down(sub);
 }
 
@@ -386,7 +386,7 @@ static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struc
             pub->delivered > 0 || ++pub->refused > 1) {
             sim_fail(w, "c%u: 503 nobody asked for on %s", s->index, heard->subject);
         }
-        w->totals.refusals++;
+        w->totals->refusals++;
         return;
     }
     for (uint32_t i = 0; i < a->leg_count; i++) {
@@ -401,7 +401,7 @@ static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struc
                 copies_max(s, sub, pub, heard->subject) > 0) {
                 pub->delivered++;
                 sub->delivered++;
-                w->totals.deliveries++;
+                w->totals->deliveries++;
                 acct_sub_count_down(sub);
                 return;
             }
@@ -425,7 +425,7 @@ static void hear_event(struct acct_session *s, struct acct_sub *sub, const struc
         sim_fail(w, "c%u sid %u: hears an event on %s", s->index, heard->sid, heard->subject);
     }
     sub->delivered++;
-    w->totals.deliveries++;
+    w->totals->deliveries++;
     acct_sub_count_down(sub);
 }
 
@@ -438,7 +438,7 @@ void acct_hear_message(struct acct_session *s, const struct acct_heard *heard)
         heard->sid == 0 || heard->sid > s->sub_count ? NULL : &s->subs[heard->sid - 1];
     sim_trace(w, "c%u hears %.*s", s->index, (int)heard->line.len - 2,
               (const char *)heard->line.ptr);
-    if (sub == NULL || !acct_match(sub->pattern, heard->subject)) {
+    if (sub == NULL || !sim_match(sub->pattern, heard->subject)) {
         sim_fail(w, "c%u: a message for no subscription of it: %s", s->index, heard->subject);
         return;
     }

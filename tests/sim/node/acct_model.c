@@ -37,26 +37,6 @@ static bool is(const char *token, const char *what)
     return strcmp(token, what) == 0;
 }
 
-bool acct_match(const char *pattern, const char *subject)
-{
-    struct words p, s;
-    if (!split(pattern, &p) || !split(subject, &s)) {
-        return false;
-    }
-    for (uint32_t i = 0; i < p.count; i++) {
-        if (i >= s.count) {
-            return false;
-        }
-        if (is(p.at[i], ">")) {
-            return true;
-        }
-        if (!is(p.at[i], "*") && !is(p.at[i], s.at[i])) {
-            return false;
-        }
-    }
-    return p.count == s.count;
-}
-
 /* Every subject of `inner` is one of `outer`. */
 static bool covers(const char *outer, const char *inner)
 {
@@ -156,10 +136,10 @@ bool acct_may_publish(const struct acct_perms *perms, const char *subject)
     }
     bool allowed = !perms->pub_allow.set;
     for (uint32_t i = 0; i < perms->pub_allow.count; i++) {
-        allowed = allowed || acct_match(perms->pub_allow.entries[i].subject, subject);
+        allowed = allowed || sim_match(perms->pub_allow.entries[i].subject, subject);
     }
     for (uint32_t i = 0; i < perms->pub_deny.count; i++) {
-        allowed = allowed && !acct_match(perms->pub_deny.entries[i].subject, subject);
+        allowed = allowed && !sim_match(perms->pub_deny.entries[i].subject, subject);
     }
     return allowed;
 }
@@ -169,7 +149,7 @@ bool acct_may_hear(const struct acct_perms *perms, const char *subject, const ch
 {
     for (uint32_t i = 0; perms != NULL && i < perms->sub_deny.count; i++) {
         const char *denied = perms->sub_deny.entries[i].queue;
-        bool applies = denied[0] == '\0' || (queue[0] != '\0' && acct_match(denied, queue));
+        bool applies = denied[0] == '\0' || (queue[0] != '\0' && sim_match(denied, queue));
         if (applies && covers(perms->sub_deny.entries[i].subject, subject)) {
             return false;
         }
@@ -192,7 +172,7 @@ bool acct_may_subscribe(const struct acct_perms *perms, const char *pattern, con
             plain = true;
         } else if (queue[0] != '\0') {
             queued = true;
-            matched = matched || acct_match(wanted, queue);
+            matched = matched || sim_match(wanted, queue);
         }
     }
     if (perms->sub_allow.set && !(queued ? matched : plain)) {
@@ -326,7 +306,7 @@ static void map(const struct acct_account *account, struct acct_choices *choices
     for (uint32_t i = 0; i < account->mapping_count; i++) {
         const struct acct_mapping *mapping = &account->mappings[i];
         char out[ACCT_TEXT];
-        if (!acct_match(mapping->source, subject)) {
+        if (!sim_match(mapping->source, subject)) {
             continue;
         }
         uint32_t sum = 0;
@@ -386,7 +366,7 @@ uint32_t acct_copies(const struct acct_policy *p, const struct acct_points *poin
     for (uint32_t i = 0; i < points->count; i++) {
         const struct acct_point *at = &points->at[i];
         char local[ACCT_TEXT];
-        if (at->account == account && acct_match(pattern, at->subject) &&
+        if (at->account == account && sim_match(pattern, at->subject) &&
             acct_may_hear(perms, at->subject, queue)) {
             copies += heard == NULL || same_subject(at, at->subject, heard);
         }
@@ -394,7 +374,7 @@ uint32_t acct_copies(const struct acct_policy *p, const struct acct_points *poin
         for (uint32_t j = 0; at->parent == UINT32_MAX && j < own->import_count; j++) {
             const struct acct_import *import = &own->imports[j];
             if (!import->service && import->from == at->account &&
-                acct_import_subject(import, at->subject, local) && acct_match(pattern, local) &&
+                acct_import_subject(import, at->subject, local) && sim_match(pattern, local) &&
                 acct_may_hear(perms, local, queue)) {
                 copies += heard == NULL || same_subject(at, local, heard);
             }

@@ -4,36 +4,30 @@
 
 #include <stdlib.h>
 
-static uint32_t pick_of(struct sim_world *w, uint32_t a, uint32_t b, uint32_t c)
-{
-    uint32_t draw = sim_below(w, 3);
-    return draw == 0 ? a : draw == 1 ? b : c;
-}
-
 static void draw_node(struct sim_world *w)
 {
     struct sim_plan *plan = &w->plan;
     struct rb_sim_net_options *net = &plan->net;
     rb_config_defaults(&plan->config);
-    plan->config.ping_interval_ns = 120000 * ACCT_MS;
+    plan->config.ping_interval_ns = 120000 * MS;
     plan->shard_count = 1 + sim_below(w, 5);
     plan->client_count = 3 + sim_below(w, 10);
     plan->action_count = 60 + sim_below(w, 300);
     plan->quiet_every = 15 + sim_below(w, 80);
-    plan->cork_permille = pick_of(w, 0, 300, 700);
-    plan->stall_permille = pick_of(w, 0, 0, 20);
-    plan->churn_permille = pick_of(w, 5, 20, 50);
-    plan->starve_permille = pick_of(w, 0, 5, 40);
-    plan->steps_max = pick_of(w, 4, 6, 20);
-    plan->jump_permille = pick_of(w, 0, 3, 10);
+    plan->cork_permille = SEED_PICK(&w->seed, 0, 300, 700);
+    plan->stall_permille = SEED_PICK(&w->seed, 0, 0, 20);
+    plan->churn_permille = SEED_PICK(&w->seed, 5, 20, 50);
+    plan->starve_permille = SEED_PICK(&w->seed, 0, 5, 40);
+    plan->steps_max = SEED_PICK(&w->seed, 4, 6, 20);
+    plan->jump_permille = SEED_PICK(&w->seed, 0, 3, 10);
     plan->log_all = sim_chance(w, 100);
-    net->seed = w->seed ^ 0xacc7;
-    net->delay_max_ns = pick_of(w, 0, 100, 3000) * 1000ull;
-    net->split_permille = pick_of(w, 0, 50, 300);
-    net->short_write_permille = pick_of(w, 0, 50, 300);
+    net->seed = w->seed.number ^ 0xacc7;
+    net->delay_max_ns = SEED_PICK(&w->seed, 0, 100, 3000) * 1000ull;
+    net->split_permille = SEED_PICK(&w->seed, 0, 50, 300);
+    net->short_write_permille = SEED_PICK(&w->seed, 0, 50, 300);
     net->reset_permille = sim_chance(w, 200) ? 2 : 0;
-    net->window_bytes = pick_of(w, 16, 64, 256) * 1024;
-    net->recv_bytes_max = pick_of(w, 100, 4096, 16384);
+    net->window_bytes = SEED_PICK(&w->seed, 16, 64, 256) * 1024;
+    net->recv_bytes_max = SEED_PICK(&w->seed, 100, 4096, 16384);
     if (sim_chance(w, 150)) { /* one shard sleeps until the rings towards it are full */
         plan->shard_count = 2 + sim_below(w, 3);
         plan->starve_permille = 100;
@@ -47,7 +41,7 @@ static void draw_node(struct sim_world *w)
     } else {
         acct_of(w)->big_permille = 100;
         acct_of(w)->burst = 15;
-        plan->body_max = pick_of(w, 100, 1000, 20000);
+        plan->body_max = SEED_PICK(&w->seed, 100, 1000, 20000);
     }
 }
 
@@ -99,7 +93,7 @@ void acct_trace_policy(struct sim_world *w, const struct acct_policy *p)
 {
     static const char *const logins[] = { "nothing", "users", "token", "single user" };
     sim_trace(w, "  asked for: %s, secret %u", logins[p->login], p->secret);
-    for (uint32_t i = 0; w->trace && i < ACCT_MAX; i++) {
+    for (uint32_t i = 0; w->seed.trace && i < ACCT_MAX; i++) {
         const struct acct_account *account = &p->accounts[i];
         for (uint32_t j = 0; j < account->import_count; j++) {
             const struct acct_import *import = &account->imports[j];
@@ -132,13 +126,13 @@ void acct_plan_draw(struct sim_world *w)
     w->acct = a;
     draw_node(w);
     draw_limits(w);
-    rb_env_seed(&env, w->seed ^ 0x4e6b6579);
+    rb_env_seed(&env, w->seed.number ^ 0x4e6b6579);
     env.entropy = draw_entropy;
     env.ctx = &env;
     a->uses_nkeys = sim_chance(w, 400);
     a->mappings = true;
-    a->reload_permille = pick_of(w, 0, 5, 20);
-    a->lazy_permille = pick_of(w, 0, 0, 700);
+    a->reload_permille = SEED_PICK(&w->seed, 0, 5, 20);
+    a->lazy_permille = SEED_PICK(&w->seed, 0, 0, 700);
     for (uint32_t i = 0; a->uses_nkeys && i < ACCT_NKEYS; i++) {
         if (rb_nkey_generate(&env, RB_NKEY_USER, &a->keys[i]) != RB_OK) {
             abort();

@@ -12,8 +12,6 @@
 #include "acct.h"
 #include "auth/password.h"
 
-#define SECOND 1000000000ll
-
 const char *const acct_names[ACCT_MAX] = { "$G", "$SYS", "A", "B", "C", "D", "E", "F" };
 const char *const acct_queues[3] = { "q", "q.x", "workers" };
 static const char *const words[] = { "a", "b", "c" };
@@ -76,7 +74,8 @@ static void draw_perms(struct sim_world *w, struct acct_perms *perms)
     draw_list(w, &perms->sub_deny, 400, false, true);
     perms->responses = sim_chance(w, 400);
     perms->responses_max = sim_chance(w, 300) ? -1 : 1 + (int64_t)sim_below(w, 3);
-    perms->responses_ttl_ns = sim_chance(w, 500) ? -1 : (1 + (int64_t)sim_below(w, 5)) * SECOND;
+    perms->responses_ttl_ns =
+        sim_chance(w, 500) ? -1 : (1 + (int64_t)sim_below(w, 5)) * (int64_t)SECOND;
     if (perms->responses && !perms->pub_allow.set) { /* invariant of struct rb_permissions */
         perms->pub_allow = (struct acct_list){ .set = true };
     }
@@ -170,7 +169,7 @@ static void draw_link(struct sim_world *w, struct acct_policy *p)
         .restricted = sim_chance(w, 300),
         .importer = into,
         .response = (enum rb_response_type)sim_below(w, 3),
-        .threshold_ns = sim_chance(w, 500) ? 0 : (1 + (int64_t)sim_below(w, 10)) * SECOND
+        .threshold_ns = sim_chance(w, 500) ? 0 : (1 + (int64_t)sim_below(w, 10)) * (int64_t)SECOND
     };
     if (sim_chance(w, 500)) {
         memcpy(exported->subject, import->subject, ACCT_TEXT);

@@ -69,9 +69,8 @@ static void reload_begin(struct sim_world *w)
     next->settings = settings;
     a->policy_new++;
     a->reload_in_epoch = a->group_unstable = true;
-    a->reloads++;
     memset(a->shard_new, 0, sizeof(a->shard_new));
-    sim_trace(w, "a reload begins: policy %u", a->policy_new);
+    sim_fault_note(&w->seed, FAULT_RELOAD, "policy %u", a->policy_new);
     acct_trace_policy(w, next);
     doom_sessions(w);
 }
@@ -201,7 +200,7 @@ static void begin_session(struct sim_world *w)
         if (a->uses_nkeys) { /* the nonce must be here first */
             for (uint32_t i = 0; i < 50 && !s->heard_info && w->starved == UINT32_MAX; i++) {
                 sim_turn_all(w);
-                rb_sim_net_advance(w->net, 1 * ACCT_MS);
+                w->now_ns = rb_sim_net_advance(w->net, 1 * MS);
                 acct_session_read(s, 4096);
             }
         }
@@ -335,9 +334,8 @@ static void act_answer(struct acct_session *s)
         struct acct_leg *way = &a->legs[leg];
         bool all = way->chain_count > 0 && !way->vague;
         for (uint32_t i = 0; i < way->chain_count; i++) {
-            all = all && rb_sim_net_now(w->net) > way->active_ns +
-                                                      (uint64_t)way->chains[i].threshold_ns +
-                                                      1000 * ACCT_MS;
+            all = all &&
+                  w->now_ns > way->active_ns + (uint64_t)way->chains[i].threshold_ns + 1000 * MS;
         }
         pub->late =
             all && way->pending == 1 && a->pubs[way->pub].confirmed && way->pub < a->epoch_pub;
@@ -446,10 +444,10 @@ static void act(struct sim_world *w)
 static void run_some(struct sim_world *w)
 {
     struct acct_world *a = acct_of(w);
-    for (uint32_t steps = sim_below(w, w->plan.steps_max); steps > 0 && !w->failed; steps--) {
+    for (uint32_t steps = sim_below(w, w->plan.steps_max); steps > 0 && !w->seed.failed; steps--) {
         switch (sim_below(w, 7)) {
         case 0:
-            rb_sim_net_advance(w->net, 1 * ACCT_MS);
+            w->now_ns = rb_sim_net_advance(w->net, 1 * MS);
             break;
         case 1:
             sim_turn_all(w);
@@ -482,7 +480,7 @@ static void make_quiet(struct sim_world *w)
         }
     }
     sim_drain(w);
-    if (!w->failed) {
+    if (!w->seed.failed) {
         acct_check_quiet(w);
     }
 }
@@ -531,7 +529,7 @@ static void request_in_peace(struct sim_world *w)
     } while (acct_choices_next(&choices));
     sim_drain(w);
     const struct acct_pub *pub = &a->pubs[index];
-    if (!w->failed && s->open && !pub->denied &&
+    if (!w->seed.failed && s->open && !pub->denied &&
         ((!some && pub->refused != 1) || (!none && pub->refused != 0))) {
         sim_fail(w, "c%u: request on %s was refused %u times; %s wants it", s->index, subject,
                  pub->refused, some ? "somebody" : "nobody");
@@ -541,10 +539,10 @@ static void request_in_peace(struct sim_world *w)
 static void quiet_point(struct sim_world *w)
 {
     make_quiet(w);
-    for (uint32_t i = 0; i < 2 && !w->failed; i++) {
+    for (uint32_t i = 0; i < 2 && !w->seed.failed; i++) {
         request_in_peace(w);
     }
-    if (!w->failed) {
+    if (!w->seed.failed) {
         make_quiet(w);
     }
 }
@@ -556,17 +554,17 @@ static void jump(struct sim_world *w)
     for (uint32_t i = 0; i < a->session_count; i++) {
         acct_session_stall(a->sessions[i], false);
     }
-    w->totals.jumps++;
-    uint64_t ns = sim_chance(w, 500) ? 3000 * ACCT_MS : 13000 * ACCT_MS;
-    sim_trace(w, "%llu ms pass", (unsigned long long)(ns / ACCT_MS));
+    w->totals->time_jumps++;
+    uint64_t ns = sim_chance(w, 500) ? 3000 * MS : 13000 * MS;
+    sim_trace(w, "%llu ms pass", (unsigned long long)(ns / MS));
     sim_pass_time(w, ns);
 }
 
 /** Nobody is left: after the longest threshold no answer may be awaited. */
 static void check_responses(struct sim_world *w)
 {
-    sim_pass_time(w, 125000 * ACCT_MS);
-    for (uint32_t i = 0; i < w->plan.shard_count && !w->failed; i++) {
+    sim_pass_time(w, 125000 * MS);
+    for (uint32_t i = 0; i < w->plan.shard_count && !w->seed.failed; i++) {
         struct rb_core *core = rb_shard_core(w->shards[i]);
         if (!rb_list_empty(&core->responses) || core->response_map.count != 0) {
             sim_fail(w, "shard %u: answers are awaited after their time", i);
@@ -580,13 +578,13 @@ void acct_run(struct sim_world *w)
     for (uint32_t i = 0; i < w->plan.client_count; i++) {
         begin_session(w);
     }
-    for (uint32_t i = 1; i <= w->plan.action_count && !w->failed; i++) {
+    for (uint32_t i = 1; i <= w->plan.action_count && !w->seed.failed; i++) {
         w->lazy_work = a->lazy_permille > 0;
         act(w);
         run_some(w);
         if (w->starved == UINT32_MAX && sim_chance(w, w->plan.starve_permille)) {
             w->starved = sim_below(w, w->plan.shard_count);
-            sim_trace(w, "shard %u gets no more turns", w->starved);
+            sim_fault_note(&w->seed, FAULT_STALL, "%u", w->starved);
         }
         if (sim_chance(w, a->reload_permille)) {
             reload_begin(w);
@@ -594,23 +592,23 @@ void acct_run(struct sim_world *w)
         if (sim_chance(w, w->plan.jump_permille)) {
             jump(w);
         }
-        if (i % w->plan.quiet_every == 0 && !w->failed) {
+        if (i % w->plan.quiet_every == 0 && !w->seed.failed) {
             quiet_point(w);
         }
     }
     reload_finish(w);
-    if (w->failed || sim_chance(w, 300)) {
+    if (w->seed.failed || sim_chance(w, 300)) {
         return; /* the node stops in the middle of things */
     }
     quiet_point(w);
-    if (w->failed || sim_chance(w, 300)) {
+    if (w->seed.failed || sim_chance(w, 300)) {
         return;
     }
     for (uint32_t i = 0; i < a->session_count; i++) {
         acct_session_close(a->sessions[i], sim_chance(w, 300));
     }
     sim_drain(w);
-    if (!w->failed) {
+    if (!w->seed.failed) {
         acct_check_empty(w);
         check_responses(w);
     }
@@ -628,7 +626,7 @@ static void flush_all(struct sim_world *w)
 static bool read_all(struct sim_world *w)
 {
     bool work = false;
-    for (uint32_t i = 0; i < acct_of(w)->session_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < acct_of(w)->session_count && !w->seed.failed; i++) {
         work |= acct_session_read(acct_of(w)->sessions[i], SIM_READ_BYTES);
     }
     return work;
@@ -644,7 +642,7 @@ static void end_all(struct sim_world *w)
 static void check_ended(struct sim_world *w)
 {
     for (uint32_t i = 0; i < acct_of(w)->session_count; i++) {
-        if (acct_of(w)->sessions[i]->open && !w->failed) {
+        if (acct_of(w)->sessions[i]->open && !w->seed.failed) {
             sim_fail(w, "c%u: still open after the node stopped", i);
         }
     }

@@ -90,7 +90,7 @@ struct acct_session *acct_session_open(struct sim_world *w)
             s->doom |= ACCT_DOOM_CONNS; /* an open connection belongs to "$G" before CONNECT */
         }
     }
-    w->totals.sessions++;
+    w->totals->sessions++;
     sim_trace(w, "c%u opens", s->index);
     return s;
 }
@@ -308,7 +308,7 @@ uint32_t acct_session_pub(struct acct_session *s, const char *subject, const cha
                               .policy_last = UINT32_MAX,
                               .account = UINT32_MAX,
                               .stamp = ++a->stamp,
-                              .said_ns = rb_sim_net_now(w->net),
+                              .said_ns = w->now_ns,
                               .leg = leg,
                               .answer = UINT32_MAX,
                               .silent = !s->echo,
@@ -350,7 +350,7 @@ uint32_t acct_session_pub(struct acct_session *s, const char *subject, const cha
             s->must_die = s->must_die || (a->policy_done == a->policy_new && s->connect_sent);
         }
     }
-    w->totals.publications++;
+    w->totals->publications++;
     return index;
 }
 
@@ -433,15 +433,15 @@ static size_t hear_line(void *session, struct rb_slice input)
 static void judge_end(struct acct_session *s)
 {
     struct sim_world *w = s->w;
-    if (w->stopping || w->failed) {
+    if (w->stopping || w->seed.failed) {
         return;
     }
     if (rb_sim_peer_broken(s->wire.peer)) {
-        w->totals.faults++;
+        w->totals->ended_by_reset++;
         return;
     }
     if (s->login_confirmed == 0 && !s->heard_doom) {
-        w->totals.slow++; /* without CONNECT not much may wait for it */
+        w->totals->ended_slow++; /* without CONNECT not much may wait for it */
         return;
     }
     if (s->doom == 0) {
@@ -449,7 +449,7 @@ static void judge_end(struct acct_session *s)
     } else if (!s->heard_doom && (s->doom & ACCT_DOOM_SILENT) == 0 && !s->was_stalled) {
         sim_fail(w, "c%u: ended without a last word", s->index);
     }
-    acct_of(w)->doomed++;
+    s->w->totals->doomed++;
 }
 
 bool acct_session_read(struct acct_session *s, size_t cap)

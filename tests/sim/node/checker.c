@@ -19,29 +19,6 @@
 
 #define LAST_WORD_NS 1000000000ull /* the server waits so long for its output to be taken */
 
-bool sim_match(const char *pattern, const char *subject)
-{
-    for (const char *at = subject; *at != '\0'; at++) {
-        if (*at == '.' && (at == subject || at[1] == '.' || at[1] == '\0')) {
-            return false; /* an empty token: nobody's */
-        }
-    }
-    for (;;) {
-        size_t p = strcspn(pattern, "."), s = strcspn(subject, ".");
-        if (p == 1 && pattern[0] == '>' && pattern[1] == '\0') {
-            return s > 0;
-        }
-        if (!(p == 1 && pattern[0] == '*') && (p != s || memcmp(pattern, subject, p) != 0)) {
-            return false;
-        }
-        if (pattern[p] == '\0' || subject[s] == '\0') {
-            return pattern[p] == subject[s];
-        }
-        pattern += p + 1;
-        subject += s + 1;
-    }
-}
-
 static bool wants(const struct sim_session *s, const struct sim_subscription *sub, uint32_t subject)
 {
     return sub->pattern != SIM_PATTERN_INBOX && s->world->subjects.match[sub->pattern][subject];
@@ -78,25 +55,25 @@ void sim_check_end(struct sim_session *s)
     uint64_t needed_ns = s->stall_longest_ns + /* a window goes with each delay */
                          owed_bytes / w->plan.net.window_bytes * 2 * w->plan.net.delay_max_ns;
     bool over = owed_bytes > limit || needed_ns >= config->write_deadline_ns / 2;
-    if (w->stopping || w->failed) {
+    if (w->stopping || w->seed.failed) {
         return;
     }
     if (rb_sim_peer_broken(s->wire.peer)) {
-        w->totals.faults++;
+        w->totals->ended_by_reset++;
         sim_trace(w, "c%u: a fault broke it", s->index);
     } else if (s->dying &&
-               (rb_sim_net_now(w->net) - s->dying_ns >= LAST_WORD_NS ||
+               (w->now_ns - s->dying_ns >= LAST_WORD_NS ||
                 ((s->last_words == NULL || s->heard_last_words) && s->wire.in_len == 0))) {
-        w->totals.crimes++;
+        w->totals->ended_for_errors++;
         sim_trace(w, "c%u: ended for what it did", s->index);
     } else if (s->heard_stale || (!over && s->stall_longest_ns >= config->ping_interval_ns)) {
-        w->totals.stale++;
+        w->totals->ended_stale++;
         sim_trace(w, "c%u: ended as stale", s->index);
         if (s->stall_longest_ns < config->ping_interval_ns) {
             sim_fail(w, "c%u: ended as stale, but it read all the time", s->index);
         }
     } else if (over) {
-        w->totals.slow++;
+        w->totals->ended_slow++;
         sim_trace(w, "c%u: ended as a slow consumer", s->index);
     } else if (!s->dying) {
         sim_fail(w, "c%u: ended by the server without a reason", s->index);
@@ -168,7 +145,7 @@ static void check_groups_complete(struct sim_world *w)
         if (w->group_disordered[queue]) {
             sim_fail(w, "queue %s: out of order though no member went", sim_queue_names[queue]);
         }
-        for (uint32_t i = w->epoch_pub; i < w->pub_count && !w->failed; i++) {
+        for (uint32_t i = w->epoch_pub; i < w->pub_count && !w->seed.failed; i++) {
             struct sim_publication *pub = &w->pubs[i];
             if (pub->queue_count[queue] == 0 && confirmed(w, pub) && group_owed(w, queue, pub)) {
                 sim_fail(w, "queue %s: c%u #%u on %s never came", sim_queue_names[queue],
@@ -181,7 +158,7 @@ static void check_groups_complete(struct sim_world *w)
 static void check_complete(struct sim_world *w)
 {
     uint8_t *got = malloc(w->pub_count - w->epoch_pub + 1);
-    for (uint32_t i = 0; i < w->session_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
         struct sim_session *s = w->sessions[i];
         if (!s->open) {
             continue;
@@ -191,7 +168,7 @@ static void check_complete(struct sim_world *w)
         } else if (s->wire.in_len > 0) {
             sim_fail(w, "c%u: the rest of a line or message is missing", s->index);
         }
-        for (uint32_t j = 0; j < s->sub_count && !w->failed; j++) {
+        for (uint32_t j = 0; j < s->sub_count && !w->seed.failed; j++) {
             if (s->subs[j].queue == SIM_PLAIN && !s->subs[j].ended) {
                 check_sub_complete(s, &s->subs[j], got);
             }
@@ -311,7 +288,7 @@ static uint64_t check_interests(struct sim_world *w)
     if (all.count > 0) {
         qsort(all.items, all.count, sizeof(*all.items), compare_interest);
     }
-    for (uint32_t begin = 0, end; begin < all.count && !w->failed; begin = end) {
+    for (uint32_t begin = 0, end; begin < all.count && !w->seed.failed; begin = end) {
         for (end = begin; end < all.count && compare_key(&all.items[begin], &all.items[end]) == 0;
              end++) {
             local += all.items[end].local;
@@ -354,13 +331,13 @@ static void check_counters(struct sim_world *w, uint64_t local)
         sim_fail(w, "%llu subscriptions counted, %llu listed, %llu in the clients",
                  (unsigned long long)subs, (unsigned long long)local, (unsigned long long)believed);
     }
-    if (in_msgs < confirmed_count || in_msgs > w->totals.publications + w->session_count) {
+    if (in_msgs < confirmed_count || in_msgs > w->totals->publications + w->session_count) {
         sim_fail(w, "in_msgs %llu, published %llu, confirmed %llu", (unsigned long long)in_msgs,
-                 (unsigned long long)w->totals.publications, (unsigned long long)confirmed_count);
+                 (unsigned long long)w->totals->publications, (unsigned long long)confirmed_count);
     }
-    if (out_msgs < w->totals.deliveries) {
+    if (out_msgs < w->totals->deliveries) {
         sim_fail(w, "out_msgs %llu, delivered %llu", (unsigned long long)out_msgs,
-                 (unsigned long long)w->totals.deliveries);
+                 (unsigned long long)w->totals->deliveries);
     }
     if (slow + stale > w->session_count) {
         sim_fail(w, "%llu slow consumers, %llu stale, %u connections in all",
@@ -387,16 +364,16 @@ static void begin_epoch(struct sim_world *w)
         }
     }
     w->epoch_pub = w->pub_count;
-    w->totals.quiets++;
+    w->totals->quiet_points++;
 }
 
 void sim_check_quiet(struct sim_world *w)
 {
-    if (w->failed) {
+    if (w->seed.failed) {
         return;
     }
     check_complete(w);
-    if (!w->failed) {
+    if (!w->seed.failed) {
         check_counters(w, check_interests(w));
     }
     begin_epoch(w);

@@ -52,7 +52,7 @@ struct sim_session *sim_session_open(struct sim_world *w)
     s->open = true;
     s->verbose = s->pedantic = s->echo = true;
     s->sid_prefix = sim_chance(w, 700) ? "" : "sub-";
-    w->totals.sessions++;
+    w->totals->sessions++;
     sim_trace(w, "c%u opens", s->index);
     return s;
 }
@@ -186,7 +186,7 @@ void sim_session_crime(struct sim_session *s)
     uint32_t pick = sim_below(s->world, 8);
     say_text(s, crimes[pick].text);
     s->dying = true;
-    s->dying_ns = rb_sim_net_now(s->world->net);
+    s->dying_ns = s->world->now_ns;
     s->last_words = crimes[pick].answer;
     expect(s, SIM_LAST_WORDS);
     for (uint32_t i = 0; i < s->sub_count; i++) {
@@ -277,7 +277,7 @@ struct sim_publication *sim_session_pub(struct sim_session *s, uint32_t subject,
         expect(s, SIM_BAD_PUBLISH);
     }
     operate(s);
-    w->totals.publications++;
+    w->totals->publications++;
     return pub;
 }
 
@@ -448,7 +448,7 @@ bool sim_session_read(struct sim_session *s, size_t cap)
 
 void sim_session_stall(struct sim_session *s, bool stalled)
 {
-    uint64_t now_ns = rb_sim_net_now(s->world->net);
+    uint64_t now_ns = s->world->now_ns;
     if (s->stalled == stalled || !s->open) {
         return;
     }
@@ -491,7 +491,7 @@ static void flush_all(struct sim_world *w)
 static bool read_all(struct sim_world *w)
 {
     bool work = false;
-    for (uint32_t i = 0; i < w->session_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
         work |= sim_session_read(w->sessions[i], SIM_READ_BYTES);
     }
     return work;
@@ -507,7 +507,7 @@ static void end_all(struct sim_world *w)
 static void check_ended(struct sim_world *w)
 {
     for (uint32_t i = 0; i < w->session_count; i++) {
-        if (w->sessions[i]->open && !w->failed) {
+        if (w->sessions[i]->open && !w->seed.failed) {
             sim_fail(w, "c%u: still open after the node stopped", i);
         }
     }

@@ -121,7 +121,7 @@ static void hear_no_responders(struct sim_session *s, const struct sim_heard *he
         !rb_slice_equal(heard->payload, rb_slice_of(text, body))) {
         sim_fail(w, "c%u: malformed 503 for %s", s->index, wanted);
     }
-    w->totals.refusals++;
+    w->totals->refusals++;
     if (++pub->refused_count > 1 || pub->delivered_count > 0) {
         sim_fail(w, "c%u: %s refused %u times, delivered %u times", s->index, subject,
                  pub->refused_count, pub->delivered_count);
@@ -199,7 +199,7 @@ static void check_delivery(struct sim_session *s, struct sim_subscription *sub,
     sub->got = sim_grow(sub->got, &sub->got_cap, sub->got_count + 1, sizeof(*sub->got));
     sub->got[sub->got_count++] = (uint32_t)(pub - w->pubs);
     pub->delivered_count++;
-    w->totals.deliveries++;
+    w->totals->deliveries++;
 }
 
 void sim_hear_message(struct sim_session *s, const struct sim_heard *heard)

@@ -16,8 +16,8 @@ static void log_sink(void *ctx, enum rb_log_level level, const char *message)
 {
     static const char *const names[] = { "FTL", "ERR", "WRN", "INF", "DBG", "TRC" };
     struct sim_world *w = ctx;
-    w->totals.over_pending += strstr(message, "MaxPending of") != NULL;
-    w->totals.over_deadline += strstr(message, "WriteDeadline of") != NULL;
+    w->totals->over_pending += strstr(message, "MaxPending of") != NULL;
+    w->totals->over_deadline += strstr(message, "WriteDeadline of") != NULL;
     sim_trace(w, "[%s] %s", names[level], message);
 }
 
@@ -37,7 +37,7 @@ static bool share(struct sim_world *w)
 {
     w->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = w };
     w->log.trace = w->plan.log_all;
-    w->log.debug = w->plan.log_all || w->trace;
+    w->log.debug = w->plan.log_all || w->seed.trace;
     struct rb_node_shared *shared = &w->shared;
     shared->config = &w->plan.config;
     shared->log = &w->log;
@@ -78,7 +78,7 @@ static void free_shared(struct sim_world *w)
 
 static bool start_shard(struct sim_world *w, uint32_t index)
 {
-    rb_sim_env_init(&w->envs[index], w->net, w->seed * 64 + index);
+    rb_sim_env_init(&w->envs[index], w->net, w->seed.number * 64 + index);
     struct rb_budget *budget = &w->budgets[index];
     if (rb_sim_transport_create(w->net, 0, index, budget, &w->transports[index]) != RB_OK) {
         return false;
@@ -89,12 +89,13 @@ static bool start_shard(struct sim_world *w, uint32_t index)
         .env = &w->envs[index],
         .transport = w->transports[index],
         .budget = budget,
-        .interest_blocks = w->seed % 2 == 0 ? RB_MAIL_BLOCKS_MAX : 0, /* so that rings fill up */
+        .interest_blocks =
+            w->seed.number % 2 == 0 ? RB_MAIL_BLOCKS_MAX : 0, /* so that rings fill up */
     };
     if (rb_shard_create(&options, &w->shards[index]) != RB_OK) {
         return false;
     }
-    rb_chores_cut_short(&rb_shard_core(w->shards[index])->chores, w->seed);
+    rb_chores_cut_short(&rb_shard_core(w->shards[index])->chores, w->seed.number);
     return true;
 }
 
@@ -105,6 +106,7 @@ bool sim_node_start(struct sim_world *w)
         rb_mail_init(&w->mail, w->plan.shard_count) != RB_OK) {
         return false;
     }
+    w->now_ns = rb_sim_net_now(w->net);
     if (!share(w)) {
         return false;
     }
@@ -125,7 +127,7 @@ static void count_again(struct sim_world *w, uint32_t index)
 {
     const struct rb_core *core = rb_shard_core(w->shards[index]);
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
-        w->totals.again += RB_CONTAINER(link, struct rb_conn, link_all)->again != NULL;
+        w->totals->waiting_connects += RB_CONTAINER(link, struct rb_conn, link_all)->again != NULL;
     }
 }
 
@@ -171,7 +173,7 @@ bool sim_turn(struct sim_world *w, uint32_t index)
     bool work = rb_shard_turn(w->shards[index], sim_chance(w, 200) ? -1 : 0); /* never blocks */
     for (uint32_t to = 0; to < w->plan.shard_count; to++) {
         if (w->mail.boxes[index].pairs[to].out_count + 4 >= RB_MAIL_BLOCKS_MAX) {
-            w->totals.tight++;
+            w->totals->turns_in_tight_mail++;
             count_again(w, index);
             break;
         }
@@ -211,13 +213,13 @@ void sim_drain(struct sim_world *w)
     open_gates(w);
     w->starved = UINT32_MAX;
     w->lazy_work = false;
-    for (uint32_t round = 0; !w->failed; round++) {
+    for (uint32_t round = 0; !w->seed.failed; round++) {
         if (!move_all(w)) {
-            uint64_t due = rb_sim_net_due(w->net), now = rb_sim_net_now(w->net);
+            uint64_t due = rb_sim_net_due(w->net), now = w->now_ns;
             if (due == UINT64_MAX) {
                 return;
             }
-            rb_sim_net_advance(w->net, due - now);
+            w->now_ns = rb_sim_net_advance(w->net, due - now);
         }
         if (round == LIVELOCK_ROUNDS) {
             sim_fail(w, "no quiet after %d rounds", LIVELOCK_ROUNDS);
@@ -227,13 +229,13 @@ void sim_drain(struct sim_world *w)
 
 void sim_pass_time(struct sim_world *w, uint64_t ns)
 {
-    uint64_t end = rb_sim_net_now(w->net) + ns, step = ns / 50 + 1;
+    uint64_t end = w->now_ns + ns, step = ns / 50 + 1;
     uint32_t busy_rounds = 0;
     w->starved = UINT32_MAX; /* no thread sleeps for seconds */
     w->lazy_work = false;
-    while (rb_sim_net_now(w->net) < end && !w->failed) {
+    while (w->now_ns < end && !w->seed.failed) {
         if (!move_all(w) || ++busy_rounds > 10000) {
-            rb_sim_net_advance(w->net, step);
+            w->now_ns = rb_sim_net_advance(w->net, step);
             busy_rounds = 0;
         }
     }
@@ -257,11 +259,12 @@ static void stop_shards(struct sim_world *w)
     w->lazy_work = false;
     w->starved = UINT32_MAX;
     atomic_store(&w->shared.stopping, 1);
-    for (uint32_t round = 0; !all_stopped(w) && !w->failed; round++) {
+    for (uint32_t round = 0; !all_stopped(w) && !w->seed.failed; round++) {
         for (uint32_t i = 0; i < 4; i++) {
             sim_turn_all(w);
         }
-        rb_sim_net_advance(w->net, 10000000); /* nobody reads: last words run out of time */
+        w->now_ns =
+            rb_sim_net_advance(w->net, 10000000); /* nobody reads: last words run out of time */
         if (round == 2000) {
             sim_fail(w, "the shards do not stop");
         }
@@ -272,8 +275,8 @@ static void stop_shards(struct sim_world *w)
 static void end_clients(struct sim_world *w)
 {
     w->clients->end(w);
-    while (!w->failed && (w->clients->read(w) || rb_sim_net_due(w->net) != UINT64_MAX)) {
-        rb_sim_net_advance(w->net, 1000000000);
+    while (!w->seed.failed && (w->clients->read(w) || rb_sim_net_due(w->net) != UINT64_MAX)) {
+        w->now_ns = rb_sim_net_advance(w->net, 1000000000);
     }
     w->clients->check_ended(w);
 }
@@ -281,16 +284,16 @@ static void end_clients(struct sim_world *w)
 void sim_node_stop(struct sim_world *w)
 {
     stop_shards(w);
-    if (w->failed) {
+    if (w->seed.failed) {
         return;
     }
     w->clients->check_empty(w);
     end_clients(w);
-    for (uint32_t i = 0; i < w->plan.shard_count && !w->failed; i++) {
-        w->totals.gated += rb_counter_get(&rb_shard_stats(w->shards[i])->stalled);
+    for (uint32_t i = 0; i < w->plan.shard_count && !w->seed.failed; i++) {
+        w->totals->waits_at_gates += rb_counter_get(&rb_shard_stats(w->shards[i])->stalled);
         rb_shard_destroy(w->shards[i]);
     }
-    if (w->failed) {
+    if (w->seed.failed) {
         return;
     }
     rb_mail_deinit(&w->mail);
@@ -302,7 +305,7 @@ void sim_node_stop(struct sim_world *w)
                      (unsigned long long)w->budgets[i].used_bytes);
         }
     }
-    if (!w->failed) {
+    if (!w->seed.failed) {
         rb_sim_net_destroy(w->net);
     }
 }

@@ -28,7 +28,7 @@ void sim_wire_flush(struct sim_wire *wire, bool open)
 
 static void digest_bytes(struct sim_world *w, struct rb_slice bytes)
 {
-    w->digest = (w->digest ^ rb_slice_hash(bytes) ^ rb_sim_net_now(w->net)) * 0x100000001b3u;
+    w->seed.digest = (w->seed.digest ^ rb_slice_hash(bytes) ^ w->now_ns) * 0x100000001b3u;
 }
 
 size_t sim_wire_read(struct sim_world *w, struct sim_wire *wire, size_t cap,
@@ -45,7 +45,7 @@ size_t sim_wire_read(struct sim_world *w, struct sim_wire *wire, size_t cap,
     digest_bytes(w, rb_slice_of(wire->in + wire->in_len, len));
     wire->in_len += len;
     size_t at = 0;
-    while (at < wire->in_len && !w->failed) {
+    while (at < wire->in_len && !w->seed.failed) {
         size_t used = hear(session, rb_slice_of(wire->in + at, wire->in_len - at));
         if (used == 0) {
             break;

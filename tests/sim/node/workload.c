@@ -6,26 +6,17 @@
 #include "ringbus/bounds.h"
 #include "world.h"
 
-#define MS 1000000ull
 #define KIB 1024u
 
 /* ---- the plan ---- */
-
-static uint32_t pick(struct sim_world *w, const uint32_t *choices, uint32_t count)
-{
-    return choices[sim_below(w, count)];
-}
-#define PICK(w, ...)                                                                               \
-    pick((w), (const uint32_t[]){ __VA_ARGS__ },                                                   \
-         sizeof((const uint32_t[]){ __VA_ARGS__ }) / sizeof(uint32_t))
 
 static void draw_config(struct sim_world *w)
 {
     struct rb_config *config = &w->plan.config;
     rb_config_defaults(config);
-    config->max_payload = PICK(w, 1024 * KIB, 1024 * KIB, 64 * KIB, 16 * KIB, 2 * KIB);
+    config->max_payload = SEED_PICK(&w->seed, 1024 * KIB, 1024 * KIB, 64 * KIB, 16 * KIB, 2 * KIB);
     config->max_pending_bytes =
-        PICK(w, 64 * 1024 * KIB, 64 * 1024 * KIB, 1024 * KIB, 256 * KIB, 64 * KIB);
+        SEED_PICK(&w->seed, 64 * 1024 * KIB, 64 * 1024 * KIB, 1024 * KIB, 256 * KIB, 64 * KIB);
     if (config->max_pending_bytes < config->max_payload) {
         config->max_payload = (uint32_t)config->max_pending_bytes;
     }
@@ -38,17 +29,18 @@ static void draw_config(struct sim_world *w)
 static void draw_net(struct sim_world *w)
 {
     struct rb_sim_net_options *net = &w->plan.net;
-    net->seed = w->seed ^ 0x5eed;
-    net->delay_max_ns = PICK(w, 0, 50, 1000, 5000, 20000) * 1000ull;
-    net->delay_min_ns = net->delay_max_ns == 0 ? 0 : rb_env_random(&w->draw) % net->delay_max_ns;
-    net->split_permille = PICK(w, 0, 50, 300);
-    net->short_write_permille = PICK(w, 0, 50, 300);
-    net->reset_permille = PICK(w, 0, 0, 0, 1, 5);
-    net->window_bytes = PICK(w, 2, 16, 64, 256) * KIB;
-    net->recv_bytes_max = PICK(w, 64, 1000, 4 * KIB, RB_RECV_BYTES, RB_RECV_BYTES);
+    net->seed = w->seed.number ^ 0x5eed;
+    net->delay_max_ns = SEED_PICK(&w->seed, 0, 50, 1000, 5000, 20000) * 1000ull;
+    net->delay_min_ns =
+        net->delay_max_ns == 0 ? 0 : rb_env_random(&w->seed.draw) % net->delay_max_ns;
+    net->split_permille = SEED_PICK(&w->seed, 0, 50, 300);
+    net->short_write_permille = SEED_PICK(&w->seed, 0, 50, 300);
+    net->reset_permille = SEED_PICK(&w->seed, 0, 0, 0, 1, 5);
+    net->window_bytes = SEED_PICK(&w->seed, 2, 16, 64, 256) * KIB;
+    net->recv_bytes_max = SEED_PICK(&w->seed, 64, 1000, 4 * KIB, RB_RECV_BYTES, RB_RECV_BYTES);
     w->plan.config.ping_interval_ns = 120000 * MS;
     if (sim_chance(w, 250) && net->delay_max_ns <= 5 * MS && net->window_bytes >= 16 * KIB) {
-        w->plan.config.ping_interval_ns = PICK(w, 500, 2000, 3000) * MS;
+        w->plan.config.ping_interval_ns = SEED_PICK(&w->seed, 500, 2000, 3000) * MS;
         w->plan.config.ping_max = 1 + sim_below(w, 2);
     }
 }
@@ -128,25 +120,25 @@ void sim_plan_draw(struct sim_world *w)
     plan->client_count = 2 + sim_below(w, sim_chance(w, 300) ? 39 : 12);
     plan->action_count = 100 + sim_below(w, 400);
     plan->quiet_every = 20 + sim_below(w, 150);
-    plan->cork_permille = PICK(w, 0, 200, 600, 900);
-    plan->stall_permille = PICK(w, 0, 5, 30);
-    plan->churn_permille = PICK(w, 0, 5, 30);
-    plan->jump_permille = PICK(w, 0, 0, 3, 10);
-    plan->crime_permille = PICK(w, 0, 0, 5);
-    plan->starve_permille = PICK(w, 0, 0, 5, 30);
-    plan->steps_max = PICK(w, 4, 6, 6, 20);
+    plan->cork_permille = SEED_PICK(&w->seed, 0, 200, 600, 900);
+    plan->stall_permille = SEED_PICK(&w->seed, 0, 5, 30);
+    plan->churn_permille = SEED_PICK(&w->seed, 0, 5, 30);
+    plan->jump_permille = SEED_PICK(&w->seed, 0, 0, 3, 10);
+    plan->crime_permille = SEED_PICK(&w->seed, 0, 0, 5);
+    plan->starve_permille = SEED_PICK(&w->seed, 0, 0, 5, 30);
+    plan->steps_max = SEED_PICK(&w->seed, 4, 6, 6, 20);
     draw_config(w);
     draw_net(w);
     draw_hunger(w);
-    plan->body_max = PICK(w, 64, 1000, 8 * KIB, 40 * KIB, 100 * KIB);
+    plan->body_max = SEED_PICK(&w->seed, 64, 1000, 8 * KIB, 40 * KIB, 100 * KIB);
     uint32_t bounds[] = { plan->config.max_payload - SIM_HEADER_MAX, plan->net.recv_bytes_max * 32,
                           plan->net.window_bytes * 8 };
     for (uint32_t i = 0; i < 3; i++) {
         plan->body_max = plan->body_max < bounds[i] ? plan->body_max : bounds[i];
     }
     draw_subjects(w);
-    rb_env_seed(&w->gate_draw, w->seed ^ 0x9a7e);
-    plan->gates = w->seed % 10 == 2 || w->seed % 10 == 3 || w->seed % 10 == 9;
+    rb_env_seed(&w->gate_draw, w->seed.number ^ 0x9a7e);
+    plan->gates = w->seed.number % 10 == 2 || w->seed.number % 10 == 3 || w->seed.number % 10 == 9;
     sim_trace(w,
               "plan: shards=%u clients=%u actions=%u body=%u pending=%llu payload=%u "
               "ping=%llums deadline=%llums delay=%llu..%lluus split=%u short=%u reset=%u "
@@ -331,10 +323,10 @@ static void act(struct sim_world *w)
 /** Lets shards, net and clients go on for a while, in any order. */
 static void run_some(struct sim_world *w)
 {
-    for (uint32_t steps = sim_below(w, w->plan.steps_max); steps > 0 && !w->failed; steps--) {
+    for (uint32_t steps = sim_below(w, w->plan.steps_max); steps > 0 && !w->seed.failed; steps--) {
         switch (sim_below(w, 6)) {
         case 0:
-            rb_sim_net_advance(w->net, 1 * MS);
+            w->now_ns = rb_sim_net_advance(w->net, 1 * MS);
             break;
         case 1:
             sim_turn_all(w);
@@ -364,7 +356,7 @@ static void make_quiet(struct sim_world *w)
         }
     }
     sim_drain(w);
-    for (uint32_t i = 0; i < w->session_count && !w->failed; i++) {
+    for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
         if (w->sessions[i]->open && w->sessions[i]->dying) {
             sim_fail(w, "c%u: broke the protocol and was let live", i);
         }
@@ -408,7 +400,8 @@ static void request_in_peace(struct sim_world *w)
     sim_drain(w);
     uint32_t refused = w->pubs[index].refused_count;
     bool faulty = w->plan.net.reset_permille > 0;
-    if (!w->failed && s->open && interest != 2 && refused != (interest == 0 ? 1u : 0u) && !faulty) {
+    if (!w->seed.failed && s->open && interest != 2 && refused != (interest == 0 ? 1u : 0u) &&
+        !faulty) {
         sim_fail(w, "c%u: request on %s refused %u times, interest %u", s->index,
                  w->subjects.literal[subject], refused, interest);
     }
@@ -418,7 +411,7 @@ static void request_in_peace(struct sim_world *w)
 static void quiet_point(struct sim_world *w)
 {
     make_quiet(w);
-    for (uint32_t i = 0; i < 3 && !w->failed; i++) {
+    for (uint32_t i = 0; i < 3 && !w->seed.failed; i++) {
         request_in_peace(w);
     }
 }
@@ -444,7 +437,7 @@ static void stall_under_load(struct sim_world *w)
 /** Time enough for pings, stale clients and write deadlines. */
 static void jump(struct sim_world *w)
 {
-    w->totals.jumps++;
+    w->totals->time_jumps++;
     if (sim_chance(w, 500)) {
         stall_under_load(w);
     }
@@ -459,33 +452,33 @@ void sim_workload_run(struct sim_world *w)
     for (uint32_t i = 0; i < w->plan.client_count; i++) {
         open_session(w);
     }
-    for (uint32_t i = 1; i <= w->plan.action_count && !w->failed; i++) {
+    for (uint32_t i = 1; i <= w->plan.action_count && !w->seed.failed; i++) {
         w->gates_move = w->plan.gates;
         act(w);
         run_some(w);
         if (w->starved == UINT32_MAX && sim_chance(w, w->plan.starve_permille)) {
             w->starved = sim_below(w, w->plan.shard_count);
-            sim_trace(w, "shard %u gets no more turns", w->starved);
+            sim_fault_note(&w->seed, FAULT_STALL, "%u", w->starved);
         }
         if (sim_chance(w, w->plan.jump_permille)) {
             jump(w);
         }
-        if (i % w->plan.quiet_every == 0 && !w->failed) {
+        if (i % w->plan.quiet_every == 0 && !w->seed.failed) {
             quiet_point(w);
         }
     }
-    if (w->failed || sim_chance(w, 300)) {
+    if (w->seed.failed || sim_chance(w, 300)) {
         return; /* the node stops in the middle of things */
     }
     quiet_point(w);
-    if (w->failed || sim_chance(w, 300)) {
+    if (w->seed.failed || sim_chance(w, 300)) {
         return; /* the node stops with idle clients */
     }
     for (uint32_t i = 0; i < w->session_count; i++) {
         sim_session_close(w->sessions[i], sim_chance(w, 300));
     }
     sim_drain(w);
-    if (!w->failed) {
+    if (!w->seed.failed) {
         sim_check_empty(w);
     }
 }

@@ -16,6 +16,7 @@
 #include "core/account/records.h"
 #include "server/shard/mailbox.h"
 #include "server/shard/shard.h"
+#include "sweep.h"
 #include "transport/sim/sim.h"
 #include "wire.h"
 
@@ -102,16 +103,10 @@ struct sim_session {
 
 struct sim_world;
 
-/** For the summary: proof that the sweep reaches what it is meant to reach. */
-struct sim_totals {
-    uint64_t publications, deliveries, refusals, slow, stale, faults, sessions, quiets, jumps;
-    uint64_t crimes;
-    uint64_t acct_seeds, crossed, answers, denied, refused_logins, reloads;
-    uint64_t again; /* turns in which a repeated CONNECT waited for mail room */
-    uint64_t gated; /* times that a client waited at a gate */
-    uint64_t tight; /* turns that ended with a mail ring nearly full */
-    uint64_t over_pending, over_deadline; /* slow consumers, as the server's log says */
-};
+SWEEP_TOTALS(sessions, publications, deliveries, refusals, quiet_points, time_jumps, ended_slow,
+             over_pending, over_deadline, ended_stale, ended_by_reset, ended_for_errors,
+             turns_in_tight_mail, waiting_connects, waits_at_gates, crossed, answered, denied_pubs,
+             denied_subs, refused_logins, doomed);
 
 /** The kind of clients of a seed: of the plain simulation, or of accounts (acct.h). */
 struct sim_clients {
@@ -131,14 +126,12 @@ struct sim_world {
     const struct sim_clients *clients;
     struct acct_world *acct; /* NULL: the plain simulation */
     bool lazy_work;          /* helper jobs come back late */
-    uint64_t seed;
-    bool trace, failed, stopping;
-    char failure[1024];
-    struct rb_env draw;
+    struct seed seed;
+    uint64_t now_ns;
+    bool stopping;
     struct sim_plan plan;
     struct sim_subjects subjects;
-    struct sim_totals totals;
-    uint64_t digest; /* of all bytes and their times: equal runs have equal digests */
+    struct totals *totals;
     /* the node */
     struct rb_sim_net *net;
     struct rb_log log;
@@ -162,17 +155,13 @@ struct sim_world {
     uint32_t pub_count, pub_cap, epoch_pub;
     bool group_unstable[SIM_QUEUES];   /* a member went, or may go, in this epoch */
     bool group_disordered[SIM_QUEUES]; /* somebody heard a publisher out of order */
-    uint8_t *scratch;
+    uint8_t scratch[SIM_BODY_MAX + SIM_HEADER_MAX];
 };
 
-/* run.c */
-/** Keeps the first failure; everybody stops when `failed` is set. */
-__attribute__((format(printf, 2, 3))) void sim_fail(struct sim_world *w, const char *format, ...);
-__attribute__((format(printf, 2, 3))) void sim_trace(struct sim_world *w, const char *format, ...);
-/** Grows `*items` so that `need` items fit; new ones are zeroed. */
-void *sim_grow(void *items, uint32_t *cap, uint32_t need, size_t item_bytes);
-uint32_t sim_below(struct sim_world *w, uint32_t bound);
-bool sim_chance(struct sim_world *w, uint32_t permille);
+#define sim_fail(w, ...) seed_fail(&(w)->seed, __VA_ARGS__)
+#define sim_trace(w, ...) seed_trace(&(w)->seed, __VA_ARGS__)
+#define sim_below(w, bound) seed_below(&(w)->seed, bound)
+#define sim_chance(w, permille) seed_maybe(&(w)->seed, permille)
 
 /* turns.c */
 bool sim_node_start(struct sim_world *w);
@@ -213,7 +202,6 @@ const char *sim_sub_text(const struct sim_session *s, const struct sim_subscript
                          char out[SIM_TEXT_MAX]);
 
 /* checker.c */
-bool sim_match(const char *pattern, const char *subject);
 /** Server ended `s`: was it allowed to? */
 void sim_check_end(struct sim_session *s);
 /** After a drain; begins the next epoch. */

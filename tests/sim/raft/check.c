@@ -147,5 +147,5 @@ void check_end(struct world *world)
             return;
         }
     }
-    world->totals->quiets++;
+    world->totals->quiet_groups++;
 }

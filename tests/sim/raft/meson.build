@@ -1,5 +1,5 @@
 # Consensus alone (docs/internals/raft.md).
-ringbus_sim_raft = executable('ringbus_sim_raft', 'main.c', 'run.c', 'node.c', 'net.c', 'check.c',
+ringbus_sim_raft = executable('ringbus_sim_raft', 'run.c', 'node.c', 'net.c', 'check.c',
   dependencies: [sim_common, rig['raft_owner'], lib_raft])
 
 # Schedules for etcd's raft (tests/interop/etcd-raft). Time for elections never passes in them.

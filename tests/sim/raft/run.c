@@ -254,13 +254,9 @@ static void begin(struct world *world)
     }
 }
 
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *world)
 {
-    struct world *world = calloc(1, sizeof(*world));
-    rb_assert(world != NULL);
-    seed_begin(&world->seed, seed, trace, failure, &world->trace_ns);
-    world->totals = totals;
+    world->seed.now_ns = &world->trace_ns;
     begin(world);
     while (world->now_ms < FAULTS_MS && !world->seed.failed) {
         break_things(world);
@@ -277,8 +273,6 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     if (!world->seed.failed) {
         check_end(world);
     }
-    bool good = !world->seed.failed;
-    *ret_digest = world->seed.digest;
-    free(world);
-    return good;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "raft_owner.h"
-#include "seed.h"
+#include "sweep.h"
 
 #define NODES_MAX 5
 #define TERMS_MAX 4096
@@ -32,10 +32,8 @@ struct node {
     uint64_t starts_seen;
 };
 
-struct totals {
-    uint64_t proposals, commits, reads, leaders, crashes, wipes, changes, snapshots, quiets,
-        messages;
-};
+SWEEP_TOTALS(proposals, commits, reads, leaders, crashes, wipes, changes, snapshots, quiet_groups,
+             messages);
 
 struct world {
     struct seed seed;
@@ -82,7 +80,3 @@ void check_sent(struct world *world, struct node *node, const struct rb_raft_mes
 void check_effects(struct world *world, struct node *node);
 /** After all has healed. */
 void check_end(struct world *world);
-
-/* run.c */
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);

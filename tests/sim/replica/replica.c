@@ -307,7 +307,7 @@ void replica_move_lead(struct world *w)
                w->log_len, (unsigned long long)lost);
     w->leader = next;
     w->totals->leads++;
-    w->totals->lost += lost;
+    w->totals->lost_commands += lost;
     js_rig_begin(&next->rig);
     rb_js_stream_lead(next->stream);
 }

@@ -2,7 +2,6 @@
  *
  *   a stream on two replicas -> clients, time, changes of the lead, restarts, checkpoints -> the rest is delivered -> all is equal
  */
-#include "run.h"
 
 #include <stdlib.h>
 
@@ -75,14 +74,10 @@ static void work(struct world *w)
     }
 }
 
-bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *w)
 {
-    struct world *w = calloc(1, sizeof(*w));
-    rb_assert(w != NULL);
-    w->totals = totals;
-    seed_begin(&w->seed, seed, traced, failure, &w->replicas[0].rig.now_ns);
-    begin(w, seed);
+    w->seed.now_ns = &w->replicas[0].rig.now_ns;
+    begin(w, w->seed.number);
     work(w);
     if (!w->seed.failed) {
         replica_rest(w);
@@ -91,10 +86,8 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
     if (!w->seed.failed) {
         ask_rest(w);
     }
-    bool good = !w->seed.failed;
     seed_stir(&w->seed, w->log_len);
-    *ret_digest = w->seed.digest;
     replica_end(w);
-    free(w);
-    return good;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

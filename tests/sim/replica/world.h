@@ -4,8 +4,7 @@
 
 #include "digest.h"
 #include "js_rig.h"
-#include "run.h"
-#include "seed.h"
+#include "sweep.h"
 
 #define REPLICAS 2
 #define SUBJECTS 5
@@ -48,9 +47,12 @@ struct held {
     uint64_t seq;
 };
 
+SWEEP_TOTALS(commands, publishes, deliveries, redeliveries, acks, leads, lost_commands, restarts,
+             checkpoints);
+
 struct world {
     struct seed seed;
-    struct run_totals *totals;
+    struct totals *totals;
     struct replica replicas[REPLICAS];
     struct replica *leader;
     struct record *log; /* log[0] has index 1 */

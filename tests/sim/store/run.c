@@ -13,7 +13,6 @@
  * only then; the session ends with a cut. In one seed of twenty the same holds for an index with
  * room to spare, whose bulk pages leave and are fetched for gets.
  */
-#include "run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -319,7 +318,6 @@ static void run_deinit(struct run *r)
         model_free(&r->stores[i].model);
     }
     store_rig_deinit(&r->rig);
-    free(r);
 }
 
 /* The rig takes turns anyway. */
@@ -327,18 +325,15 @@ static void wake(void *ctx, uint32_t shard)
 {
 }
 
-bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct run *r)
 {
-    struct run *r = calloc(1, sizeof(*r));
-    rb_assert(r != NULL);
-    r->totals = totals;
+    const uint64_t seed = r->seed.number;
     r->next_id = r->next_index = 1;
     r->packs =
         seed * UINT64_C(0x9E3779B97F4A7C15) >> 62 == 0; /* a quarter; others stay what they were */
     r->views = seed * UINT64_C(0xD6E8FEB86659FD93) >> 62 == 0;
     r->mends = seed * UINT64_C(0x9E3779B97F4A7C15) >> 63 == 0;
-    seed_begin(&r->seed, seed, traced, failure, &r->rig.now_ns);
+    r->seed.now_ns = &r->rig.now_ns;
     store_rig_init(&r->rig, seed ^ 0x5EED);
     r->rig.ctx = r;
     r->rig.on_event = run_on_event;
@@ -376,10 +371,9 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
         if (!r->seed.failed) {
             end_session(r);
         }
-        totals->sessions++;
+        r->totals->sessions++;
     }
-    bool good = !r->seed.failed;
-    *ret_digest = r->seed.digest;
     run_deinit(r);
-    return good;
 }
+
+SWEEP_MAIN(run, run_seed, 0)

@@ -6,9 +6,8 @@
 
 #include "ringbus/budget.h"
 #include "model.h"
-#include "run.h"
-#include "seed.h"
 #include "store_rig.h"
+#include "sweep.h"
 
 #define STORES 3 /* the last one is in memory */
 #define SNAPSHOTS_MAX 256
@@ -72,10 +71,14 @@ struct pending_get {
     uint64_t seq;
 };
 
+SWEEP_TOTALS(sessions, appends, removes, gets, loads, checkpoints, checkpoint_errors, cuts, kills,
+             closes, flips, damages, corrupt, scans, pressure, destroyed, moved_back, page_loads,
+             page_fetches, page_drops, lost, copies, mended, wiped);
+
 struct run {
     struct store_rig rig;
     struct seed seed;
-    struct run_totals *totals;
+    struct totals *totals;
     uint64_t next_id, next_index;
     struct subject_store stores[STORES];
     struct pending_get gets[GETS_MAX];

@@ -57,7 +57,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
             }
             record->state = state;
             record->told_state = true;
-            world->totals->states++;
+            world->totals->states_compared++;
         }
     }
     world->applied = index > world->applied ? index : world->applied;

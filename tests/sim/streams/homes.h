@@ -7,6 +7,7 @@
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "js_lanes.h"
+#include "sweep.h"
 
 #define HOMES_MAX 5
 #define KEYS_MAX 8192 /* messages that are counted */
@@ -15,7 +16,6 @@
 #define OPEN_MAX 16 /* messages that wait for their acknowledgement */
 #define DECISIONS_MAX 256
 #define SECRETS_MAX 64
-#define MS UINT64_C(1000000)
 #define STREAM "S"
 
 struct home {
@@ -54,11 +54,9 @@ struct record {
     struct digest state; /* before it */
 };
 
-struct totals {
-    uint64_t messages, again, deliveries, redeliveries, acks, commands, states, leads, crashes,
-        closes, pauses, stuck_disks, wipes, breaks, checkpoints, refusals, snapshots, cut_short,
-        decisions, flips, harms, staged, erased;
-};
+SWEEP_TOTALS(messages, sent_again, deliveries, redeliveries, acks, commands, states_compared, leads,
+             crashes, closes, pauses, stuck_disks, wipes, breaks, checkpoints, refusals, snapshots,
+             crashes_in_snapshots, decisions, flips, harms, staged, erased);
 
 struct world {
     struct seed seed;
@@ -191,7 +189,3 @@ void check_end(struct world *world);
 /* bodies.c */
 /** After check_end(); it takes some ms. */
 void check_bodies(struct world *world);
-
-/* run.c */
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);

@@ -48,7 +48,7 @@ static void break_homes(struct world *world)
     bool copies =
         home->rig.js->snapshots != NULL && rb_js_snapshots_due(home->rig.js) != UINT64_MAX;
     if (seed_chance(&world->seed, copies ? 100 : 2)) {
-        world->totals->cut_short += copies;
+        world->totals->crashes_in_snapshots += copies;
         home_crash(home, seed_chance(&world->seed, 600));
     }
     if (seed_below(&world->seed, 4000) == 0) {
@@ -157,14 +157,11 @@ static void forget_records(struct world *world)
     world->mute = false;
 }
 
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *world)
 {
-    struct world *world = calloc(1, sizeof(*world));
-    rb_assert(world != NULL);
+    const uint64_t seed = world->seed.number;
     world->now_ns = MS;
-    seed_begin(&world->seed, seed, trace, failure, &world->now_ns);
-    world->totals = totals;
+    world->seed.now_ns = &world->now_ns;
     world->home_count = seed_chance(&world->seed, 750) ? 3 : 5;
     world->lanes.seed = &world->seed;
     world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
@@ -219,15 +216,13 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
             decide_check_deleted(world);
         }
     }
-    bool good = !world->seed.failed;
-    if (!good) {
+    if (world->seed.failed) {
         decide_show(world);
     }
     seed_stir(&world->seed, world->applied);
-    *ret_digest = world->seed.digest;
     for (uint32_t i = 0; i < world->home_count; i++) {
         home_end(&world->homes[i]);
     }
-    free(world);
-    return good;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

@@ -50,7 +50,7 @@ static void publish_some(struct world *world)
         if (world->seqs[key] != 0) {
             world->open[i--] = world->open[--world->open_count];
         } else if (world->sent_ns[key] + PATIENCE_NS < world->now_ns) {
-            world->totals->again++;
+            world->totals->sent_again++;
             publish(world, key);
         }
     }

@@ -108,7 +108,7 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
             stream->state = STREAM_LIVE;
             stream->loss = LOSS_WHOLE;
             stream->changed_round = w->round - 1;
-            w->totals->lost++;
+            w->totals->lost_streams++;
         } else if (stream->state == STREAM_DELETED && stream->loss == LOSS_WHOLE && has_config) {
             /* A repeated request had no answer yet when the lost stream was deleted. */
             stream->state = STREAM_DELETING;

@@ -90,7 +90,7 @@ static void long_pauses(struct world *w)
         d->faulty = host_of_a_sensor(w);
         seed_trace(&w->seed, "n%u pauses for %llu ms", d->faulty, pause_ns / MS);
         w->servers[d->faulty].node.paused_until_ns = w->now_ns + pause_ns;
-        w->totals->faults[FAULT_PAUSE]++;
+        w->seed.faults[FAULT_PAUSE]++;
         live(w, pause_ns - SECOND, true);
         live(w, 3 * SECOND, seed_chance(&w->seed, 250));
         for (uint32_t k = 0; k < SENSOR_COUNT; k++) { /* their next server reads what is stored */
@@ -129,7 +129,7 @@ static void late_publishes(struct world *w)
         take_leads_from(w, d->faulty);
         seed_trace(&w->seed, "n%u pauses with messages of QoS 2", d->faulty);
         w->servers[d->faulty].node.paused_until_ns = w->now_ns + 3500 * MS;
-        w->totals->faults[FAULT_PAUSE]++;
+        w->seed.faults[FAULT_PAUSE]++;
         publish_exactly(w);
         live(w, STEP_NS, false);
         move_sensors(w);
@@ -147,11 +147,11 @@ static void dead_server(struct world *w)
 {
     struct devices *d = w->devices;
     const uint32_t host = host_of_a_sensor(w);
-    static const enum fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
-    const enum fault how = ends[seed_below(&w->seed, 3)];
+    static const enum sim_fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
+    const enum sim_fault how = ends[seed_below(&w->seed, 3)];
     d->calm = true;
     d->faulty = host;
-    w->totals->faults[how]++;
+    w->seed.faults[how]++;
     server_end(w, &w->servers[host], how, seed_chance(&w->seed, 300) ? 0 : UINT64_MAX);
     for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
         struct device *sensor = &d->all[i];
@@ -179,7 +179,7 @@ static void cut_off(struct world *w)
         set_link(w, host, other, (struct rb_sim_link){ .cut = true });
         set_link(w, other, host, (struct rb_sim_link){ .cut = true });
     }
-    w->totals->faults[FAULT_CUT]++;
+    w->seed.faults[FAULT_CUT]++;
     live(w, (12 + seed_below(&w->seed, 10)) * SECOND, false);
 }
 

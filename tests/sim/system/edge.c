@@ -79,22 +79,22 @@ void edge_cut(struct world *w)
         set_link(w, i, w->server_count, (struct rb_sim_link){ .cut = true });
         set_link(w, w->server_count, i, (struct rb_sim_link){ .cut = true });
     }
-    w->totals->faults[FAULT_CUT]++;
+    w->seed.faults[FAULT_CUT]++;
 }
 
 void edge_fault(struct world *w)
 {
-    static const enum fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
+    static const enum sim_fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
     struct server *edge = edge_of(w);
     const uint32_t draw = seed_below(&w->seed, 7);
     const uint64_t ns = seed_below(&w->seed, 3000) * MS;
     if (draw < 3) {
-        w->totals->faults[ends[draw]]++;
+        w->seed.faults[ends[draw]]++;
         server_end(w, edge, ends[draw], ns);
     } else if (draw == 3 && edge->node.state == NODE_UP) { /* also for longer than sources wait */
         seed_trace(&w->seed, "the edge pauses for %llu ms", (unsigned long long)(5 * ns / MS));
         edge->node.paused_until_ns = w->now_ns + 5 * ns;
-        w->totals->faults[FAULT_PAUSE]++;
+        w->seed.faults[FAULT_PAUSE]++;
     } else if (draw == 4) {
         edge_cut(w);
     } else if (draw == 5) { /* what is on its way is lost */
@@ -132,5 +132,5 @@ void edge_set_back(struct world *w, bool wiped)
     }
     copies_lost(w, wiped);
     edge->node.start_ns = w->now_ns + seed_below(&w->seed, 2000) * MS;
-    w->totals->faults[wiped ? FAULT_LOST_DISK : FAULT_OLD_BACKUP]++;
+    w->seed.faults[wiped ? FAULT_LOST_DISK : FAULT_OLD_BACKUP]++;
 }

@@ -9,9 +9,9 @@ static uint64_t some_ms(struct world *w, uint32_t max)
     return seed_below(&w->seed, max) * MS;
 }
 
-static enum fault some_end(struct world *w)
+static enum sim_fault some_end(struct world *w)
 {
-    static const enum fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
+    static const enum sim_fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
     return ends[seed_below(&w->seed, 3)];
 }
 
@@ -35,7 +35,7 @@ static void cut_links(struct world *w, uint32_t server)
             set_link(w, other, server, cut);
         }
     }
-    w->totals->faults[way < 2 ? FAULT_ONE_WAY_CUT : FAULT_CUT]++;
+    w->seed.faults[way < 2 ? FAULT_ONE_WAY_CUT : FAULT_CUT]++;
 }
 
 void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns)
@@ -47,7 +47,7 @@ void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, ui
         set_link(w, server, other, slow);
         set_link(w, other, server, slow);
     }
-    w->totals->faults[FAULT_SLOW_LINK]++;
+    w->seed.faults[FAULT_SLOW_LINK]++;
 }
 
 static void heal_links(struct world *w)
@@ -62,12 +62,12 @@ static void heal_links(struct world *w)
 
 /* ---- at any time ---- */
 
-static void end_server(struct world *w, struct server *server, enum fault how)
+static void end_server(struct world *w, struct server *server, enum sim_fault how)
 {
-    w->totals->faults[how] += server->node.state != NODE_DOWN;
+    w->seed.faults[how] += server->node.state != NODE_DOWN;
     if (seed_chance(&w->seed, 300)) {
         server->next_shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
-        w->totals->faults[FAULT_RESHARD]++;
+        w->seed.faults[FAULT_RESHARD]++;
     }
     server_end(w, server, how, some_ms(w, 2500));
 }
@@ -91,7 +91,7 @@ void fault_any(struct world *w)
                    shard);
         *(whole ? &server->node.paused_until_ns : &server->node.stalled_until_ns[shard]) =
             w->now_ns + pause_ns;
-        w->totals->faults[FAULT_PAUSE]++;
+        w->seed.faults[FAULT_PAUSE]++;
     } else if (draw < 72) {
         cut_links(w, index);
     } else if (draw < 80) {
@@ -109,7 +109,7 @@ void fault_reshard(struct world *w, uint32_t index)
         server_take_down(w, server, some_end(w));
         server->next_shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
         server->node.start_ns = 0;
-        w->totals->faults[FAULT_RESHARD]++;
+        w->seed.faults[FAULT_RESHARD]++;
         servers_run(w, (1 + seed_below(&w->seed, 60)) * turn_ns);
     }
 }
@@ -135,7 +135,7 @@ static void lose_only_replicas(struct world *w, uint32_t server, bool backup)
             stream->loss = backup && i < w->backup_count ? LOSS_ROLLED_BACK : LOSS_WHOLE;
             stream->closed_count = stream->message_count;
             seed_trace(&w->seed, "%s loses its only replica", stream->name);
-            w->totals->lost++;
+            w->totals->lost_streams++;
         }
     }
 }
@@ -148,7 +148,7 @@ void fault_lose_disk(struct world *w, uint32_t server)
     seed_trace(&w->seed, "n%u loses its disk", server);
     disks_create(w, node->disks);
     node->start_ns = w->now_ns + some_ms(w, 2000);
-    w->totals->faults[FAULT_LOST_DISK]++;
+    w->seed.faults[FAULT_LOST_DISK]++;
 }
 
 void fault_back_up(struct world *w, uint32_t server)
@@ -167,7 +167,7 @@ void fault_restore(struct world *w, uint32_t server)
     disks_copy(w, w->backup, node->disks);
     node->start_ns = w->now_ns + some_ms(w, 2000);
 
-    w->totals->faults[FAULT_OLD_BACKUP]++;
+    w->seed.faults[FAULT_OLD_BACKUP]++;
 }
 
 void fault_clone(struct world *w, uint32_t server)
@@ -180,7 +180,7 @@ void fault_clone(struct world *w, uint32_t server)
     clone->key_owner = original->key_owner;
     clone->node.shard_count = original->node.shard_count;
     clone->node.start_ns = w->now_ns + some_ms(w, 1000);
-    w->totals->faults[FAULT_CLONE]++;
+    w->seed.faults[FAULT_CLONE]++;
 }
 
 void fault_rename(struct world *w, struct server *server, const char *name)
@@ -188,7 +188,7 @@ void fault_rename(struct world *w, struct server *server, const char *name)
     server_take_down(w, server, some_end(w));
     if (name == NULL) {
         (void)snprintf(server->name, sizeof(server->name), "other%u", w->renamed_count++);
-        w->totals->faults[FAULT_RENAME]++;
+        w->seed.faults[FAULT_RENAME]++;
     } else {
         (void)snprintf(server->name, sizeof(server->name), "%s", name);
     }

@@ -4,4 +4,4 @@ system_world = declare_dependency(
     'check.c', 'ledger.c', 'edge.c', 'copies.c', 'devices.c', 'devices_faults.c', 'mqtt_client.c', 'uploads.c', 'uploads_changes.c', 'listing.c',
     dependencies: system_libraries),
   dependencies: system_libraries)
-ringbus_sim_system = executable('ringbus_sim_system', 'main.c', 'run.c', dependencies: system_world)
+ringbus_sim_system = executable('ringbus_sim_system', 'run.c', dependencies: system_world)

@@ -149,7 +149,7 @@ static void letter_in_doubt(struct world *w)
     for (uint32_t i = 0; i < w->server_count; i++) {
         const struct rb_js_stream *jobs = check_replica(w, i, "JOBS");
         if (jobs != NULL && rb_js_stream_leads(jobs)) {
-            w->totals->faults[FAULT_POWER_LOSS]++;
+            w->seed.faults[FAULT_POWER_LOSS]++;
             server_end(w, &w->servers[i], FAULT_POWER_LOSS, SECOND);
         }
     }
@@ -442,15 +442,11 @@ static void draw_plan(struct world *w)
     (void)snprintf(w->account, sizeof(w->account), "A%u", seed_below(seed, 10));
 }
 
-bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *w)
 {
-    static struct world world;
-    struct world *w = &world;
-    memset(w, 0, sizeof(*w));
-    seed_begin(&w->seed, number, trace, failure, &w->now_ns);
+    const uint64_t number = w->seed.number;
+    w->seed.now_ns = &w->now_ns;
 
-    w->totals = totals;
     draw_plan(w);
     w->settings.on = seed_has_settings(number);
     w->settings.retention = (uint32_t)(number % 3);
@@ -468,11 +464,11 @@ bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_
     } else {
         run(w, number);
     }
-    *ret_digest = w->seed.digest;
     if (w->seed.failed) {
-        return false;
+        return;
     }
     disks_destroy(w->backup);
     rb_sim_net_destroy(w->net);
-    return true;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

@@ -191,7 +191,7 @@ void servers_run(struct world *w, uint64_t ns)
 
 /* ---- the end ---- */
 
-void server_end(struct world *w, struct server *server, enum fault how, uint64_t down_ns)
+void server_end(struct world *w, struct server *server, enum sim_fault how, uint64_t down_ns)
 {
     struct node *node = &server->node;
     node->start_ns = down_ns == UINT64_MAX ? UINT64_MAX : w->now_ns + down_ns;
@@ -212,7 +212,7 @@ void server_end(struct world *w, struct server *server, enum fault how, uint64_t
     node_crash(node, how == FAULT_POWER_LOSS);
 }
 
-void server_take_down(struct world *w, struct server *server, enum fault how)
+void server_take_down(struct world *w, struct server *server, enum sim_fault how)
 {
     uint64_t end_ns = w->now_ns + END_NS;
     server_end(w, server, how, UINT64_MAX);

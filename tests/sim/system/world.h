@@ -15,6 +15,7 @@
 #include "node.h"
 #include "edge.h"
 #include "ledger.h"
+#include "sweep.h"
 
 #define SERVERS_MAX 5
 #define HOSTS_MAX (SERVERS_MAX + 1) /* the host after the last server is the clone's */
@@ -23,34 +24,10 @@
 #define BODY_BYTES_MAX 16384
 #define NO_SERVER UINT32_MAX
 
-enum fault {
-    FAULT_KILL,
-    FAULT_POWER_LOSS,
-    FAULT_STOP,
-    FAULT_PAUSE,
-    FAULT_CUT,
-    FAULT_ONE_WAY_CUT,
-    FAULT_SLOW_LINK,
-    FAULT_LOST_DISK,
-    FAULT_OLD_BACKUP,
-    FAULT_CLONE,
-    FAULT_RENAME,
-    FAULT_RESHARD,
-    FAULT_COUNT,
-};
-
-/** For the summary: proof that a sweep reaches what it is meant to reach. */
-struct totals {
-    uint64_t faults[FAULT_COUNT];
-    uint64_t backups_noticed, clones_refused, conversions, snapshots,
-        moves; /* by the servers' logs */
-    uint64_t created, grown, shrunk, deleted, lost;
-    uint64_t acked, delivered, confirmed, read, compared;
-    uint64_t ordered, letters, fresh_gets, refused_gets;
-    uint64_t followed, arrivals, excused, refused; /* by the ledger */
-    uint64_t repeats, listings;
-    uint64_t heal_ns; /* the longest time until a quiet point */
-};
+SWEEP_TOTALS(backups_noticed, clones_refused, conversions, snapshots, moves, created, grown, shrunk,
+             deleted, lost_streams, acked, delivered, confirmed, read, compared, ordered, letters,
+             fresh_gets, refused_gets, followed, arrivals, excused, refused, repeats, listings,
+             heal_ns);
 
 struct client {
     struct rb_sim_peer *peer; /* NULL: not connected */
@@ -185,10 +162,6 @@ struct world {
     struct totals *totals;
 };
 
-/* run.c */
-bool run_seed(uint64_t number, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);
-
 /* servers.c */
 void servers_begin(struct world *w, uint64_t seed_number);
 /** Runs servers and network for `ns`; clients hear what arrives. */
@@ -197,9 +170,9 @@ void servers_run(struct world *w, uint64_t ns);
 void servers_end(struct world *w);
 void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link);
 /** `how`: FAULT_KILL, FAULT_POWER_LOSS or FAULT_STOP. The server starts again after `down_ns`. */
-void server_end(struct world *w, struct server *server, enum fault how, uint64_t down_ns);
+void server_end(struct world *w, struct server *server, enum sim_fault how, uint64_t down_ns);
 /** The same, but returns when the server is down; it stays down until `node.start_ns` is set. */
-void server_take_down(struct world *w, struct server *server, enum fault how);
+void server_take_down(struct world *w, struct server *server, enum sim_fault how);
 
 /* disks.c: each call is about the disks of all shards of a server */
 /** Replaces `disks` with empty ones. */

@@ -5,8 +5,6 @@
 #include "ringbus/check.h"
 #include "homes.h"
 
-#define MS UINT64_C(1000000)
-
 static uint64_t clock_of(void *ctx)
 {
     const struct home *home = ctx;

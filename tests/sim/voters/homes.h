@@ -4,9 +4,9 @@
 
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
-#include "seed.h"
 #include "storage/disk/sim.h"
 #include "storage/log/wal.h"
+#include "sweep.h"
 
 #define HOMES_MAX 5
 #define GROUPS_MAX 128
@@ -73,11 +73,9 @@ struct lane {
     bool told_full;
 };
 
-struct totals {
-    uint64_t proposals, acknowledged, refused, unknown, reads, leads, crashes, breaks, snapshots,
-        backups, flips, changes, checkpoints, renewals, wipes, frames, frame_bytes, log_reads,
-        full_disks, stuck_disks, quiet;
-};
+SWEEP_TOTALS(proposals, acknowledged, refused, unknown, reads, leads, crashes, breaks, snapshots,
+             backups, flips, changes, checkpoints, renewals, wipes, frames, frame_bytes, log_reads,
+             full_disks, stuck_disks, quiet);
 
 enum fate { FATE_NONE, FATE_OPEN, FATE_REFUSED, FATE_APPLIED };
 
@@ -152,7 +150,3 @@ static inline bool group_leads(const struct group *group)
     return group->made && group->home->up && !group->alone &&
            rb_js_group_status(&group->group).leads;
 }
-
-/* run.c */
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256]);

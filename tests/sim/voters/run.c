@@ -6,7 +6,6 @@
 #include "ringbus/check.h"
 #include "homes.h"
 
-#define MS UINT64_C(1000000)
 #define FAULTS_MS 6000u
 #define HEAL_MS 6000u
 #define REST_MS 3000u
@@ -174,16 +173,12 @@ static void begin(struct world *world)
     }
 }
 
-bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct world *world)
 {
-    struct world *world = calloc(1, sizeof(*world));
     uint64_t before[GROUPS_MAX];
-    rb_assert(world != NULL);
     world->now_ns = MS;
-    seed_begin(&world->seed, seed, trace, failure, &world->now_ns);
-    world->totals = totals;
-    world->single = seed % 5 == 0;
+    world->seed.now_ns = &world->now_ns;
+    world->single = world->seed.number % 5 == 0;
     begin(world);
     run_for(world, 500, false, true);
     run_for(world, FAULTS_MS, true, true);
@@ -197,9 +192,7 @@ bool run_seed(uint64_t seed, bool trace, struct totals *totals, uint64_t *ret_di
     for (uint32_t i = 0; i < world->home_count; i++) {
         home_end(&world->homes[i]);
     }
-    bool good = !world->seed.failed;
     drop_backup(world);
-    *ret_digest = world->seed.digest;
-    free(world);
-    return good;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

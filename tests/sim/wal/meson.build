@@ -1,3 +1,3 @@
 # The log alone, on the simulated disk (docs/testing.md).
-ringbus_sim_wal = executable('ringbus_sim_wal', 'main.c', 'run.c', 'model.c',
+ringbus_sim_wal = executable('ringbus_sim_wal', 'run.c', 'model.c',
   dependencies: [sim_common, rig['log_rig'], lib_storage])

@@ -6,7 +6,6 @@
  * number of accepted writes, at least all that were acknowledged. After bits were flipped or files removed it may be less; then
  * damage must have been named, and each record given out must still be one that was written there.
  */
-#include "run.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +14,7 @@
 #include "log_rig.h"
 #include "model.h"
 #include "ringbus/check.h"
-#include "seed.h"
+#include "sweep.h"
 
 #define WRITES_MAX 512
 #define SESSIONS_MAX 7
@@ -28,10 +27,14 @@ struct pending { /* a write in flight */
     uint64_t number; /* of its op among those accepted since the last opening, from 1 */
 };
 
+SWEEP_TOTALS(sessions, writes, acknowledged, cuts, kills, closes, stopped_logs, stuck,
+             refusals_for_space, damages, flips, lost_files, torn_batches, opens_failed, exhausted,
+             wipes);
+
 struct run {
     struct rig rig;
     struct seed seed;
-    struct run_totals *totals;
+    struct totals *totals;
 
     struct model_state base,
         now;              /* when the log was opened last, and with all writes accepted since */
@@ -192,7 +195,7 @@ static void write_one(struct run *r)
     if (err == RB_ERR_FULL && r->rig.options.file_bytes_min != 0) {
         expect_progress(r);
     }
-    r->totals->spaces += err == RB_ERR_SPACE;
+    r->totals->refusals_for_space += err == RB_ERR_SPACE;
     bool states_full = err == RB_ERR_LIMIT && op.kind == RB_WAL_STATE;
     if (err != RB_ERR_FULL && err != RB_ERR_SPACE && !states_full &&
         !(err == RB_ERR_IO && r->rig.stopped)) {
@@ -420,7 +423,7 @@ static void compare(struct run *r)
     uint64_t at = match(r, &found, from);
     struct rb_wal_stats stats;
     rb_wal_stats(r->rig.log, &stats);
-    r->totals->torn += stats.torn_batches;
+    r->totals->torn_batches += stats.torn_batches;
     r->totals->damages += stats.damages;
     if (at == UINT64_MAX && r->seed.trace) {
         explain(r, &found);
@@ -610,7 +613,7 @@ static void work(struct run *r)
         resize_now_and_then(r);
     }
     r->wiped_below = 0;
-    r->totals->stops += r->rig.stopped;
+    r->totals->stopped_logs += r->rig.stopped;
 }
 
 /* Flips bits in one of the files, where something was written. */
@@ -727,18 +730,14 @@ static void run_deinit(struct run *r)
     model_free(&r->now);
     free(r->ops);
     free(r->all);
-    free(r);
 }
 
-bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *ret_digest,
-              char failure[256])
+static void run_seed(struct run *r)
 {
-    struct run *r = calloc(1, sizeof(*r));
-    rb_assert(r != NULL);
-    r->totals = totals;
+    const uint64_t seed = r->seed.number;
     r->next_id = 1;
     r->next_event = 1;
-    seed_begin(&r->seed, seed, traced, failure, &r->rig.now_ns);
+    r->seed.now_ns = &r->rig.now_ns;
     rig_init_sim(&r->rig, seed ^ 0x5EED);
     r->rig.ctx = r;
     r->rig.on_written = on_written;
@@ -770,10 +769,9 @@ bool run_seed(uint64_t seed, bool traced, struct run_totals *totals, uint64_t *r
         if (!r->seed.failed) {
             end_session(r);
         }
-        totals->sessions++;
+        r->totals->sessions++;
     }
-    bool good = !r->seed.failed;
-    *ret_digest = r->seed.digest;
     run_deinit(r);
-    return good;
 }
+
+SWEEP_MAIN(run, run_seed, 0)

@@ -193,12 +193,11 @@ static void plan(struct world *w, bool large)
     }
 }
 
-bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, char failure[256])
+static void run_seed(struct world *w)
 {
-    static struct world world;
-    struct world *w = memset(&world, 0, sizeof(world));
+    const uint64_t number = w->seed.number;
     const bool large = number >= LARGE_SEEDS;
-    seed_begin(&w->seed, number, trace, failure, &w->now_ns);
+    w->seed.now_ns = &w->now_ns;
     const struct rb_sim_net_options net = { .seed = rb_env_random(&w->seed.draw),
                                             .delay_max_ns = 2 * MS,
                                             .window_bytes = 1024 * 1024,
@@ -206,7 +205,6 @@ bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, c
     const enum rb_err err = rb_sim_net_create(&net, &w->net);
     rb_assert(err == RB_OK);
     w->now_ns = rb_sim_net_now(w->net);
-    w->totals = totals;
     plan(w, large);
     const bool moves = !large && number % 2 == 1;
     if (moves) { /* which keeps the number of replicas */
@@ -222,9 +220,9 @@ bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, c
     if (!w->seed.failed) {
         sites_end(w);
     }
-    *ret_digest = w->seed.digest;
     if (!w->seed.failed) {
         rb_sim_net_destroy(w->net);
     }
-    return !w->seed.failed;
 }
+
+SWEEP_MAIN(world, run_seed, 0)

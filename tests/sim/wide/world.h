@@ -4,13 +4,12 @@
 
 #include "node.h"
 #include "ringbus/bounds.h"
+#include "sweep.h"
 
 #define SITES_MAX 28
 #define BODY_BYTES 16384
 
-struct totals {
-    uint64_t servers, edges, faults, acked, moved, heal_ns, behind_bulk_ns;
-};
+SWEEP_TOTALS(servers, edges, faults, acked, moved, heal_ns, behind_bulk_ns);
 
 /** A cluster behind gateways, or an edge. It has one stream, and a client that uses another site's. */
 struct site {
@@ -42,9 +41,6 @@ struct world {
     uint64_t due_ns[RB_JS_SERVERS_MAX];
     struct totals *totals;
 };
-
-/* run.c */
-bool run_seed(uint64_t number, bool trace, void *totals, uint64_t *ret_digest, char failure[256]);
 
 /* sites.c */
 void sites_add(struct world *w, uint32_t size, uint32_t hub);
