@@ -13,7 +13,7 @@
 static bool is_stable(const struct world *w, const struct client *client,
                       const struct subscription *sub)
 {
-    return client->peer != NULL && !sub->ended && sub->born < w->epoch;
+    return client->conn.peer != NULL && !sub->ended && sub->born < w->epoch;
 }
 
 /** A member was there all the time, and no node that may have one was out of reach. */
@@ -41,7 +41,7 @@ static void check_publication(struct world *w, uint32_t number)
 {
     const struct publication *pub = &w->pubs[number];
     const struct client *from = &w->clients[pub->publisher];
-    if (from->peer == NULL) {
+    if (from->conn.peer == NULL) {
         return; /* may have been lost with its connection */
     }
     for (uint32_t i = 0; i < w->client_count; i++) {

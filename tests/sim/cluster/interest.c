@@ -174,7 +174,7 @@ static void compare_clients(struct world *w, const struct wishes *own)
     for (uint32_t i = 0; i < w->client_count; i++) {
         const struct client *client = &w->clients[i];
         (void)snprintf(account, sizeof(account), "A%u", client->account);
-        for (uint32_t j = 0; client->peer != NULL && j < client->sub_count; j++) {
+        for (uint32_t j = 0; client->conn.peer != NULL && j < client->sub_count; j++) {
             const struct subscription *sub = &client->subs[j];
             if (!sub->ended) {
                 add_wish(&believed, rb_slice_text(account), rb_slice_text(patterns[sub->pattern]),
@@ -182,7 +182,7 @@ static void compare_clients(struct world *w, const struct wishes *own)
                          1);
             }
         }
-        for (uint32_t j = 0; client->peer != NULL && j < client->bulk; j++) {
+        for (uint32_t j = 0; client->conn.peer != NULL && j < client->bulk; j++) {
             (void)snprintf(subject, sizeof(subject), "bulk.%u", j);
             add_wish(&believed, rb_slice_text(account), rb_slice_text(subject), RB_S(""),
                      client->node, 1);
@@ -248,7 +248,7 @@ static void check_conns(struct world *w)
             count += rb_sim_transport_conn_count(w->nodes[node].transports[shard]);
         }
         for (uint32_t i = 0; i < w->client_count; i++) {
-            expected += w->clients[i].peer != NULL && w->clients[i].node == node;
+            expected += w->clients[i].conn.peer != NULL && w->clients[i].node == node;
         }
         expected += lanes_conn_count(&w->nodes[node]);
         if (count != expected) {

@@ -1,4 +1,4 @@
-/* messages.c - clients as bytes on a simulated connection, and what holds for each message the moment
+/* messages.c - what clients subscribe to and publish, and what holds for each message the moment
  * it comes:
  *
  * 1. It came by a subscription of the publisher's account that matches and had not ended.
@@ -7,14 +7,12 @@
  * 3. At most one member of a queue group gets it.
  */
 #include <inttypes.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "world.h"
 
-#define READ_BYTES 65536
 #define BULK_SID 1000000u
 
 const char *const subjects[SUBJECTS] = { "a", "b", "a.x", "a.y", "b.x", "b.x.z", "c.x.z", "a.x.z" };
@@ -34,64 +32,25 @@ static bool is_served(const struct world *w, const struct client *client)
     return node->state == NODE_UP && node->start_count == client->start;
 }
 
-static struct world *world_of(struct client *client)
-{
-    return (struct world *)((uint8_t *)(client - client->index) - offsetof(struct world, clients));
-}
-
 /* ---- saying ---- */
-
-static void say(struct client *client, const char *text)
-{
-    rb_sim_peer_send(client->peer, rb_slice_text(text));
-}
 
 static void ping(struct client *client)
 {
     client->pings++;
-    say(client, "PING\r\n");
-}
-
-struct client *client_open(struct world *w, uint32_t node, uint32_t account)
-{
-    char text[256];
-    if (w->client_count == CLIENTS_MAX) {
-        return NULL;
-    }
-    struct client *client = &w->clients[w->client_count];
-    *client = (struct client){
-        .index = w->client_count++, .node = node, .account = account, .born = w->epoch
-    };
-    client->start = w->nodes[node].start_count;
-    if (rb_sim_peer_connect(w->net, node, CLIENT_PORT, &client->peer) != RB_OK) {
-        seed_fail(&w->seed, "nobody listens on n%u", node);
-        return NULL;
-    }
-    (void)snprintf(text, sizeof(text),
-                   "CONNECT {\"verbose\":false,\"user\":\"u%u\",\"pass\":\"secret\"}\r\n", account);
-    say(client, text);
-    ping(client);
-    w->totals->clients++;
-    seed_trace(&w->seed, "c%u connects to n%u, account A%u", client->index, node, account);
-    return client;
+    sim_client_say(&client->conn, "PING\r\n");
 }
 
 void client_subscribe(struct client *client, uint32_t pattern, uint32_t queue, uint32_t max)
 {
-    struct world *w = world_of(client);
-    char text[128];
+    struct world *w = client->conn.owner;
     uint32_t sid = client->sub_count + 1;
     client->subs = sim_grow(client->subs, &client->sub_cap, sid, sizeof(*client->subs));
     client->subs[client->sub_count++] =
         (struct subscription){ .pattern = pattern, .queue = queue, .born = w->epoch, .max = max };
-    (void)snprintf(text, sizeof(text), "SUB %s %s %u\r\n", patterns[pattern],
+    sim_client_say(&client->conn, "SUB %s %s %u\r\n", patterns[pattern],
                    queue == PLAIN ? "" : queues[queue], sid);
-    say(client, text);
-    seed_trace(&w->seed, "c%u: SUB %s %s %u", client->index, patterns[pattern],
-               queue == PLAIN ? "" : queues[queue], sid);
     if (max > 0) {
-        (void)snprintf(text, sizeof(text), "UNSUB %u %u\r\n", sid, max);
-        say(client, text);
+        sim_client_unsubscribe(&client->conn, sid, max);
         ping(client);
         client->subs[sid - 1].max_ping = client->pings;
         if (queue != PLAIN) {
@@ -102,22 +61,18 @@ void client_subscribe(struct client *client, uint32_t pattern, uint32_t queue, u
 
 void client_set_bulk(struct client *client, uint32_t count)
 {
-    char text[64];
     for (uint32_t i = client->bulk; i < count; i++) {
-        (void)snprintf(text, sizeof(text), "SUB bulk.%u %u\r\n", i, BULK_SID + i);
-        say(client, text);
+        sim_client_say(&client->conn, "SUB bulk.%u %u\r\n", i, BULK_SID + i);
     }
     for (uint32_t i = count; i < client->bulk; i++) {
-        (void)snprintf(text, sizeof(text), "UNSUB %u\r\n", BULK_SID + i);
-        say(client, text);
+        sim_client_unsubscribe(&client->conn, BULK_SID + i, 0);
     }
     client->bulk = count;
-    seed_trace(&world_of(client)->seed, "c%u: %u subscriptions in bulk", client->index, count);
 }
 
 static void end_subscription(struct client *client, struct subscription *sub)
 {
-    struct world *w = world_of(client);
+    struct world *w = client->conn.owner;
     if (!sub->ended && sub->queue != PLAIN) {
         w->left[client->account][sub->queue] = true;
     }
@@ -128,59 +83,36 @@ static void end_subscription(struct client *client, struct subscription *sub)
 void client_unsubscribe(struct client *client, uint32_t index)
 {
     struct subscription *sub = &client->subs[index];
-    char text[64];
     if (sub->ended) {
         return;
     }
-    (void)snprintf(text, sizeof(text), "UNSUB %u\r\n", index + 1);
-    say(client, text);
+    sim_client_unsubscribe(&client->conn, index + 1, 0);
     ping(client);
     end_subscription(client, sub);
     sub->ended_ping = client->pings;
-    seed_trace(&world_of(client)->seed, "c%u: UNSUB %u", client->index, index + 1);
 }
 
 /* The body is the publication's number, filled up with blanks. */
 void client_publish(struct client *client, uint32_t subject, uint32_t len)
 {
-    struct world *w = world_of(client);
-    char text[64];
-    uint8_t *body = malloc(len + 2);
+    struct world *w = client->conn.owner;
     w->pubs = sim_grow(w->pubs, &w->pub_cap, w->pub_count + 1, sizeof(*w->pubs));
     w->pubs[w->pub_count] =
         (struct publication){ .publisher = client->index, .subject = subject, .len = len };
-    if (body == NULL) {
-        abort();
-    }
-    memset(body, ' ', len);
-    (void)snprintf(text, sizeof(text), "%09u", w->pub_count);
-    memcpy(body, text, 9);
-    memcpy(body + len, "\r\n", 2);
-    (void)snprintf(text, sizeof(text), "PUB %s %u\r\n", subjects[subject], len);
-    say(client, text);
-    rb_sim_peer_send(client->peer, rb_slice_of(body, len + 2));
-    free(body);
-    seed_trace(&w->seed, "c%u: publishes %u on %s", client->index, w->pub_count, subjects[subject]);
+    sim_client_say(&client->conn, "PUB %s %u\r\n", subjects[subject], len);
+    sim_client_say(&client->conn, "%09u%*s\r\n", w->pub_count, (int)len - 9, "");
     w->pub_count++;
     w->totals->published++;
 }
 
-/** The connection ends, whoever ended it. */
-static void end_client(struct client *client, bool reset)
+void client_close(struct client *client, bool reset)
 {
-    struct world *w = world_of(client);
+    struct world *w = client->conn.owner;
     for (uint32_t i = 0; i < client->sub_count; i++) {
         end_subscription(client, &client->subs[i]);
     }
     client->ended = w->epoch;
-    rb_sim_peer_close(client->peer, reset);
-    client->peer = NULL;
-    seed_trace(&w->seed, "c%u has ended", client->index);
-}
-
-void client_close(struct client *client, bool reset)
-{
-    end_client(client, reset);
+    sim_client_close(&client->conn, reset);
 }
 
 /* ---- hearing ---- */
@@ -191,10 +123,10 @@ bool subscription_has_got(const struct world *w, const struct subscription *sub,
     return at < sub->got_cap && sub->got[at];
 }
 
-static void check_message(struct client *client, uint32_t sid, struct rb_slice subject,
-                          uint32_t number, uint32_t len)
+static void check_message(struct client *client, uint32_t sid, const char *subject, uint32_t number,
+                          uint32_t len)
 {
-    struct world *w = world_of(client);
+    struct world *w = client->conn.owner;
     if (sid == 0 || sid > client->sub_count || number >= w->pub_count) {
         seed_fail(&w->seed, "c%u: message %u for subscription %u", client->index, number, sid);
         return;
@@ -202,7 +134,7 @@ static void check_message(struct client *client, uint32_t sid, struct rb_slice s
     struct subscription *sub = &client->subs[sid - 1];
     struct publication *pub = &w->pubs[number];
     uint32_t *last = &sub->last[pub->publisher];
-    if (!rb_slice_equal(subject, rb_slice_text(subjects[pub->subject])) || pub->len != len ||
+    if (strcmp(subject, subjects[pub->subject]) != 0 || pub->len != len ||
         !pattern_takes(sub->pattern, pub->subject) ||
         client->account != w->clients[pub->publisher].account) {
         seed_fail(&w->seed, "c%u.%u on %s of A%u got %u, published on %s of A%u", client->index,
@@ -236,81 +168,61 @@ static void check_message(struct client *client, uint32_t sid, struct rb_slice s
     w->totals->delivered++;
 }
 
-/** Returns how many bytes the message has; 0: not all of them are there. */
-static size_t hear_message(struct client *client, const char *line, size_t line_len, size_t left)
+static void hear(struct sim_client *conn, const struct sim_op *op)
 {
-    char subject[64];
-    uint32_t sid, len, number;
-    if (sscanf(line, "MSG %63s %" SCNu32 " %" SCNu32, subject, &sid, &len) != 3) {
-        seed_fail(&world_of(client)->seed, "c%u heard %.80s", client->index, line);
-        return 0;
+    struct world *w = conn->owner;
+    struct client *client = &w->clients[conn->index];
+    uint32_t number;
+    if (op->kind == SIM_OP_MSG) {
+        if (op->has_headers || op->reply_to[0] != '\0' || op->total_len < 9 ||
+            sscanf(op->body, "%9" SCNu32, &number) != 1) {
+            seed_fail(&w->seed, "c%u: nobody published %.*s", client->index, RB_S_ARG(op->line));
+            return;
+        }
+        seed_trace(&w->seed, "c%u.%u gets %u", client->index, op->sid, number);
+        check_message(client, op->sid, op->subject, number, op->total_len);
+    } else if (op->kind == SIM_OP_PONG) {
+        client->pongs++;
+    } else if (op->kind != SIM_OP_INFO && op->kind != SIM_OP_PING && is_served(w, client)) {
+        seed_fail(&w->seed, "c%u heard %.*s", client->index, RB_S_ARG(op->line));
     }
-    if (left < line_len + len + 2) {
-        return 0;
-    }
-    if (len < 9 || sscanf(line + line_len, "%9" SCNu32, &number) != 1) {
-        seed_fail(&world_of(client)->seed, "c%u: a message of %u bytes", client->index, len);
-        return 0;
-    }
-    seed_trace(&world_of(client)->seed, "c%u.%u gets %u", client->index, sid, number);
-    seed_stir(&world_of(client)->seed, world_of(client)->now_ns ^ number ^ (uint64_t)sid << 32);
-    check_message(client, sid, rb_slice_text(subject), number, len);
-    return line_len + len + 2;
 }
 
-/** One line and what belongs to it, up to a NUL. Returns its length; 0: there is none. */
-static size_t hear(struct client *client, const char *input, size_t left)
+struct client *client_open(struct world *w, uint32_t node, uint32_t account)
 {
-    struct world *w = world_of(client);
-    const char *end = memchr(input, '\n', left);
-    if (end == NULL) {
-        return 0;
+    if (w->client_count == CLIENTS_MAX) {
+        return NULL;
     }
-    size_t len = (size_t)(end + 1 - input);
-    if (strncmp(input, "MSG ", 4) == 0) {
-        return hear_message(client, input, len, left);
+    struct client *client = &w->clients[w->client_count];
+    *client = (struct client){
+        .index = w->client_count++, .node = node, .account = account, .born = w->epoch
+    };
+    client->start = w->nodes[node].start_count;
+    client->conn =
+        (struct sim_client){ .seed = &w->seed, .index = client->index, .hear = hear, .owner = w };
+    if (!sim_client_dial(&client->conn, w->net, node, CLIENT_PORT)) {
+        seed_fail(&w->seed, "nobody listens on n%u", node);
+        return NULL;
     }
-    if (strncmp(input, "PONG", 4) == 0) {
-        client->pongs++;
-    } else if (strncmp(input, "PING", 4) == 0) {
-        say(client, "PONG\r\n");
-    } else if (strncmp(input, "INFO ", 5) != 0 && is_served(w, client)) {
-        seed_fail(&w->seed, "c%u heard %.*s", client->index, (int)len, input);
-    }
-    return len;
+    sim_client_say(&client->conn,
+                   "CONNECT {\"verbose\":false,\"user\":\"u%u\",\"pass\":\"secret\"}\r\n", account);
+    ping(client);
+    w->totals->clients++;
+    return client;
 }
 
 bool client_read(struct client *client)
 {
-    struct world *w = world_of(client);
-    if (client->peer == NULL) {
-        return false;
-    }
-    if (client->in_len + READ_BYTES + 1 > client->in_cap) {
-        client->in_cap = 2 * (client->in_len + READ_BYTES + 1);
-        client->in = realloc(client->in, client->in_cap);
-        if (client->in == NULL) {
-            abort();
-        }
-    }
-    size_t len = rb_sim_peer_recv(client->peer, client->in + client->in_len, READ_BYTES);
-    client->in_len += len;
-    client->in[client->in_len] = '\0';
-    size_t at = 0, used;
-    while (!w->seed.failed &&
-           (used = hear(client, (const char *)client->in + at, client->in_len - at)) > 0) {
-        at += used;
-    }
-    memmove(client->in, client->in + at, client->in_len - at);
-    client->in_len -= at;
-    if (len == 0 && rb_sim_peer_ended(client->peer)) {
+    struct world *w = client->conn.owner;
+    const bool came = sim_client_read(&client->conn, SIM_READ_BYTES);
+    if (!came && sim_client_ended(&client->conn)) {
         if (is_served(w, client)) {
             seed_fail(&w->seed, "c%u was disconnected", client->index);
         }
-        end_client(client, false);
+        client_close(client, false);
         return true;
     }
-    return len > 0;
+    return came;
 }
 
 void clients_free(struct world *w)
@@ -321,7 +233,6 @@ void clients_free(struct world *w)
             free(client->subs[j].got);
         }
         free(client->subs);
-        free(client->in);
     }
     free(w->pubs);
 }

@@ -226,7 +226,7 @@ static struct client *any_client(struct world *w)
 {
     for (uint32_t tries = 0; tries < 20 && w->client_count > 0; tries++) {
         struct client *client = &w->clients[seed_below(&w->seed, w->client_count)];
-        if (client->peer != NULL) {
+        if (client->conn.peer != NULL) {
             return client;
         }
     }
@@ -455,7 +455,7 @@ static void run(struct world *w)
         settle_and_check(w);
     }
     for (uint32_t i = 0; i < w->client_count && !w->seed.failed; i++) {
-        if (w->clients[i].peer != NULL) {
+        if (w->clients[i].conn.peer != NULL) {
             client_close(&w->clients[i], false);
         }
     }

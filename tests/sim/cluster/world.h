@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "client.h"
 #include "core/replication.h"
 #include "node.h"
 #include "sweep.h"
@@ -79,16 +80,14 @@ struct subscription {
 /** One connection of a client. */
 struct client {
     uint32_t index, node, account;
-    uint32_t start;           /* which of the node's */
-    struct rb_sim_peer *peer; /* NULL: it ended */
-    uint32_t born;            /* epoch */
-    uint32_t ended;           /* epoch; 0: it did not */
+    uint32_t start;         /* which of the node's */
+    struct sim_client conn; /* its owner is the world */
+    uint32_t born;          /* epoch */
+    uint32_t ended;         /* epoch; 0: it did not */
     uint32_t pings, pongs;
     uint32_t bulk;             /* it has subscriptions to "bulk.<0 to bulk - 1>", too */
     struct subscription *subs; /* [sid - 1] */
     uint32_t sub_count, sub_cap;
-    uint8_t *in;
-    size_t in_len, in_cap;
 };
 
 /** A shard as a user of lanes. */

@@ -81,7 +81,7 @@ static bool share(struct node *node)
 {
     struct rb_node_shared *shared = &node->shared;
     char error[RB_CONFIG_ERROR_MAX];
-    struct rb_work_options work = { .home_count = node->shard_count };
+    struct rb_work_options work = { .home_count = node->shard_count, .later_ctx = node };
     *shared = (struct rb_node_shared){ .system = &rb_system_account,
                                        .config = &node->config,
                                        .log = &node->log,
@@ -92,8 +92,16 @@ static bool share(struct node *node)
                    node->start_count);
     (void)snprintf(shared->server_name, sizeof(shared->server_name), "%s",
                    node->config.server_name);
+    uint32_t gate_free_bytes = RB_GATES_FREE_BYTES;
+    if (node->preset != NULL) {
+        (void)snprintf(shared->server_id, sizeof(shared->server_id), "%s", node->preset->id);
+        (void)snprintf(shared->server_name, sizeof(shared->server_name), "%s", node->preset->name);
+        shared->port = CLIENT_PORT;
+        gate_free_bytes = node->preset->gate_free_bytes;
+        work.later = node->preset->job_waits;
+    }
     rb_account_table_init(&node->accounts);
-    if (rb_gates_create(node->shard_count, RB_GATES_FREE_BYTES, &shared->gates) != RB_OK ||
+    if (rb_gates_create(node->shard_count, gate_free_bytes, &shared->gates) != RB_OK ||
         rb_account_table_add_all(&node->accounts, node->config.policy) != RB_OK ||
         rb_settings_make(&node->config, shared, &shared->settings, error) != RB_OK ||
         rb_work_create(&work, &node->work) != RB_OK ||
@@ -189,7 +197,9 @@ static bool start_shard(struct node *node, uint32_t index)
                                         .budget = &node->budgets[index],
                                         .interest_blocks =
                                             node->seed_number % 2 == 0 ? RB_MAIL_BLOCKS_MAX : 0 };
-    rb_sim_env_init(&node->envs[index], node->net, rb_env_random(&node->seed->draw));
+    rb_sim_env_init(&node->envs[index], node->net,
+                    node->preset != NULL ? node->seed_number * 64 + index
+                                         : rb_env_random(&node->seed->draw));
     node->net_env = node->envs[index];
     node->envs[index].now_ns = node_now;
     node->envs[index].wall_ns = node_wall;
@@ -245,9 +255,10 @@ bool node_start(struct node *node, const char *config)
                  1); /* a remote would load the system's authorities */
     node->start_count++;
     node->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = node };
-    node->log.debug = node->seed->trace;
+    node->log.debug = node->seed->trace || node->log_all;
     node->log.trace = node->log_all;
-    bool good = load_config(node, config, &node->config) && share(node) && start_jetstream(node);
+    bool good = (node->preset != NULL || load_config(node, config, &node->config)) && share(node) &&
+                start_jetstream(node);
     for (uint32_t i = 0; i < node->shard_count && good; i++) {
         good = start_shard(node, i);
     }
@@ -346,7 +357,7 @@ void node_crash(struct node *node, bool lost_power)
     node_end(node);
 }
 
-static bool all_stopped(const struct node *node)
+bool node_stopped(const struct node *node)
 {
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (!rb_shard_stopped(node->shards[i]) || rb_shard_gave_up(node->shards[i])) {
@@ -356,11 +367,8 @@ static bool all_stopped(const struct node *node)
     return true;
 }
 
-static void destroy(struct node *node)
+void node_destroy(struct node *node)
 {
-    for (uint32_t i = 0; i < node->shard_count; i++) {
-        (void)rb_shard_turn(node->shards[i], 0); /* mail of the last turn */
-    }
     for (uint32_t i = 0; i < node->shard_count; i++) {
         if (node->parts[i] != NULL) {
             rb_jetstream_part_destroy(node->parts[i]);
@@ -411,8 +419,11 @@ bool node_turn(struct node *node)
         listen_when_ready(node);
     }
     go_on_reloading(node);
-    if (node->state == NODE_ENDING && all_stopped(node)) {
-        destroy(node);
+    if (node->state == NODE_ENDING && node_stopped(node)) {
+        for (uint32_t i = 0; i < node->shard_count; i++) {
+            (void)rb_shard_turn(node->shards[i], 0); /* mail of the last turn */
+        }
+        node_destroy(node);
         return true;
     }
     return work;

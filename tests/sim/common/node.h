@@ -23,6 +23,13 @@
 
 enum node_state { NODE_DOWN, NODE_UP, NODE_ENDING };
 
+/** A server whose simulator fills and seals `config`. Its start draws nothing from the seed. */
+struct node_preset {
+    const char *id, *name;
+    uint32_t gate_free_bytes;
+    bool (*job_waits)(void *node); /* true: a helper thread is not done yet */
+};
+
 /** A server: made anew by each start. */
 struct node {
     /* The simulator sets these. */
@@ -30,7 +37,8 @@ struct node {
     struct seed *seed;
     struct rb_sim_net *net;
     uint64_t seed_number;
-    bool whole_slices; /* chores work as on a real server, not a few steps a turn */
+    const struct node_preset *preset; /* NULL: node_start() gets a text */
+    bool whole_slices;                /* chores work as on a real server, not a few steps a turn */
     uint32_t index, shard_count;
     uint32_t listen_shard; /* it accepts all connections */
     bool log_all;
@@ -80,3 +88,7 @@ void node_reload(struct node *node, const char *config);
 bool node_turn(struct node *node);
 /** Something waits for it. */
 bool node_ready(const struct node *node);
+/** For a simulator that turns the shards itself: after node_end() they have all stopped. */
+bool node_stopped(const struct node *node);
+/** Then frees it, and checks that no memory is left. */
+void node_destroy(struct node *node);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ringbus/check.h"
+
 void seed_begin(struct seed *seed, uint64_t number, bool trace, char failure[256],
                 const uint64_t *now_ns)
 {
@@ -94,4 +96,20 @@ bool sim_match(const char *pattern, const char *subject)
         pattern += p + 1;
         subject += s + 1;
     }
+}
+
+uint64_t sim_number_after(const char *text, const char *key)
+{
+    const char *at = strstr(text, key);
+    return at == NULL ? 0 : strtoull(at + strlen(key), NULL, 10);
+}
+
+const char *sim_format(char out[256], const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    const int len = vsnprintf(out, 256, format, args);
+    va_end(args);
+    rb_assert(len >= 0 && len < 256);
+    return out;
 }

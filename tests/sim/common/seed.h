@@ -56,3 +56,9 @@ void seed_stir(struct seed *seed, uint64_t value);
 void *sim_grow(void *items, uint32_t *cap, uint32_t need, size_t item_bytes);
 /** Matches a subject without the server's code. */
 bool sim_match(const char *pattern, const char *subject);
+/** The number behind `key` in an answer; 0: there is none. */
+uint64_t sim_number_after(const char *text, const char *key);
+/** Formats a short text, which lasts until the end of the block. */
+#define SIM_TEXT(...) sim_format((char[256]){ 0 }, __VA_ARGS__)
+__attribute__((format(printf, 2, 3))) const char *sim_format(char out[256], const char *format,
+                                                             ...);

@@ -268,15 +268,9 @@ static void advance(struct run *r, struct sim_stream *s)
     }
 }
 
-static uint64_t number_behind(const char *text, const char *key)
-{
-    const char *at = strstr(text, key);
-    return at == NULL ? 0 : strtoull(at + strlen(key), NULL, 10);
-}
-
 static void take_error(struct run *r, struct sim_stream *s, struct model_op *op, const char *body)
 {
-    uint64_t code = number_behind(body, "\"err_code\":");
+    uint64_t code = sim_number_after(body, "\"err_code\":");
     bool settled = op->kind == OP_PUBLISH || op->kind == OP_BATCH ? code == 10077
                                                                   : code == 10057 || code == 10043;
     if (code == 10023 || code == 10167) {
@@ -307,7 +301,7 @@ static void take_answer(struct run *r, uint32_t stream, uint32_t index, const ch
     } else {
         op->answered = true;
         op->duplicate = strstr(body, "\"duplicate\": true") != NULL;
-        op->said = number_behind(body, op->kind == OP_PURGE ? "\"purged\":" : "\"seq\":");
+        op->said = sim_number_after(body, op->kind == OP_PURGE ? "\"purged\":" : "\"seq\":");
         if (op->kind == OP_PUBLISH || op->kind == OP_BATCH) {
             r->totals->confirmed++;
             for (uint32_t i = 0; i < op->count && !op->duplicate; i++) {

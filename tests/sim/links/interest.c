@@ -16,7 +16,7 @@ struct wish {
 
 static bool client_wants(const struct client *client, const struct wish *wish)
 {
-    if (client->peer == NULL || client->account != wish->account) {
+    if (client->conn.peer == NULL || client->account != wish->account) {
         return false;
     }
     for (uint32_t i = 0; i < client->sub_count; i++) {
@@ -166,7 +166,7 @@ static void check_conns(struct world *w)
         }
     }
     for (uint32_t i = 0; i < w->client_count; i++) {
-        expected += w->clients[i].peer != NULL;
+        expected += w->clients[i].conn.peer != NULL;
     }
     if (count != expected) {
         seed_fail(&w->seed, "the nodes have %u connections, not %u", count, expected);

@@ -262,12 +262,11 @@ enum {
 struct acct_session {
     struct sim_world *w;
     uint32_t index;
-    struct sim_wire wire;
-    bool open, stalled, was_stalled, connect_sent, connect_confirmed;
+    struct sim_client client;
+    bool connect_sent, connect_confirmed;
     bool spoke, bound; /* said anything; an operation of it was answered */
     bool verbose, echo, headers, no_responders;
     uint32_t protocol;
-    const char *sid_prefix;
     bool judged[ACCT_LOGINS];              /* that CONNECT showed something */
     struct acct_creds logins[ACCT_LOGINS]; /* shown by each CONNECT; [0]: before the first */
     uint32_t login, login_confirmed;  /* the last one said; the last one known to be carried out */
@@ -317,16 +316,8 @@ static inline struct acct_world *acct_of(const struct sim_world *w)
     return w->acct;
 }
 
-/** A message as its line tells it; `payload` lies in the session's input. */
-struct acct_heard {
-    bool header;
-    char subject[ACCT_TEXT], reply[ACCT_TEXT];
-    uint32_t sid, header_len, total_len;
-    struct rb_slice line, payload;
-};
-
 /* acct_hear.c */
-void acct_hear_message(struct acct_session *s, const struct acct_heard *heard);
+void acct_hear_message(struct acct_session *s, const struct sim_op *heard);
 /** All points of a publication under `p`. For answers, of the way back. */
 void acct_pub_points(struct sim_world *w, const struct acct_pub *pub, uint32_t p,
                      struct acct_choices *choices, struct acct_points *points);
@@ -346,9 +337,8 @@ void acct_session_unsub(struct acct_session *s, uint32_t sub, uint32_t max);
 uint32_t acct_session_pub(struct acct_session *s, const char *subject, const char *reply,
                           uint32_t leg, uint32_t body_len, bool header);
 void acct_session_ping(struct acct_session *s);
-void acct_session_flush(struct acct_session *s);
-bool acct_session_read(struct acct_session *s, size_t cap);
-void acct_session_stall(struct acct_session *s, bool stalled);
+/** The server ended `s`: was it allowed to? */
+void acct_check_end(struct acct_session *s);
 void acct_session_close(struct acct_session *s, bool reset);
 /** Its account may be this one, as long as nothing is quiet. */
 bool acct_may_be_member(const struct acct_session *s, uint32_t account);
@@ -371,13 +361,10 @@ void acct_plan_draw(struct sim_world *w);
 void acct_run(struct sim_world *w);
 void acct_free(struct sim_world *w);
 const struct rb_policy *acct_first_policy(struct sim_world *w);
-extern const struct sim_clients acct_clients;
 
 /* acct_answer.c */
 void acct_hear_pong(struct acct_session *s);
 void acct_hear_ok(struct acct_session *s);
-/** The number behind the session's prefix; 0: not its own. */
-uint32_t acct_read_sid(const struct acct_session *s, const char *text);
 void acct_hear_error(struct acct_session *s, struct rb_slice line);
 void acct_hear_info(struct acct_session *s, struct rb_slice line);
 

@@ -247,10 +247,11 @@ static bool refuse_op(struct acct_session *s, const char *text)
     return false;
 }
 
-uint32_t acct_read_sid(const struct acct_session *s, const char *text)
+/** The number behind the session's prefix; 0: not its own. */
+static uint32_t read_sid(const struct acct_session *s, const char *text)
 {
-    size_t len = strlen(s->sid_prefix);
-    return strncmp(text, s->sid_prefix, len) == 0 ? (uint32_t)atoi(text + len) : 0;
+    size_t len = strlen(s->client.sid_prefix);
+    return strncmp(text, s->client.sid_prefix, len) == 0 ? (uint32_t)atoi(text + len) : 0;
 }
 
 /** "... (sid "N")": a reload took it away. */
@@ -260,7 +261,7 @@ static bool hear_removed(struct acct_session *s, const char *text)
     struct acct_world *a = acct_of(w);
     char wanted[2 * ACCT_TEXT];
     const char *tail = strstr(text, " (sid \"");
-    uint32_t sid = tail == NULL ? 0 : acct_read_sid(s, tail + 7);
+    uint32_t sid = tail == NULL ? 0 : read_sid(s, tail + 7);
     if (sid == 0 || sid > s->sub_count) {
         return false;
     }
@@ -269,7 +270,7 @@ static bool hear_removed(struct acct_session *s, const char *text)
     snprintf(wanted, sizeof(wanted),
              "Permissions Violation for Subscription to \"%s\"%s%s%s (sid \"%s%u\")", sub->pattern,
              sub->queue == ACCT_PLAIN ? "" : " using queue \"", queue,
-             sub->queue == ACCT_PLAIN ? "" : "\"", s->sid_prefix, sid);
+             sub->queue == ACCT_PLAIN ? "" : "\"", s->client.sid_prefix, sid);
     bool may = false;
     for (uint32_t p = sub->policy_first + 1; p <= a->policy_new; p++) {
         struct acct_verdict verdict = acct_session_judge(s, sub->login, p);

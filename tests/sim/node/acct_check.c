@@ -24,7 +24,7 @@ uint32_t acct_members_most(struct acct_world *a, uint32_t account)
     }
     for (uint32_t i = 0; i < a->session_count; i++) {
         const struct acct_session *s = a->sessions[i];
-        count += s->open && (s->spoke || open) && acct_may_be_member(s, account);
+        count += s->client.peer != NULL && (s->spoke || open) && acct_may_be_member(s, account);
     }
     return count;
 }
@@ -46,7 +46,7 @@ static void collect(struct acct_world *a, struct receivers *all)
 {
     for (uint32_t i = 0; i < a->session_count; i++) {
         struct acct_session *s = a->sessions[i];
-        for (uint32_t j = 0; s->open && j < s->sub_count; j++) {
+        for (uint32_t j = 0; s->client.peer != NULL && j < s->sub_count; j++) {
             if (s->subs[j].state == ACCT_LIVE && !s->subs[j].ending) {
                 all->items = sim_grow(all->items, &all->cap, all->count + 1, sizeof(*all->items));
                 all->items[all->count++] =
@@ -293,7 +293,7 @@ static void check_leg(struct sim_world *w, const struct acct_leg *leg)
     const struct acct_session *s = a->sessions[request->session];
     uint64_t age_ns = w->now_ns - request->said_ns;
     bool listens = false;
-    for (uint32_t i = 0; s->open && i < s->sub_count; i++) {
+    for (uint32_t i = 0; s->client.peer != NULL && i < s->sub_count; i++) {
         const struct acct_sub *sub = &s->subs[i];
         struct acct_verdict verdict = acct_session_judge(s, s->login, a->policy_done);
         listens = listens ||
@@ -313,14 +313,14 @@ static void check_session(struct sim_world *w, struct acct_session *s)
 {
     struct acct_world *a = acct_of(w);
     struct acct_verdict verdict = acct_session_judge(s, s->login, a->policy_done);
-    if (!s->open) {
+    if (s->client.peer == NULL) {
         return;
     }
     if (s->must_die || s->heard_doom) {
         sim_fail(w, "c%u: should have been ended", s->index);
     } else if (s->expect_head != s->expect_count) {
         sim_fail(w, "c%u: %u answers are missing", s->index, s->expect_count - s->expect_head);
-    } else if (s->wire.in_len > 0) {
+    } else if (s->client.in_len > 0) {
         sim_fail(w, "c%u: the rest of a line is missing", s->index);
     } else if (s->spoke && !verdict.accepted) {
         sim_fail(w, "c%u: is still here, though nobody may be", s->index);
@@ -334,7 +334,7 @@ static void check_session(struct sim_world *w, struct acct_session *s)
         }
     }
     s->doom = 0;
-    s->was_stalled = false;
+    s->client.was_stalled = false;
     s->login_last = s->login_first = a->policy_done;
 }
 
@@ -429,8 +429,9 @@ static uint32_t check_interest(struct sim_world *w, const char *account, uint32_
 static int32_t account_id(const struct acct_world *a, struct sim_world *w, uint32_t account)
 {
     (void)a;
-    for (uint32_t i = 0; i < w->accounts.slot_count; i++) {
-        if (rb_slice_equal(w->accounts.blocks[0][i].name, rb_slice_text(acct_names[account]))) {
+    for (uint32_t i = 0; i < w->node.accounts.slot_count; i++) {
+        if (rb_slice_equal(w->node.accounts.blocks[0][i].name,
+                           rb_slice_text(acct_names[account]))) {
             return (int32_t)i;
         }
     }
@@ -450,7 +451,8 @@ static void check_account(struct sim_world *w, uint32_t account, const struct re
     for (uint32_t i = 0; i < a->session_count; i++) {
         const struct acct_session *s = a->sessions[i];
         struct acct_verdict verdict = acct_session_judge(s, s->login, a->policy_done);
-        members += s->open && s->bound && verdict.accepted && verdict.account == account;
+        members +=
+            s->client.peer != NULL && s->bound && verdict.accepted && verdict.account == account;
     }
     for (uint32_t i = 0; i < all->count; i++) {
         const struct receiver *r = &all->items[i];
@@ -464,7 +466,7 @@ static void check_account(struct sim_world *w, uint32_t account, const struct re
         }
     }
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        const struct rb_core *core = rb_shard_core(w->shards[i]);
+        const struct rb_core *core = rb_shard_core(w->node.shards[i]);
         const struct rb_account *own = (uint32_t)id < core->account_cap ? core->accounts[id] : NULL;
         if (own != NULL) {
             conns += rb_counter_get(&own->conn_count);
@@ -476,7 +478,7 @@ static void check_account(struct sim_world *w, uint32_t account, const struct re
         confirmed += a->pubs[i].confirmed && a->pubs[i].account == account;
     }
     struct rb_account_record *block =
-        atomic_load(&w->accounts.blocks[(uint32_t)id / RB_ACCOUNT_BLOCK]);
+        atomic_load(&w->node.accounts.blocks[(uint32_t)id / RB_ACCOUNT_BLOCK]);
     const struct rb_account_record *shared = &block[(uint32_t)id % RB_ACCOUNT_BLOCK];
     uint32_t own_count = 0;
     uint32_t listed = check_interest(w, acct_names[account], (uint32_t)id, &own_count);
@@ -513,8 +515,8 @@ static void begin_epoch(struct acct_world *a)
         for (uint32_t j = 0; j < s->sub_count; j++) {
             s->subs[j].got_count = 0;
             s->subs[j].policy_first = a->policy_done;
-            a->group_unstable |= s->open && s->subs[j].state == ACCT_LIVE && s->subs[j].max > 0 &&
-                                 s->subs[j].queue != ACCT_PLAIN;
+            a->group_unstable |= s->client.peer != NULL && s->subs[j].state == ACCT_LIVE &&
+                                 s->subs[j].max > 0 && s->subs[j].queue != ACCT_PLAIN;
         }
     }
     a->epoch_pub = a->pub_count;
@@ -545,7 +547,7 @@ void acct_check_quiet(struct sim_world *w)
 
 void acct_check_empty(struct sim_world *w)
 {
-    for (uint32_t id = 0; id < w->accounts.slot_count; id++) {
+    for (uint32_t id = 0; id < w->node.accounts.slot_count; id++) {
         struct interests all = { .w = w };
         collect_interest(&all, id);
         for (uint32_t i = 0; i < all.count && !w->seed.failed; i++) {
@@ -553,27 +555,28 @@ void acct_check_empty(struct sim_world *w)
             if (kind_of(item) != RB_QUEUE_LOCAL && strncmp(item->subject, "_R_.", 4) != 0 &&
                 strncmp(item->subject, "$SYS.", 5) != 0) {
                 sim_fail(w, "%.*s: shard %u still lists '%s' '%s' when all are gone",
-                         RB_S_ARG(w->accounts.blocks[0][id].name), item->shard, item->subject,
+                         RB_S_ARG(w->node.accounts.blocks[0][id].name), item->shard, item->subject,
                          item->queue);
             }
         }
         free(all.items);
-        struct rb_account_record *block = atomic_load(&w->accounts.blocks[id / RB_ACCOUNT_BLOCK]);
+        struct rb_account_record *block =
+            atomic_load(&w->node.accounts.blocks[id / RB_ACCOUNT_BLOCK]);
         const struct rb_account_record *shared = &block[id % RB_ACCOUNT_BLOCK];
         if (atomic_load(&shared->conns) != 0 || atomic_load(&shared->subs) != 0) {
             sim_fail(w, "%.*s: %lld connections, %lld subscriptions when all are gone",
-                     RB_S_ARG(w->accounts.blocks[0][id].name),
+                     RB_S_ARG(w->node.accounts.blocks[0][id].name),
                      (long long)atomic_load(&shared->conns), (long long)atomic_load(&shared->subs));
         }
     }
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        uint32_t conns = rb_sim_transport_conn_count(w->transports[i]);
+        uint32_t conns = rb_sim_transport_conn_count(w->node.transports[i]);
         if (conns != 0) {
             sim_fail(w, "shard %u: %u connections left in the transport", i, conns);
         }
     }
-    if (atomic_load(&w->shared.conn_count) != 0) {
+    if (atomic_load(&w->node.shared.conn_count) != 0) {
         sim_fail(w, "conn_count %lld when all are gone",
-                 (long long)atomic_load(&w->shared.conn_count));
+                 (long long)atomic_load(&w->node.shared.conn_count));
     }
 }

@@ -118,14 +118,14 @@ static void learn_chains(struct acct_session *s, struct acct_leg *leg, const str
 }
 
 static uint32_t need_leg(struct acct_session *s, const struct acct_pub *pub,
-                         const struct acct_sub *sub, const struct acct_heard *heard)
+                         const struct acct_sub *sub, const struct sim_op *heard)
 {
     struct acct_world *a = acct_of(s->w);
     uint32_t pub_index = (uint32_t)(pub - a->pubs);
     for (uint32_t i = 0; i < a->leg_count; i++) {
-        if (strcmp(a->legs[i].token, heard->reply) == 0) {
+        if (strcmp(a->legs[i].token, heard->reply_to) == 0) {
             if (a->legs[i].pub != pub_index) {
-                sim_fail(s->w, "c%u: %s stands for two requests", s->index, heard->reply);
+                sim_fail(s->w, "c%u: %s stands for two requests", s->index, heard->reply_to);
             }
             return i;
         }
@@ -133,26 +133,26 @@ static uint32_t need_leg(struct acct_session *s, const struct acct_pub *pub,
     a->legs = sim_grow(a->legs, &a->leg_cap, a->leg_count + 1, sizeof(*a->legs));
     struct acct_leg *leg = &a->legs[a->leg_count];
     *leg = (struct acct_leg){ .pub = pub_index, .active_ns = s->w->now_ns };
-    snprintf(leg->token, sizeof(leg->token), "%.47s", heard->reply);
+    snprintf(leg->token, sizeof(leg->token), "%.47s", heard->reply_to);
     learn_chains(s, leg, pub, sub, heard->subject);
     return a->leg_count++;
 }
 
 static void remember_answer(struct acct_session *s, const struct acct_pub *pub,
-                            const struct acct_sub *sub, const struct acct_heard *heard)
+                            const struct acct_sub *sub, const struct sim_op *heard)
 {
     struct acct_world *a = acct_of(s->w);
-    bool crossed = strncmp(heard->reply, "_R_.", 4) == 0;
+    bool crossed = strncmp(heard->reply_to, "_R_.", 4) == 0;
     uint32_t leg = crossed ? need_leg(s, pub, sub, heard) : UINT32_MAX;
     s->w->totals->crossed += crossed;
-    struct acct_answer *answer = acct_find_answer(s, heard->reply);
+    struct acct_answer *answer = acct_find_answer(s, heard->reply_to);
     if (answer == NULL) {
         s->answers = sim_grow(s->answers, &s->answer_cap, s->answer_count + 1, sizeof(*s->answers));
         answer = &s->answers[s->answer_count++];
         *answer =
             (struct acct_answer){ .leg = leg, .login = sub->login, .first_said_ns = pub->said_ns };
         answer->pub = (uint32_t)(pub - a->pubs);
-        snprintf(answer->reply, sizeof(answer->reply), "%.47s", heard->reply);
+        snprintf(answer->reply, sizeof(answer->reply), "%.47s", heard->reply_to);
     }
     answer->copies++;
     answer->login = sub->login;
@@ -203,7 +203,7 @@ static uint32_t count_copy(struct acct_sub *sub, uint32_t pub)
 }
 
 /** "Nats-Request-Info" came with it, and the rest is as it was said. */
-static bool payload_fits(const struct acct_session *s, const struct acct_heard *heard,
+static bool payload_fits(const struct acct_session *s, const struct sim_op *heard,
                          const struct acct_pub *pub, bool *ret_info)
 {
     uint32_t total = acct_fill(pub, s->w->scratch);
@@ -215,11 +215,11 @@ static bool payload_fits(const struct acct_session *s, const struct acct_heard *
     if (!rb_slice_equal(came, body)) {
         return false;
     }
-    if (s->login_confirmed == 0 && !heard->header) {
+    if (s->login_confirmed == 0 && !heard->has_headers) {
         return true; /* from before its CONNECT, perhaps */
     }
-    if (!s->headers || !heard->header) {
-        return !heard->header && (pub->header_len == 0 || !s->headers);
+    if (!s->headers || !heard->has_headers) {
+        return !heard->has_headers && (pub->header_len == 0 || !s->headers);
     }
     if (pub->header_len == heard->header_len &&
         memcmp(heard->payload.ptr, said.ptr, pub->header_len) == 0) {
@@ -256,8 +256,8 @@ static void judge_queue(struct acct_session *s, struct acct_sub *sub, struct acc
 }
 
 /** The end of a response's way: the requestor's own reply subject. */
-static void judge_response(struct acct_session *s, struct acct_pub *pub,
-                           const struct acct_heard *heard, bool fresh)
+static void judge_response(struct acct_session *s, struct acct_pub *pub, const struct sim_op *heard,
+                           bool fresh)
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
@@ -283,7 +283,7 @@ static void judge_response(struct acct_session *s, struct acct_pub *pub,
 }
 
 static void judge_message(struct acct_session *s, struct acct_sub *sub, struct acct_pub *pub,
-                          const struct acct_heard *heard)
+                          const struct sim_op *heard)
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
@@ -317,9 +317,11 @@ static void judge_message(struct acct_session *s, struct acct_sub *sub, struct a
                  pub->session, pub->number);
         return;
     }
-    bool crossed = strncmp(heard->reply, "_R_.", 4) == 0;
-    if ((!crossed && strcmp(heard->reply, pub->reply) != 0) || (crossed && pub->reply[0] == '\0')) {
-        sim_fail(w, "c%u sid %u: reply %s in place of %s", s->index, sid, heard->reply, pub->reply);
+    bool crossed = strncmp(heard->reply_to, "_R_.", 4) == 0;
+    if ((!crossed && strcmp(heard->reply_to, pub->reply) != 0) ||
+        (crossed && pub->reply[0] == '\0')) {
+        sim_fail(w, "c%u sid %u: reply %s in place of %s", s->index, sid, heard->reply_to,
+                 pub->reply);
         return;
     }
     if (pub->reply[0] != '\0' && s->headers && s->login_confirmed > 0 && info != crossed) {
@@ -330,7 +332,7 @@ static void judge_message(struct acct_session *s, struct acct_sub *sub, struct a
         s->headers && s->login_confirmed > 0) {
         sim_fail(w, "c%u sid %u: its own message without echo", s->index, sid);
     }
-    if (heard->reply[0] != '\0') {
+    if (heard->reply_to[0] != '\0') {
         remember_answer(s, pub, sub, heard);
     }
     if (sub->queue != ACCT_PLAIN) {
@@ -371,7 +373,7 @@ static struct acct_pub *pub_of_reply(struct acct_world *a, const char *reply)
 }
 
 /** A message without body: the end of a chunked answer, or 503. */
-static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struct acct_heard *heard)
+static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struct sim_op *heard)
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
@@ -379,7 +381,7 @@ static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struc
         sim_fail(w, "c%u: an empty message for a subscription that does not stand", s->index);
         return;
     }
-    if (heard->header) {
+    if (heard->has_headers) {
         struct acct_pub *pub = pub_of_reply(a, heard->subject);
         bool fits = memcmp(heard->payload.ptr, "NATS/1.0 503\r\n", 14) == 0;
         if (!fits || pub == NULL || pub->session != s->index || !s->no_responders || pub->denied ||
@@ -411,7 +413,7 @@ static void hear_empty(struct acct_session *s, struct acct_sub *sub, const struc
 }
 
 /** An event of the server: for members of the system account only, and only where their permissions let it through. */
-static void hear_event(struct acct_session *s, struct acct_sub *sub, const struct acct_heard *heard)
+static void hear_event(struct acct_session *s, struct acct_sub *sub, const struct sim_op *heard)
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
@@ -429,15 +431,13 @@ static void hear_event(struct acct_session *s, struct acct_sub *sub, const struc
     acct_sub_count_down(sub);
 }
 
-void acct_hear_message(struct acct_session *s, const struct acct_heard *heard)
+void acct_hear_message(struct acct_session *s, const struct sim_op *heard)
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
     uint32_t session = UINT32_MAX, number = 0;
     struct acct_sub *sub =
         heard->sid == 0 || heard->sid > s->sub_count ? NULL : &s->subs[heard->sid - 1];
-    sim_trace(w, "c%u hears %.*s", s->index, (int)heard->line.len - 2,
-              (const char *)heard->line.ptr);
     if (sub == NULL || !sim_match(sub->pattern, heard->subject)) {
         sim_fail(w, "c%u: a message for no subscription of it: %s", s->index, heard->subject);
         return;

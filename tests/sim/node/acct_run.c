@@ -24,7 +24,7 @@ static void doom_sessions(struct sim_world *w)
         struct acct_verdict now = acct_session_judge(s, s->login, a->policy_new);
         bool sure = s->bound && (s->connect_confirmed || !s->connect_sent);
         bool changed = !acct_same_identity(before, old, after, now);
-        if (!s->open) {
+        if (s->client.peer == NULL) {
             continue;
         }
         for (uint32_t login = s->login_confirmed; login < s->login; login++) {
@@ -60,8 +60,8 @@ static void reload_begin(struct sim_world *w)
     struct rb_config config = w->plan.config;
     struct rb_core_settings *settings;
     config.policy = policy;
-    if (rb_account_table_add_all(&w->accounts, policy) != RB_OK ||
-        rb_settings_make(&config, &w->shared, &settings, error) != RB_OK) {
+    if (rb_account_table_add_all(&w->node.accounts, policy) != RB_OK ||
+        rb_settings_make(&config, &w->node.shared, &settings, error) != RB_OK) {
         sim_fail(w, "a reload is not possible");
         return;
     }
@@ -84,7 +84,7 @@ static void doom_withdrawn(struct sim_world *w)
     struct acct_world *a = acct_of(w);
     for (uint32_t i = 0; i < a->session_count; i++) {
         struct acct_session *s = a->sessions[i];
-        for (uint32_t j = 0; s->open && j < s->sub_count; j++) {
+        for (uint32_t j = 0; s->client.peer != NULL && j < s->sub_count; j++) {
             const struct acct_sub *sub = &s->subs[j];
             struct acct_verdict verdict = acct_session_judge(s, sub->login, a->policy_new);
             if (sub->state <= ACCT_LIVE &&
@@ -110,7 +110,7 @@ static void reload_shard(struct sim_world *w, uint32_t shard)
     a->shard_new[shard] = true;
     struct rb_core_settings *settings =
         (struct rb_core_settings *)(uintptr_t)a->policies[a->policy_new].settings;
-    struct rb_core *core = rb_shard_core(w->shards[shard]);
+    struct rb_core *core = rb_shard_core(w->node.shards[shard]);
     enum rb_err err = RB_ERR_TIMEOUT;
     rb_core_apply_begin(core, rb_settings_hold(settings), policy_taken, &err);
     for (int turns = 0; err == RB_ERR_TIMEOUT && turns < 1000 && !core->mail_tight; turns++) {
@@ -120,7 +120,7 @@ static void reload_shard(struct sim_world *w, uint32_t shard)
     if (err != RB_OK) {
         sim_fail(w, "shard %u does not take a policy: %d", shard, (int)err);
     }
-    if (rb_shard_core(w->shards[shard])->mail_tight) { /* before, or by what was withdrawn */
+    if (rb_shard_core(w->node.shards[shard])->mail_tight) { /* before, or by what was withdrawn */
         doom_withdrawn(w);
     }
     sim_turn(w, shard); /* a task of a turn, at whose end changes are announced */
@@ -173,13 +173,6 @@ static struct acct_creds draw_creds(struct sim_world *w, const struct acct_sessi
     return creds;
 }
 
-static void flush_some(struct acct_session *s)
-{
-    if (!sim_chance(s->w, s->w->plan.cork_permille)) {
-        acct_session_flush(s);
-    }
-}
-
 /** After CONNECT: a place for answers. */
 static void settle(struct acct_session *s)
 {
@@ -201,17 +194,17 @@ static void begin_session(struct sim_world *w)
             for (uint32_t i = 0; i < 50 && !s->heard_info && w->starved == UINT32_MAX; i++) {
                 sim_turn_all(w);
                 w->now_ns = rb_sim_net_advance(w->net, 1 * MS);
-                acct_session_read(s, 4096);
+                sim_read(w, &s->client, 4096);
             }
         }
         struct acct_creds creds = draw_creds(w, s);
-        if (s->open) {
+        if (s->client.peer != NULL) {
             acct_session_connect(s, &creds);
         }
     }
-    if (s->open) {
+    if (s->client.peer != NULL) {
         settle(s);
-        flush_some(s);
+        sim_flush_some(w, &s->client);
     }
 }
 
@@ -220,20 +213,11 @@ static struct acct_session *pick_session(struct sim_world *w)
     struct acct_world *a = acct_of(w);
     for (uint32_t tries = 0; tries < 60; tries++) {
         struct acct_session *s = a->sessions[sim_below(w, a->session_count)];
-        if (s->open && !s->must_die && !s->heard_doom) {
+        if (s->client.peer != NULL && !s->must_die && !s->heard_doom) {
             return s;
         }
     }
     return NULL;
-}
-
-static uint32_t count_open(const struct acct_world *a)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < a->session_count; i++) {
-        count += a->sessions[i]->open;
-    }
-    return count;
 }
 
 static uint32_t draw_body(struct acct_session *s)
@@ -391,11 +375,11 @@ static void act_churn(struct sim_world *w, struct acct_session *s)
             struct acct_creds creds = draw_creds(w, s);
             acct_session_connect(s, &creds);
             settle(s);
-            flush_some(s);
+            sim_flush_some(w, &s->client);
         }
         return;
     case 2:
-        acct_session_flush(s);
+        sim_client_flush(&s->client);
         acct_session_close(s, false);
         break;
     default:
@@ -407,9 +391,8 @@ static void act_churn(struct sim_world *w, struct acct_session *s)
 
 static void act(struct sim_world *w)
 {
-    struct acct_world *a = acct_of(w);
     struct acct_session *s = pick_session(w);
-    if (s == NULL || count_open(a) < w->plan.client_count) {
+    if (s == NULL || sim_count_open(w) < w->plan.client_count) {
         begin_session(w);
         s = pick_session(w);
     }
@@ -421,7 +404,7 @@ static void act(struct sim_world *w)
         return;
     }
     if (sim_chance(w, w->plan.stall_permille)) {
-        acct_session_stall(s, !s->stalled);
+        sim_client_stall(&s->client, !s->client.stalled);
     }
     uint32_t draw = sim_below(w, 100);
     if (draw < 30) {
@@ -438,7 +421,7 @@ static void act(struct sim_world *w)
     } else {
         acct_session_ping(s);
     }
-    flush_some(s);
+    sim_flush_some(w, &s->client);
 }
 
 static void run_some(struct sim_world *w)
@@ -460,7 +443,7 @@ static void run_some(struct sim_world *w)
             reload_shard(w, sim_below(w, w->plan.shard_count));
             break;
         default:
-            acct_session_read(a->sessions[sim_below(w, a->session_count)], 1 + sim_below(w, 16384));
+            sim_read(w, w->clients[sim_below(w, a->session_count)], 1 + sim_below(w, 16384));
             break;
         }
     }
@@ -474,8 +457,8 @@ static void make_quiet(struct sim_world *w)
     reload_finish(w);
     for (uint32_t i = 0; i < a->session_count; i++) {
         struct acct_session *s = a->sessions[i];
-        acct_session_stall(s, false);
-        if (s->open && !s->must_die) {
+        sim_client_stall(&s->client, false);
+        if (s->client.peer != NULL && !s->must_die) {
             acct_session_ping(s);
         }
     }
@@ -508,7 +491,7 @@ static void request_in_peace(struct sim_world *w)
         for (uint32_t i = 0; i < a->session_count; i++) {
             const struct acct_session *r = a->sessions[i];
             struct acct_verdict verdict = acct_session_judge(r, r->login, a->policy_done);
-            for (uint32_t j = 0; r->open && j < r->sub_count; j++) {
+            for (uint32_t j = 0; r->client.peer != NULL && j < r->sub_count; j++) {
                 const struct acct_sub *sub = &r->subs[j];
                 const char *queue = acct_queue_name(sub->queue);
                 if (sub->state != ACCT_LIVE) {
@@ -529,7 +512,7 @@ static void request_in_peace(struct sim_world *w)
     } while (acct_choices_next(&choices));
     sim_drain(w);
     const struct acct_pub *pub = &a->pubs[index];
-    if (!w->seed.failed && s->open && !pub->denied &&
+    if (!w->seed.failed && s->client.peer != NULL && !pub->denied &&
         ((!some && pub->refused != 1) || (!none && pub->refused != 0))) {
         sim_fail(w, "c%u: request on %s was refused %u times; %s wants it", s->index, subject,
                  pub->refused, some ? "somebody" : "nobody");
@@ -552,7 +535,7 @@ static void jump(struct sim_world *w)
 {
     struct acct_world *a = acct_of(w);
     for (uint32_t i = 0; i < a->session_count; i++) {
-        acct_session_stall(a->sessions[i], false);
+        sim_client_stall(&a->sessions[i]->client, false);
     }
     w->totals->time_jumps++;
     uint64_t ns = sim_chance(w, 500) ? 3000 * MS : 13000 * MS;
@@ -565,7 +548,7 @@ static void check_responses(struct sim_world *w)
 {
     sim_pass_time(w, 125000 * MS);
     for (uint32_t i = 0; i < w->plan.shard_count && !w->seed.failed; i++) {
-        struct rb_core *core = rb_shard_core(w->shards[i]);
+        struct rb_core *core = rb_shard_core(w->node.shards[i]);
         if (!rb_list_empty(&core->responses) || core->response_map.count != 0) {
             sim_fail(w, "shard %u: answers are awaited after their time", i);
         }
@@ -614,40 +597,6 @@ void acct_run(struct sim_world *w)
     }
 }
 
-/* ---- seams of world.h ---- */
-
-static void flush_all(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < acct_of(w)->session_count; i++) {
-        acct_session_flush(acct_of(w)->sessions[i]);
-    }
-}
-
-static bool read_all(struct sim_world *w)
-{
-    bool work = false;
-    for (uint32_t i = 0; i < acct_of(w)->session_count && !w->seed.failed; i++) {
-        work |= acct_session_read(acct_of(w)->sessions[i], SIM_READ_BYTES);
-    }
-    return work;
-}
-
-static void end_all(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < acct_of(w)->session_count; i++) {
-        acct_session_stall(acct_of(w)->sessions[i], false);
-    }
-}
-
-static void check_ended(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < acct_of(w)->session_count; i++) {
-        if (acct_of(w)->sessions[i]->open && !w->seed.failed) {
-            sim_fail(w, "c%u: still open after the node stopped", i);
-        }
-    }
-}
-
 void acct_free(struct sim_world *w)
 {
     struct acct_world *a = acct_of(w);
@@ -663,7 +612,6 @@ void acct_free(struct sim_world *w)
         free(s->pubs);
         free(s->expects);
         free(s->answers);
-        sim_wire_free(&s->wire);
         free(s);
     }
     for (uint32_t i = 0; i < ACCT_NKEYS; i++) {
@@ -674,12 +622,3 @@ void acct_free(struct sim_world *w)
     free(a->legs);
     free(a);
 }
-
-const struct sim_clients acct_clients = {
-    .flush = flush_all,
-    .read = read_all,
-    .end = end_all,
-    .check_ended = check_ended,
-    .check_empty = acct_check_empty,
-    .policy = acct_first_policy,
-};

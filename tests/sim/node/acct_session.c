@@ -14,12 +14,6 @@
 
 /* ---- saying ---- */
 
-static void say_text(struct acct_session *s, const char *text)
-{
-    sim_wire_say(&s->wire, text, strlen(text));
-    sim_trace(s->w, "c%u says %.*s", s->index, (int)strcspn(text, "\r"), text);
-}
-
 static void expect(struct acct_session *s, enum acct_op op, uint32_t index)
 {
     s->expects = sim_grow(s->expects, &s->expect_cap, s->expect_count + 1, sizeof(*s->expects));
@@ -66,33 +60,6 @@ static void doom_refused(struct acct_session *s)
             &a->policies[a->policy_new], acct_session_judge(s, s->login, a->policy_new))) {
         s->doom |= ACCT_DOOM_AUTH | ACCT_DOOM_SILENT; /* accepted, then sent away by the reload */
     }
-}
-
-struct acct_session *acct_session_open(struct sim_world *w)
-{
-    struct acct_world *a = acct_of(w);
-    struct acct_session *s = calloc(1, sizeof(*s));
-    a->sessions =
-        sim_grow(a->sessions, &a->session_cap, a->session_count + 1, sizeof(*a->sessions));
-    s->w = w;
-    s->index = a->session_count;
-    a->sessions[a->session_count++] = s;
-    s->login_first = a->policy_done;
-    if (rb_sim_peer_connect(w->net, 0, w->shared.port, &s->wire.peer) != RB_OK) {
-        sim_fail(w, "nobody listens");
-        return s;
-    }
-    s->open = true;
-    s->verbose = s->echo = true;
-    s->sid_prefix = sim_chance(w, 700) ? "" : sim_chance(w, 500) ? "s" : "a-sid-that-is-long-";
-    for (uint32_t p = a->policy_done; p <= a->policy_new; p++) {
-        if (a->policies[p].login == ACCT_OPEN && a->max_conns[0] >= 0) {
-            s->doom |= ACCT_DOOM_CONNS; /* an open connection belongs to "$G" before CONNECT */
-        }
-    }
-    w->totals->sessions++;
-    sim_trace(w, "c%u opens", s->index);
-    return s;
 }
 
 static void write_creds(struct acct_session *s, const struct acct_creds *creds, char *out,
@@ -149,7 +116,7 @@ void acct_session_connect(struct acct_session *s, const struct acct_creds *creds
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
-    char text[768], proof[256];
+    char proof[256];
     bool first = !s->connect_sent;
     if (s->login + 1 == ACCT_LOGINS) {
         return;
@@ -176,12 +143,11 @@ void acct_session_connect(struct acct_session *s, const struct acct_creds *creds
     s->connect_sent = s->spoke = true;
     s->connect_confirmed = false;
     s->login_first = a->policy_done;
-    snprintf(text, sizeof(text),
-             "CONNECT {\"verbose\":%s,\"pedantic\":false,\"echo\":%s,\"headers\":%s,"
-             "\"no_responders\":%s,\"protocol\":%u%s}\r\n",
-             sim_json_bool(s->verbose), sim_json_bool(s->echo), sim_json_bool(s->headers),
-             sim_json_bool(s->no_responders), s->protocol, proof);
-    say_text(s, text);
+    sim_client_say(&s->client,
+                   "CONNECT {\"verbose\":%s,\"pedantic\":false,\"echo\":%s,\"headers\":%s,"
+                   "\"no_responders\":%s,\"protocol\":%u%s}\r\n",
+                   sim_json_bool(s->verbose), sim_json_bool(s->echo), sim_json_bool(s->headers),
+                   sim_json_bool(s->no_responders), s->protocol, proof);
     expect(s, ACCT_OP_CONNECT, s->login);
     doom_refused(s);
     for (uint32_t p = a->policy_done; p <= a->policy_new; p++) {
@@ -219,7 +185,6 @@ const char *acct_queue_name(uint32_t queue)
 
 void acct_session_sub(struct acct_session *s, const char *pattern, uint32_t queue)
 {
-    char line[2 * ACCT_TEXT];
     speak(s);
     s->subs = sim_grow(s->subs, &s->sub_cap, s->sub_count + 1, sizeof(*s->subs));
     struct acct_sub *sub = &s->subs[s->sub_count++];
@@ -227,26 +192,21 @@ void acct_session_sub(struct acct_session *s, const char *pattern, uint32_t queu
     sub->queue = queue;
     sub->login = s->login;
     sub->policy_first = acct_of(s->w)->policy_done;
-    snprintf(line, sizeof(line), "SUB %s %s%s%s%u\r\n", pattern, acct_queue_name(queue),
-             queue == ACCT_PLAIN ? "" : " ", s->sid_prefix, s->sub_count);
-    say_text(s, line);
+    sim_client_subscribe(&s->client, pattern, acct_queue_name(queue), s->sub_count);
     expect(s, ACCT_OP_SUB, s->sub_count - 1);
 }
 
 void acct_session_unsub(struct acct_session *s, uint32_t index, uint32_t max)
 {
-    char line[64];
     struct acct_sub *sub = &s->subs[index];
     speak(s);
     if (max > 0) {
-        snprintf(line, sizeof(line), "UNSUB %s%u %u\r\n", s->sid_prefix, index + 1, max);
         sub->max = max;
         acct_of(s->w)->group_unstable |= sub->queue != ACCT_PLAIN;
     } else {
-        snprintf(line, sizeof(line), "UNSUB %s%u\r\n", s->sid_prefix, index + 1);
         end_sub(s, sub);
     }
-    say_text(s, line);
+    sim_client_unsubscribe(&s->client, index + 1, max);
     expect(s, ACCT_OP_UNSUB, index);
     s->expects[s->expect_count - 1].limit = max > 0;
 }
@@ -254,7 +214,7 @@ void acct_session_unsub(struct acct_session *s, uint32_t index, uint32_t max)
 void acct_session_ping(struct acct_session *s)
 {
     speak(s);
-    say_text(s, "PING\r\n");
+    sim_client_say(&s->client, "PING\r\n");
     expect(s, ACCT_OP_PING, 0);
 }
 
@@ -293,7 +253,6 @@ uint32_t acct_session_pub(struct acct_session *s, const char *subject, const cha
 {
     struct sim_world *w = s->w;
     struct acct_world *a = acct_of(w);
-    char line[2 * ACCT_TEXT];
     speak(s);
     a->pubs = sim_grow(a->pubs, &a->pub_cap, a->pub_count + 1, sizeof(*a->pubs));
     s->pubs = sim_grow(s->pubs, &s->pub_cap, s->pub_count + 1, sizeof(*s->pubs));
@@ -331,16 +290,7 @@ uint32_t acct_session_pub(struct acct_session *s, const char *subject, const cha
         a->legs[leg].ended |= body_len == 0;
     }
     uint32_t total = acct_fill(pub, w->scratch);
-    if (pub->header_len > 0) {
-        snprintf(line, sizeof(line), "HPUB %s %s%s%u %u\r\n", subject, reply,
-                 reply[0] == '\0' ? "" : " ", pub->header_len, total);
-    } else {
-        snprintf(line, sizeof(line), "PUB %s %s%s%u\r\n", subject, reply,
-                 reply[0] == '\0' ? "" : " ", total);
-    }
-    say_text(s, line);
-    sim_wire_say(&s->wire, w->scratch, total);
-    sim_wire_say(&s->wire, "\r\n", 2);
+    sim_client_publish(&s->client, subject, reply, pub->header_len, rb_slice_of(w->scratch, total));
     expect(s, ACCT_OP_PUB, index);
     for (uint32_t p = a->policy_done; p <= a->policy_new; p++) {
         struct acct_verdict verdict = acct_session_judge(s, s->login, p);
@@ -354,89 +304,58 @@ uint32_t acct_session_pub(struct acct_session *s, const char *subject, const cha
     return index;
 }
 
-void acct_session_flush(struct acct_session *s)
-{
-    sim_wire_flush(&s->wire, s->open);
-}
-
 /* ---- the stream ---- */
 
-static bool parse_message(const struct acct_session *s, struct rb_slice line,
-                          struct acct_heard *heard)
+static void hear(struct sim_client *client, const struct sim_op *op)
 {
-    char text[1024], *words[8];
-    uint32_t count = 0;
-    if (line.len >= sizeof(text)) {
-        return false;
-    }
-    memcpy(text, line.ptr, line.len - 2);
-    text[line.len - 2] = '\0';
-    for (char *save = NULL, *word = strtok_r(text, " ", &save); word != NULL && count < 8;
-         word = strtok_r(NULL, " ", &save)) {
-        words[count++] = word;
-    }
-    *heard = (struct acct_heard){ .line = line, .header = line.ptr[0] == 'H' };
-    uint32_t sizes = heard->header ? 2 : 1;
-    if (count != 3 + sizes && count != 4 + sizes) {
-        return false;
-    }
-    snprintf(heard->subject, ACCT_TEXT, "%s", words[1]);
-    heard->sid = acct_read_sid(s, words[2]);
-    if (count == 4 + sizes) {
-        snprintf(heard->reply, ACCT_TEXT, "%s", words[3]);
-    }
-    heard->header_len = heard->header ? (uint32_t)atoi(words[count - 2]) : 0;
-    heard->total_len = (uint32_t)atoi(words[count - 1]);
-    return heard->header_len <= heard->total_len;
-}
-
-static size_t hear_line(void *session, struct rb_slice input)
-{
-    struct acct_session *s = session;
-    struct sim_world *w = s->w;
-    struct rb_slice line;
-    if (!sim_wire_line(w, s->index, input, &line)) {
-        return 0;
-    }
-    if (rb_slice_starts(line, RB_S("MSG ")) || rb_slice_starts(line, RB_S("HMSG "))) {
-        struct acct_heard heard;
-        if (!parse_message(s, line, &heard)) {
-            sim_fail(w, "c%u: malformed line %.*s", s->index, RB_S_ARG(line));
-            return line.len;
-        }
-        if (input.len < line.len + heard.total_len + 2) {
-            return 0;
-        }
-        heard.payload = rb_slice_of(input.ptr + line.len, heard.total_len);
-        acct_hear_message(s, &heard);
-        return line.len + heard.total_len + 2;
-    }
-    sim_trace(w, "c%u hears %.*s", s->index, (int)line.len - 2, (const char *)line.ptr);
-    if (rb_slice_starts(line, RB_S("INFO "))) {
-        acct_hear_info(s, line);
-    } else if (rb_slice_equal(line, RB_S("+OK\r\n"))) {
+    struct acct_session *s = client->owner;
+    if (op->kind == SIM_OP_MSG) {
+        acct_hear_message(s, op);
+    } else if (op->kind == SIM_OP_INFO) {
+        acct_hear_info(s, op->line);
+    } else if (op->kind == SIM_OP_OK) {
         acct_hear_ok(s);
-    } else if (rb_slice_equal(line, RB_S("PONG\r\n"))) {
+    } else if (op->kind == SIM_OP_PONG) {
         acct_hear_pong(s);
-    } else if (rb_slice_equal(line, RB_S("PING\r\n"))) {
-        say_text(s, "PONG\r\n");
-        acct_session_flush(s);
-    } else if (rb_slice_starts(line, RB_S("-ERR '"))) {
-        acct_hear_error(s, line);
-    } else {
-        sim_fail(w, "c%u: unknown line %.*s", s->index, RB_S_ARG(line));
+    } else if (op->kind == SIM_OP_ERR) {
+        acct_hear_error(s, op->line);
     }
-    return line.len;
 }
 
-/** The server ended the connection. */
-static void judge_end(struct acct_session *s)
+struct acct_session *acct_session_open(struct sim_world *w)
+{
+    struct acct_world *a = acct_of(w);
+    struct acct_session *s = calloc(1, sizeof(*s));
+    a->sessions =
+        sim_grow(a->sessions, &a->session_cap, a->session_count + 1, sizeof(*a->sessions));
+    s->w = w;
+    s->index = a->session_count;
+    a->sessions[a->session_count++] = s;
+    s->login_first = a->policy_done;
+    s->client = (struct sim_client){ .hear = hear, .owner = s };
+    if (!sim_dial(w, &s->client)) {
+        return s;
+    }
+    s->verbose = s->echo = true;
+    snprintf(s->client.sid_prefix, sizeof(s->client.sid_prefix), "%s",
+             sim_chance(w, 700)   ? ""
+             : sim_chance(w, 500) ? "s"
+                                  : "a-sid-that-is-long-");
+    for (uint32_t p = a->policy_done; p <= a->policy_new; p++) {
+        if (a->policies[p].login == ACCT_OPEN && a->max_conns[0] >= 0) {
+            s->doom |= ACCT_DOOM_CONNS; /* an open connection belongs to "$G" before CONNECT */
+        }
+    }
+    return s;
+}
+
+void acct_check_end(struct acct_session *s)
 {
     struct sim_world *w = s->w;
     if (w->stopping || w->seed.failed) {
         return;
     }
-    if (rb_sim_peer_broken(s->wire.peer)) {
+    if (rb_sim_peer_broken(s->client.peer)) {
         w->totals->ended_by_reset++;
         return;
     }
@@ -446,46 +365,19 @@ static void judge_end(struct acct_session *s)
     }
     if (s->doom == 0) {
         sim_fail(w, "c%u: ended by the server without a reason", s->index);
-    } else if (!s->heard_doom && (s->doom & ACCT_DOOM_SILENT) == 0 && !s->was_stalled) {
+    } else if (!s->heard_doom && (s->doom & ACCT_DOOM_SILENT) == 0 && !s->client.was_stalled) {
         sim_fail(w, "c%u: ended without a last word", s->index);
     }
     s->w->totals->doomed++;
 }
 
-bool acct_session_read(struct acct_session *s, size_t cap)
-{
-    struct sim_world *w = s->w;
-    if (!s->open || s->stalled) {
-        return false;
-    }
-    size_t len = sim_wire_read(w, &s->wire, cap, hear_line, s);
-    if (rb_sim_peer_ended(s->wire.peer)) {
-        judge_end(s);
-        acct_session_close(s, false);
-        return true;
-    }
-    return len > 0;
-}
-
-void acct_session_stall(struct acct_session *s, bool stalled)
-{
-    if (s->stalled == stalled || !s->open) {
-        return;
-    }
-    s->stalled = stalled;
-    s->was_stalled = true;
-    rb_sim_peer_stall(s->wire.peer, stalled);
-}
-
 void acct_session_close(struct acct_session *s, bool reset)
 {
     struct acct_world *a = acct_of(s->w);
-    if (!s->open) {
+    if (s->client.peer == NULL) {
         return;
     }
-    sim_trace(s->w, "c%u closes%s", s->index, reset ? " by reset" : "");
-    s->open = false;
-    rb_sim_peer_close(s->wire.peer, reset);
+    sim_client_close(&s->client, reset);
     for (uint32_t i = 0; i < s->sub_count; i++) {
         a->group_unstable |= s->subs[i].queue != ACCT_PLAIN;
     }

@@ -52,24 +52,25 @@ void sim_check_end(struct sim_session *s)
         limit = RB_UNKNOWN_PENDING_MAX;
     }
     uint64_t owed_bytes = bytes_owed(s);
-    uint64_t needed_ns = s->stall_longest_ns + /* a window goes with each delay */
+    uint64_t needed_ns = s->client.stall_longest_ns + /* a window goes with each delay */
                          owed_bytes / w->plan.net.window_bytes * 2 * w->plan.net.delay_max_ns;
     bool over = owed_bytes > limit || needed_ns >= config->write_deadline_ns / 2;
     if (w->stopping || w->seed.failed) {
         return;
     }
-    if (rb_sim_peer_broken(s->wire.peer)) {
+    if (rb_sim_peer_broken(s->client.peer)) {
         w->totals->ended_by_reset++;
         sim_trace(w, "c%u: a fault broke it", s->index);
     } else if (s->dying &&
                (w->now_ns - s->dying_ns >= LAST_WORD_NS ||
-                ((s->last_words == NULL || s->heard_last_words) && s->wire.in_len == 0))) {
+                ((s->last_words == NULL || s->heard_last_words) && s->client.in_len == 0))) {
         w->totals->ended_for_errors++;
         sim_trace(w, "c%u: ended for what it did", s->index);
-    } else if (s->heard_stale || (!over && s->stall_longest_ns >= config->ping_interval_ns)) {
+    } else if (s->heard_stale ||
+               (!over && s->client.stall_longest_ns >= config->ping_interval_ns)) {
         w->totals->ended_stale++;
         sim_trace(w, "c%u: ended as stale", s->index);
-        if (s->stall_longest_ns < config->ping_interval_ns) {
+        if (s->client.stall_longest_ns < config->ping_interval_ns) {
             sim_fail(w, "c%u: ended as stale, but it read all the time", s->index);
         }
     } else if (over) {
@@ -77,7 +78,7 @@ void sim_check_end(struct sim_session *s)
         sim_trace(w, "c%u: ended as a slow consumer", s->index);
     } else if (!s->dying) {
         sim_fail(w, "c%u: ended by the server without a reason", s->index);
-    } else if (s->wire.in_len > 0) {
+    } else if (s->client.in_len > 0) {
         sim_fail(w, "c%u: ended within a message", s->index);
     } else {
         sim_fail(w, "c%u: ended without -ERR '%s'", s->index, s->last_words);
@@ -126,7 +127,7 @@ static bool group_owed(const struct sim_world *w, uint32_t queue, const struct s
 {
     for (uint32_t i = 0; i < w->session_count; i++) {
         const struct sim_session *s = w->sessions[i];
-        for (uint32_t j = 0; s->open && j < s->sub_count; j++) {
+        for (uint32_t j = 0; s->client.peer != NULL && j < s->sub_count; j++) {
             const struct sim_subscription *sub = &s->subs[j];
             if (sub->queue == queue && sim_sub_live(s, sub) && owed(s, sub, pub)) {
                 return true;
@@ -160,12 +161,12 @@ static void check_complete(struct sim_world *w)
     uint8_t *got = malloc(w->pub_count - w->epoch_pub + 1);
     for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
         struct sim_session *s = w->sessions[i];
-        if (!s->open) {
+        if (s->client.peer == NULL) {
             continue;
         }
         if (s->expect_head != s->expect_count) {
             sim_fail(w, "c%u: %u answers are missing", s->index, s->expect_count - s->expect_head);
-        } else if (s->wire.in_len > 0) {
+        } else if (s->client.in_len > 0) {
             sim_fail(w, "c%u: the rest of a line or message is missing", s->index);
         }
         for (uint32_t j = 0; j < s->sub_count && !w->seed.failed; j++) {
@@ -237,7 +238,7 @@ static uint32_t count_believed(const struct sim_world *w, const char *subject, c
     char text[SIM_TEXT_MAX];
     for (uint32_t i = 0; i < w->session_count; i++) {
         const struct sim_session *s = w->sessions[i];
-        for (uint32_t j = 0; s->open && j < s->sub_count; j++) {
+        for (uint32_t j = 0; s->client.peer != NULL && j < s->sub_count; j++) {
             const struct sim_subscription *sub = &s->subs[j];
             const char *name = sub->queue == SIM_PLAIN ? "" : sim_queue_names[sub->queue];
             count += sim_sub_live(s, sub) && strcmp(name, queue) == 0 &&
@@ -306,7 +307,7 @@ static void check_counters(struct sim_world *w, uint64_t local)
     uint64_t conns = 0, subs = 0, in_msgs = 0, out_msgs = 0, slow = 0, stale = 0;
     uint64_t open = 0, believed = 0, confirmed_count = 0;
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        const struct rb_core_stats *stats = rb_shard_stats(w->shards[i]);
+        const struct rb_core_stats *stats = rb_shard_stats(w->node.shards[i]);
         conns += rb_counter_get(&stats->conns);
         subs += rb_counter_get(&stats->subs);
         in_msgs += rb_counter_get(&stats->in_msgs);
@@ -316,13 +317,13 @@ static void check_counters(struct sim_world *w, uint64_t local)
     }
     for (uint32_t i = 0; i < w->session_count; i++) {
         struct sim_session *s = w->sessions[i];
-        open += s->open;
+        open += s->client.peer != NULL;
         confirmed_count += s->pub_confirmed;
         for (uint32_t j = 0; j < s->sub_count; j++) {
             believed += sim_sub_live(s, &s->subs[j]);
         }
     }
-    int64_t conn_count = atomic_load(&w->shared.conn_count);
+    int64_t conn_count = atomic_load(&w->node.shared.conn_count);
     if (conns != open || conn_count != (int64_t)open) {
         sim_fail(w, "%llu connections in the shards, %lld in the node, %llu clients",
                  (unsigned long long)conns, (long long)conn_count, (unsigned long long)open);
@@ -353,7 +354,7 @@ static void begin_epoch(struct sim_world *w)
     memset(w->group_disordered, 0, sizeof(w->group_disordered));
     for (uint32_t i = 0; i < w->session_count; i++) {
         struct sim_session *s = w->sessions[i];
-        s->stall_longest_ns = 0;
+        s->client.stall_longest_ns = 0;
         s->epoch_op = s->op_count;
         for (uint32_t j = 0; j < s->sub_count; j++) {
             struct sim_subscription *sub = &s->subs[j];
@@ -384,7 +385,7 @@ void sim_check_empty(struct sim_world *w)
     struct interests all = { .w = w };
     for (; all.shard < w->plan.shard_count; all.shard++) {
         sim_each_interest(w, all.shard, 0, collect_interest, &all);
-        uint32_t conns = rb_sim_transport_conn_count(w->transports[all.shard]);
+        uint32_t conns = rb_sim_transport_conn_count(w->node.transports[all.shard]);
         if (conns != 0) {
             sim_fail(w, "shard %u: %u connections left in the transport", all.shard, conns);
         }
@@ -393,9 +394,9 @@ void sim_check_empty(struct sim_world *w)
         sim_fail(w, "%u subjects left when all are gone, first '%s' on shard %u", all.count,
                  all.items[0].subject, all.items[0].shard);
     }
-    if (atomic_load(&w->shared.conn_count) != 0) {
+    if (atomic_load(&w->node.shared.conn_count) != 0) {
         sim_fail(w, "conn_count %lld when all are gone",
-                 (long long)atomic_load(&w->shared.conn_count));
+                 (long long)atomic_load(&w->node.shared.conn_count));
     }
     free(all.items);
 }

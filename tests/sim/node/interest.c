@@ -40,7 +40,8 @@ static void show_if_foreign(void *ctx, const struct rb_interest_key *key, struct
 void sim_each_interest(struct sim_world *w, uint32_t shard, uint32_t account,
                        rb_sublist_visit visit, void *ctx)
 {
-    struct view view = { w, rb_account_get(rb_shard_core(w->shards[shard]), account), visit, ctx };
+    struct view view = { w, rb_account_get(rb_shard_core(w->node.shards[shard]), account), visit,
+                         ctx };
     struct rb_interest_walk walk = { 0 };
     uint32_t steps = UINT32_MAX;
     if (view.account == NULL) {

@@ -7,7 +7,6 @@ static void run_seed(struct sim_world *w)
 {
     const bool accounts = w->seed.variant;
     w->seed.now_ns = &w->now_ns;
-    w->clients = accounts ? &acct_clients : &sim_plain_clients;
     w->starved = UINT32_MAX;
     (accounts ? acct_plan_draw : sim_plan_draw)(w);
     if (!sim_node_start(w)) {

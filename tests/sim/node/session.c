@@ -16,12 +16,6 @@ const char *const sim_queue_names[SIM_QUEUES] = { "q", "workers", "a.b" };
 
 /* ---- saying ---- */
 
-static void say_text(struct sim_session *s, const char *text)
-{
-    sim_wire_say(&s->wire, text, strlen(text));
-    sim_trace(s->world, "c%u says %.*s", s->index, (int)strcspn(text, "\r"), text);
-}
-
 static void expect(struct sim_session *s, enum sim_answer answer)
 {
     s->expects = sim_grow(s->expects, &s->expect_cap, s->expect_count + 1, sizeof(*s->expects));
@@ -37,30 +31,9 @@ static void operate(struct sim_session *s)
     }
 }
 
-struct sim_session *sim_session_open(struct sim_world *w)
-{
-    struct sim_session *s = calloc(1, sizeof(*s));
-    w->sessions =
-        sim_grow(w->sessions, &w->session_cap, w->session_count + 1, sizeof(*w->sessions));
-    s->world = w;
-    s->index = w->session_count;
-    w->sessions[w->session_count++] = s;
-    if (rb_sim_peer_connect(w->net, 0, w->shared.port, &s->wire.peer) != RB_OK) {
-        sim_fail(w, "nobody listens on port %u", w->shared.port);
-        return s;
-    }
-    s->open = true;
-    s->verbose = s->pedantic = s->echo = true;
-    s->sid_prefix = sim_chance(w, 700) ? "" : "sub-";
-    w->totals->sessions++;
-    sim_trace(w, "c%u opens", s->index);
-    return s;
-}
-
 void sim_session_connect(struct sim_session *s)
 {
     struct sim_world *w = s->world;
-    char text[512];
     if (!s->connect_sent) {
         s->verbose = sim_chance(w, 250);
         s->pedantic = sim_chance(w, 250);
@@ -82,13 +55,13 @@ void sim_session_connect(struct sim_session *s)
         }
     }
     s->connect_sent = true;
-    snprintf(text, sizeof(text),
-             "CONNECT {\"verbose\":%s,\"pedantic\":%s,\"echo\":%s,\"headers\":%s,"
-             "\"no_responders\":%s,\"protocol\":%u,\"name\":\"c%u\",\"lang\":\"sim\"}\r\n",
-             sim_json_bool(s->verbose), sim_json_bool(s->pedantic), sim_json_bool(s->echo),
-             sim_json_bool(s->headers), sim_json_bool(s->no_responders), s->protocol, s->index);
+    sim_client_say(&s->client,
+                   "CONNECT {\"verbose\":%s,\"pedantic\":%s,\"echo\":%s,\"headers\":%s,"
+                   "\"no_responders\":%s,\"protocol\":%u,\"name\":\"c%u\",\"lang\":\"sim\"}\r\n",
+                   sim_json_bool(s->verbose), sim_json_bool(s->pedantic), sim_json_bool(s->echo),
+                   sim_json_bool(s->headers), sim_json_bool(s->no_responders), s->protocol,
+                   s->index);
     s->headers = s->headers && !w->plan.config.no_header_support;
-    say_text(s, text);
     operate(s);
 }
 
@@ -105,16 +78,14 @@ const char *sim_sub_text(const struct sim_session *s, const struct sim_subscript
 
 void sim_session_sub(struct sim_session *s, uint32_t pattern, uint32_t queue, uint32_t max)
 {
-    char line[2 * SIM_TEXT_MAX], text[SIM_TEXT_MAX];
+    char text[SIM_TEXT_MAX];
     s->subs = sim_grow(s->subs, &s->sub_cap, s->sub_count + 1, sizeof(*s->subs));
     struct sim_subscription *sub = &s->subs[s->sub_count++];
     sub->pattern = pattern;
     sub->queue = queue;
     sub->created_op = s->op_count + 1;
-    snprintf(line, sizeof(line), "SUB %s %s%s%s%u\r\n", sim_sub_text(s, sub, text),
-             queue == SIM_PLAIN ? "" : sim_queue_names[queue], queue == SIM_PLAIN ? "" : " ",
-             s->sid_prefix, s->sub_count);
-    say_text(s, line);
+    sim_client_subscribe(&s->client, sim_sub_text(s, sub, text),
+                         queue == SIM_PLAIN ? "" : sim_queue_names[queue], s->sub_count);
     operate(s);
     if (max > 0) {
         sim_session_unsub(s, s->sub_count - 1, max);
@@ -123,19 +94,15 @@ void sim_session_sub(struct sim_session *s, uint32_t pattern, uint32_t queue, ui
 
 void sim_session_sub_again(struct sim_session *s, uint32_t sub, uint32_t pattern)
 {
-    char line[2 * SIM_TEXT_MAX];
-    snprintf(line, sizeof(line), "sub %s %s%u\r\n", s->world->subjects.pattern[pattern],
-             s->sid_prefix, sub + 1);
-    say_text(s, line);
+    sim_client_say(&s->client, "sub %s %s%u\r\n", s->world->subjects.pattern[pattern],
+                   s->client.sid_prefix, sub + 1);
     operate(s);
 }
 
 void sim_session_sub_invalid(struct sim_session *s)
 {
     static const char *const invalid[] = { "a..b", ".a", "a.", ">.a", "a.>.b" };
-    char line[64];
-    snprintf(line, sizeof(line), "SUB %s none\r\n", invalid[sim_below(s->world, 5)]);
-    say_text(s, line);
+    sim_client_say(&s->client, "SUB %s none\r\n", invalid[sim_below(s->world, 5)]);
     s->op_count++;
     expect(s, SIM_BAD_SUBJECT);
 }
@@ -143,15 +110,12 @@ void sim_session_sub_invalid(struct sim_session *s)
 void sim_session_unsub(struct sim_session *s, uint32_t index, uint32_t max)
 {
     struct sim_subscription *sub = &s->subs[index];
-    char line[64];
     if (max == 0) {
-        snprintf(line, sizeof(line), "UNSUB %s%u\r\n", s->sid_prefix, index + 1);
         if (!sub->ended) {
             sub->ended = true;
             sub->ended_op = s->op_count + 1;
         }
     } else {
-        snprintf(line, sizeof(line), "UNSUB %s%u %u\r\n", s->sid_prefix, index + 1, max);
         sub->max = max;
         sub->max_op = s->op_count + 1;
         sub->max_confirmed = false;
@@ -159,13 +123,13 @@ void sim_session_unsub(struct sim_session *s, uint32_t index, uint32_t max)
     if (sub->queue != SIM_PLAIN) {
         s->world->group_unstable[sub->queue] = true;
     }
-    say_text(s, line);
+    sim_client_unsubscribe(&s->client, index + 1, max);
     operate(s);
 }
 
 void sim_session_ping(struct sim_session *s)
 {
-    say_text(s, sim_chance(s->world, 900) ? "PING\r\n" : "ping please\n");
+    sim_client_say(&s->client, "%s", sim_chance(s->world, 900) ? "PING\r\n" : "ping please\n");
     expect(s, SIM_PONG);
 }
 
@@ -184,8 +148,8 @@ void sim_session_crime(struct sim_session *s)
         { "-ERR 'foo'\r\n", NULL },
     };
     uint32_t pick = sim_below(s->world, 8);
-    say_text(s, crimes[pick].text);
-    s->dying = true;
+    sim_client_say(&s->client, "%s", crimes[pick].text);
+    s->dying = s->client.ignores_pings = true;
     s->dying_ns = s->world->now_ns;
     s->last_words = crimes[pick].answer;
     expect(s, SIM_LAST_WORDS);
@@ -194,7 +158,7 @@ void sim_session_crime(struct sim_session *s)
             s->world->group_unstable[s->subs[i].queue] = true;
         }
     }
-    sim_session_flush(s);
+    sim_client_flush(&s->client);
 }
 
 /* ---- publications ---- */
@@ -236,19 +200,10 @@ uint32_t sim_fill_payload(const struct sim_publication *pub, uint8_t *out)
     return pub->header_len + pub->body_len;
 }
 
-void sim_format_reply(const struct sim_publication *pub, char out[40])
-{
-    out[0] = '\0';
-    if (pub->reply) {
-        snprintf(out, 40, "id.%u.%u ", pub->publisher, pub->number);
-    }
-}
-
 struct sim_publication *sim_session_pub(struct sim_session *s, uint32_t subject,
                                         uint32_t header_len, uint32_t body_len, bool reply)
 {
     struct sim_world *w = s->world;
-    char line[2 * SIM_TEXT_MAX], reply_text[40];
     w->pubs = sim_grow(w->pubs, &w->pub_cap, w->pub_count + 1, sizeof(*w->pubs));
     s->pubs = sim_grow(s->pubs, &s->pub_cap, s->pub_count + 1, sizeof(*s->pubs));
     s->pubs[s->pub_count++] = w->pub_count;
@@ -262,28 +217,15 @@ struct sim_publication *sim_session_pub(struct sim_session *s, uint32_t subject,
         .reply = reply || body_len < 8,
         .stamp = ++w->stamp,
     };
-    sim_format_reply(pub, reply_text);
-    if (header_len > 0) {
-        snprintf(line, sizeof(line), "HPUB %s %s%u %u\r\n", w->subjects.literal[subject],
-                 reply_text, header_len, header_len + body_len);
-    } else {
-        snprintf(line, sizeof(line), "PUB %s %s%u\r\n", w->subjects.literal[subject], reply_text,
-                 body_len);
-    }
-    say_text(s, line);
-    sim_wire_say(&s->wire, w->scratch, sim_fill_payload(pub, w->scratch));
-    sim_wire_say(&s->wire, "\r\n", 2);
+    sim_client_publish(&s->client, w->subjects.literal[subject],
+                       pub->reply ? SIM_TEXT("id.%u.%u", s->index, pub->number) : "", header_len,
+                       rb_slice_of(w->scratch, sim_fill_payload(pub, w->scratch)));
     if (s->pedantic && w->subjects.odd[subject]) {
         expect(s, SIM_BAD_PUBLISH);
     }
     operate(s);
     w->totals->publications++;
     return pub;
-}
-
-void sim_session_flush(struct sim_session *s)
-{
-    sim_wire_flush(&s->wire, s->open);
 }
 
 /* ---- hearing ---- */
@@ -379,96 +321,49 @@ static void hear_error(struct sim_session *s, struct rb_slice line)
 
 /* ---- the stream ---- */
 
-/** Handles the first line of `input`; returns its length with payload, 0 when it is not whole. */
-static size_t hear_line(void *session, struct rb_slice input)
+static void hear(struct sim_client *client, const struct sim_op *op)
 {
-    struct sim_session *s = session;
-    struct sim_world *w = s->world;
-    struct rb_slice line;
-    if (!sim_wire_line(w, s->index, input, &line)) {
-        return 0;
+    struct sim_session *s = client->owner;
+    if (op->kind != SIM_OP_INFO && (!s->heard_info || s->info_due)) {
+        sim_fail(s->world, "c%u: INFO is due, heard %.*s", s->index, RB_S_ARG(op->line));
     }
-    bool message = rb_slice_starts(line, RB_S("MSG ")) || rb_slice_starts(line, RB_S("HMSG "));
-    bool info = rb_slice_starts(line, RB_S("INFO "));
-    struct sim_heard heard;
-    if (message) {
-        if (!sim_parse_message(line, &heard)) {
-            sim_fail(w, "c%u: malformed line %.*s", s->index, RB_S_ARG(line));
-            return line.len;
-        }
-        if (input.len < line.len + heard.total_len + 2) {
-            return 0;
-        }
-        heard.payload = rb_slice_of(input.ptr + line.len, heard.total_len);
-        if (memcmp(heard.payload.ptr + heard.total_len, "\r\n", 2) != 0) {
-            sim_fail(w, "c%u: payload without CRLF", s->index);
-        }
-    }
-    if (!info && (!s->heard_info || s->info_due)) {
-        sim_fail(w, "c%u: INFO is due, heard %.*s", s->index, RB_S_ARG(line));
-    }
-    if (message) {
-        sim_hear_message(s, &heard);
-        return line.len + heard.total_len + 2;
-    }
-    sim_trace(w, "c%u hears %.*s", s->index, (int)line.len - 2, (const char *)line.ptr);
-    if (info) {
-        hear_info(s, line);
-    } else if (rb_slice_equal(line, RB_S("+OK\r\n"))) {
+    if (op->kind == SIM_OP_MSG) {
+        sim_hear_message(s, op);
+    } else if (op->kind == SIM_OP_INFO) {
+        hear_info(s, op->line);
+    } else if (op->kind == SIM_OP_OK) {
         hear_ok(s);
-    } else if (rb_slice_equal(line, RB_S("PONG\r\n"))) {
+    } else if (op->kind == SIM_OP_PONG) {
         hear_pong(s);
-    } else if (rb_slice_equal(line, RB_S("PING\r\n"))) {
-        if (!s->dying) {
-            say_text(s, "PONG\r\n");
-            sim_session_flush(s);
-        }
-    } else if (rb_slice_starts(line, RB_S("-ERR '"))) {
-        hear_error(s, line);
-    } else {
-        sim_fail(w, "c%u: unknown line %.*s", s->index, RB_S_ARG(line));
+    } else if (op->kind == SIM_OP_ERR) {
+        hear_error(s, op->line);
     }
-    return line.len;
 }
 
-bool sim_session_read(struct sim_session *s, size_t cap)
+struct sim_session *sim_session_open(struct sim_world *w)
 {
-    struct sim_world *w = s->world;
-    if (!s->open || s->stalled) {
-        return false;
+    struct sim_session *s = calloc(1, sizeof(*s));
+    w->sessions =
+        sim_grow(w->sessions, &w->session_cap, w->session_count + 1, sizeof(*w->sessions));
+    s->world = w;
+    s->index = w->session_count;
+    w->sessions[w->session_count++] = s;
+    s->client = (struct sim_client){ .hear = hear, .owner = s };
+    if (!sim_dial(w, &s->client)) {
+        return s;
     }
-    size_t len = sim_wire_read(w, &s->wire, cap, hear_line, s);
-    if (rb_sim_peer_ended(s->wire.peer)) {
-        sim_check_end(s);
-        sim_session_close(s, false);
-        return true;
-    }
-    return len > 0;
-}
-
-void sim_session_stall(struct sim_session *s, bool stalled)
-{
-    uint64_t now_ns = s->world->now_ns;
-    if (s->stalled == stalled || !s->open) {
-        return;
-    }
-    if (!stalled && now_ns - s->stalled_ns > s->stall_longest_ns) {
-        s->stall_longest_ns = now_ns - s->stalled_ns;
-    }
-    s->stalled = stalled;
-    s->stalled_ns = now_ns;
-    rb_sim_peer_stall(s->wire.peer, stalled);
-    sim_trace(s->world, "c%u %s", s->index, stalled ? "stalls" : "reads again");
+    s->verbose = s->pedantic = s->echo = true;
+    snprintf(s->client.sid_prefix, sizeof(s->client.sid_prefix), "%s",
+             sim_chance(w, 700) ? "" : "sub-");
+    return s;
 }
 
 void sim_session_close(struct sim_session *s, bool reset)
 {
-    if (!s->open) {
+    if (s->client.peer == NULL) {
         return;
     }
-    sim_trace(s->world, "c%u closes%s", s->index, reset ? " by reset" : "");
-    s->open = false;
-    rb_sim_peer_close(s->wire.peer, reset);
+    sim_client_close(&s->client, reset);
     for (uint32_t i = 0; i < s->sub_count; i++) {
         if (s->subs[i].queue != SIM_PLAIN) {
             s->world->group_unstable[s->subs[i].queue] = true;
@@ -478,48 +373,8 @@ void sim_session_close(struct sim_session *s, bool reset)
 
 bool sim_sub_live(const struct sim_session *s, const struct sim_subscription *sub)
 {
-    return s->open && !sub->ended && !(sub->max > 0 && sub->delivered >= sub->max);
+    return s->client.peer != NULL && !sub->ended && !(sub->max > 0 && sub->delivered >= sub->max);
 }
-
-static void flush_all(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < w->session_count; i++) {
-        sim_session_flush(w->sessions[i]);
-    }
-}
-
-static bool read_all(struct sim_world *w)
-{
-    bool work = false;
-    for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
-        work |= sim_session_read(w->sessions[i], SIM_READ_BYTES);
-    }
-    return work;
-}
-
-static void end_all(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < w->session_count; i++) {
-        sim_session_stall(w->sessions[i], false);
-    }
-}
-
-static void check_ended(struct sim_world *w)
-{
-    for (uint32_t i = 0; i < w->session_count; i++) {
-        if (w->sessions[i]->open && !w->seed.failed) {
-            sim_fail(w, "c%u: still open after the node stopped", i);
-        }
-    }
-}
-
-const struct sim_clients sim_plain_clients = {
-    .flush = flush_all,
-    .read = read_all,
-    .end = end_all,
-    .check_ended = check_ended,
-    .check_empty = sim_check_empty,
-};
 
 void sim_sessions_free(struct sim_world *w)
 {
@@ -532,7 +387,6 @@ void sim_sessions_free(struct sim_world *w)
         free(s->subs);
         free(s->pubs);
         free(s->expects);
-        sim_wire_free(&s->wire);
         free(s);
     }
     free(w->sessions);

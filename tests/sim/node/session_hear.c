@@ -5,67 +5,10 @@
 #include <stdio.h>
 #include <string.h>
 
-static bool read_number(struct rb_slice text, uint32_t *ret_value)
+/** "id.P.N"; the caller compares the whole line. */
+static bool parse_identity(const char *text, uint32_t *ret_publisher, uint32_t *ret_number)
 {
-    uint32_t value = 0;
-    if (text.len == 0 || text.len > 9) {
-        return false;
-    }
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.ptr[i] < '0' || text.ptr[i] > '9') {
-            return false;
-        }
-        value = value * 10 + (uint32_t)(text.ptr[i] - '0');
-    }
-    *ret_value = value;
-    return true;
-}
-
-/** Splits at single blanks; 0 when there are more than `cap` words. */
-static uint32_t split_words(struct rb_slice line, struct rb_slice *words, uint32_t cap)
-{
-    uint32_t count = 0;
-    const uint8_t *at = line.ptr, *end = line.ptr + line.len - 2; /* CRLF */
-    while (count < cap) {
-        const uint8_t *blank = memchr(at, ' ', (size_t)(end - at));
-        words[count++] = rb_slice_of(at, (size_t)((blank == NULL ? end : blank) - at));
-        if (blank == NULL) {
-            return count;
-        }
-        at = blank + 1;
-    }
-    return 0;
-}
-
-bool sim_parse_message(struct rb_slice line, struct sim_heard *heard)
-{
-    struct rb_slice words[6];
-    uint32_t count = split_words(line, words, 6);
-    *heard = (struct sim_heard){ .line = line, .header = line.ptr[0] == 'H' };
-    uint32_t sizes = heard->header ? 2 : 1;
-    if (count != 3 + sizes && count != 4 + sizes) {
-        return false;
-    }
-    heard->subject = words[1];
-    heard->sid = words[2];
-    if (count == 4 + sizes) {
-        heard->reply = words[3];
-    }
-    return (!heard->header || read_number(words[count - 2], &heard->header_len)) &&
-           read_number(words[count - 1], &heard->total_len) &&
-           heard->header_len <= heard->total_len;
-}
-
-/** "id.P.N" */
-static bool parse_identity(struct rb_slice text, uint32_t *ret_publisher, uint32_t *ret_number)
-{
-    if (!rb_slice_starts(text, RB_S("id."))) {
-        return false;
-    }
-    const uint8_t *begin = text.ptr + 3, *end = text.ptr + text.len;
-    const uint8_t *dot = memchr(begin, '.', (size_t)(end - begin));
-    return dot != NULL && read_number(rb_slice_of(begin, (size_t)(dot - begin)), ret_publisher) &&
-           read_number(rb_slice_of(dot + 1, (size_t)(end - dot - 1)), ret_number);
+    return sscanf(text, "id.%u.%u", ret_publisher, ret_number) == 2;
 }
 
 static struct sim_publication *find_publication(struct sim_world *w, uint32_t publisher,
@@ -78,20 +21,13 @@ static struct sim_publication *find_publication(struct sim_world *w, uint32_t pu
     return &w->pubs[w->sessions[publisher]->pubs[number - 1]];
 }
 
-static struct sim_subscription *find_sub(struct sim_session *s, struct rb_slice sid)
+static struct sim_subscription *find_sub(struct sim_session *s, uint32_t sid)
 {
-    struct rb_slice prefix = rb_slice_text(s->sid_prefix);
-    uint32_t number;
-    if (!rb_slice_starts(sid, prefix) ||
-        !read_number(rb_slice_of(sid.ptr + prefix.len, sid.len - prefix.len), &number) ||
-        number == 0 || number > s->sub_count) {
-        return NULL;
-    }
-    return &s->subs[number - 1];
+    return sid == 0 || sid > s->sub_count ? NULL : &s->subs[sid - 1];
 }
 
 /** The reply that says nobody was there. */
-static void hear_no_responders(struct sim_session *s, const struct sim_heard *heard)
+static void hear_no_responders(struct sim_session *s, const struct sim_op *heard)
 {
     struct sim_world *w = s->world;
     uint32_t publisher, number;
@@ -113,8 +49,8 @@ static void hear_no_responders(struct sim_session *s, const struct sim_heard *he
     }
     const char *wanted = w->subjects.literal[pub->subject];
     size_t total = 32 + strlen(wanted);
-    size_t len = (size_t)snprintf(expected, sizeof(expected), "HMSG %s %.*s %zu %zu\r\n", subject,
-                                  RB_S_ARG(heard->sid), total, total);
+    size_t len = (size_t)snprintf(expected, sizeof(expected), "HMSG %s %s%u %zu %zu\r\n", subject,
+                                  s->client.sid_prefix, heard->sid, total, total);
     size_t body =
         (size_t)snprintf(text, sizeof(text), "NATS/1.0 503\r\nNats-Subject: %s\r\n\r\n", wanted);
     if (!rb_slice_equal(heard->line, rb_slice_of(expected, len)) ||
@@ -129,23 +65,23 @@ static void hear_no_responders(struct sim_session *s, const struct sim_heard *he
 }
 
 /** Line and payload must be what the publication says (rule 2). */
-static void compare_message(struct sim_session *s, const struct sim_heard *heard,
+static void compare_message(struct sim_session *s, const struct sim_op *heard,
                             const struct sim_publication *pub)
 {
     struct sim_world *w = s->world;
-    char expected[2 * SIM_TEXT_MAX], reply[40];
+    char expected[2 * SIM_TEXT_MAX];
+    const char *reply = pub->reply ? SIM_TEXT("id.%u.%u ", pub->publisher, pub->number) : "";
     const char *subject = w->subjects.literal[pub->subject];
     uint32_t total = sim_fill_payload(pub, w->scratch);
     struct rb_slice payload = rb_slice_of(w->scratch, total);
     size_t len;
-    sim_format_reply(pub, reply);
     if (pub->header_len > 0 && s->headers) {
-        len = (size_t)snprintf(expected, sizeof(expected), "HMSG %s %.*s %s%u %u\r\n", subject,
-                               RB_S_ARG(heard->sid), reply, pub->header_len, total);
+        len = (size_t)snprintf(expected, sizeof(expected), "HMSG %s %s%u %s%u %u\r\n", subject,
+                               s->client.sid_prefix, heard->sid, reply, pub->header_len, total);
     } else {
         payload = rb_slice_of(w->scratch + pub->header_len, pub->body_len);
-        len = (size_t)snprintf(expected, sizeof(expected), "MSG %s %.*s %s%u\r\n", subject,
-                               RB_S_ARG(heard->sid), reply, pub->body_len);
+        len = (size_t)snprintf(expected, sizeof(expected), "MSG %s %s%u %s%u\r\n", subject,
+                               s->client.sid_prefix, heard->sid, reply, pub->body_len);
     }
     if (!rb_slice_equal(heard->line, rb_slice_of(expected, len))) {
         sim_fail(w, "c%u: heard %.*s for %s", s->index, (int)heard->line.len - 2,
@@ -202,16 +138,16 @@ static void check_delivery(struct sim_session *s, struct sim_subscription *sub,
     w->totals->deliveries++;
 }
 
-void sim_hear_message(struct sim_session *s, const struct sim_heard *heard)
+void sim_hear_message(struct sim_session *s, const struct sim_op *heard)
 {
     struct sim_world *w = s->world;
     uint32_t publisher = UINT32_MAX, number = 0;
-    if (rb_slice_starts(heard->subject, RB_S("id."))) {
+    if (strncmp(heard->subject, "id.", 3) == 0) {
         hear_no_responders(s, heard);
         return;
     }
-    if (heard->reply.ptr != NULL) {
-        if (!parse_identity(heard->reply, &publisher, &number)) {
+    if (heard->reply_to[0] != '\0') {
+        if (!parse_identity(heard->reply_to, &publisher, &number)) {
             publisher = UINT32_MAX;
         }
     } else if (heard->total_len - heard->header_len >= 8) {
@@ -225,8 +161,7 @@ void sim_hear_message(struct sim_session *s, const struct sim_heard *heard)
                  (int)heard->line.len - 2, (const char *)heard->line.ptr);
         return;
     }
-    sim_trace(w, "c%u hears %.*s (c%u #%u)", s->index, (int)heard->line.len - 2,
-              (const char *)heard->line.ptr, publisher, number);
+    sim_trace(w, "    c%u #%u", publisher, number);
     compare_message(s, heard, pub);
     check_delivery(s, sub, pub);
 }

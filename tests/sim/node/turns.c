@@ -1,131 +1,115 @@
-/* turns.c - the simulated node: shards over simulated transports, turned in random order. */
+/* turns.c - the node and its clients, turned in random order. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "acct.h"
 #include "core/conn/conn.h"
 #include "core/gates.h"
-#include "server/node/settings.h"
-#include "server/system/events.h"
-#include "world.h"
 
-#define SIM_PORT 4222
 #define LIVELOCK_ROUNDS 200000
 
-static void log_sink(void *ctx, enum rb_log_level level, const char *message)
+static void count_line(struct node *node, const char *line)
 {
-    static const char *const names[] = { "FTL", "ERR", "WRN", "INF", "DBG", "TRC" };
-    struct sim_world *w = ctx;
-    w->totals->over_pending += strstr(message, "MaxPending of") != NULL;
-    w->totals->over_deadline += strstr(message, "WriteDeadline of") != NULL;
-    sim_trace(w, "[%s] %s", names[level], message);
+    struct totals *totals = RB_CONTAINER(node, struct sim_world, node)->totals;
+    totals->over_pending += strstr(line, "MaxPending of") != NULL;
+    totals->over_deadline += strstr(line, "WriteDeadline of") != NULL;
 }
 
 /** Helper threads take their time. */
 static bool job_waits(void *ctx)
 {
-    struct sim_world *w = ctx;
+    struct sim_world *w = RB_CONTAINER(ctx, struct sim_world, node);
     return w->lazy_work && sim_chance(w, 900);
-}
-
-static uint32_t free_bytes(struct sim_world *w)
-{
-    return w->plan.gates ? rb_env_below(&w->gate_draw, 2000) : RB_GATES_FREE_BYTES;
-}
-
-static bool share(struct sim_world *w)
-{
-    w->log = (struct rb_log){ .fd = -1, .sink = log_sink, .sink_ctx = w };
-    w->log.trace = w->plan.log_all;
-    w->log.debug = w->plan.log_all || w->seed.trace;
-    struct rb_node_shared *shared = &w->shared;
-    shared->config = &w->plan.config;
-    shared->log = &w->log;
-    shared->system = &rb_system_account;
-    shared->mail = &w->mail;
-    shared->shard_count = w->plan.shard_count;
-    shared->port = SIM_PORT;
-    snprintf(shared->server_id, sizeof(shared->server_id), "NSIM%052u", 7u);
-    snprintf(shared->server_name, sizeof(shared->server_name), "sim");
-    char error[RB_CONFIG_ERROR_MAX];
-    struct rb_work_options work = { .home_count = w->plan.shard_count,
-                                    .later = job_waits,
-                                    .later_ctx = w };
-    shared->accounts = &w->accounts;
-    if (rb_gates_create(w->plan.shard_count, free_bytes(w), &shared->gates) != RB_OK ||
-        rb_config_seal(&w->plan.config, error) != RB_OK) {
-        return false;
-    }
-    if (w->clients->policy != NULL) {
-        w->plan.config.policy = w->clients->policy(w);
-    }
-    rb_account_table_init(&w->accounts);
-    bool made = rb_account_table_add_all(&w->accounts, w->plan.config.policy) == RB_OK &&
-                rb_settings_make(&w->plan.config, shared, &shared->settings, error) == RB_OK &&
-                rb_work_create(&work, &w->work) == RB_OK;
-    shared->work = w->work;
-    return made;
-}
-
-static void free_shared(struct sim_world *w)
-{
-    rb_work_destroy(w->work);
-    rb_gates_destroy(w->shared.gates);
-    rb_core_settings_release(w->shared.settings);
-    rb_account_table_deinit(&w->accounts);
-    rb_config_deinit(&w->plan.config);
-}
-
-static bool start_shard(struct sim_world *w, uint32_t index)
-{
-    rb_sim_env_init(&w->envs[index], w->net, w->seed.number * 64 + index);
-    struct rb_budget *budget = &w->budgets[index];
-    if (rb_sim_transport_create(w->net, 0, index, budget, &w->transports[index]) != RB_OK) {
-        return false;
-    }
-    struct rb_shard_options options = {
-        .index = index,
-        .shared = &w->shared,
-        .env = &w->envs[index],
-        .transport = w->transports[index],
-        .budget = budget,
-        .interest_blocks =
-            w->seed.number % 2 == 0 ? RB_MAIL_BLOCKS_MAX : 0, /* so that rings fill up */
-    };
-    if (rb_shard_create(&options, &w->shards[index]) != RB_OK) {
-        return false;
-    }
-    rb_chores_cut_short(&rb_shard_core(w->shards[index])->chores, w->seed.number);
-    return true;
 }
 
 bool sim_node_start(struct sim_world *w)
 {
-    struct rb_addr addr = { .port = SIM_PORT }, bound;
+    char error[RB_CONFIG_ERROR_MAX];
     if (rb_sim_net_create(&w->plan.net, &w->net) != RB_OK ||
-        rb_mail_init(&w->mail, w->plan.shard_count) != RB_OK) {
+        rb_config_seal(&w->plan.config, error) != RB_OK) {
         return false;
     }
     w->now_ns = rb_sim_net_now(w->net);
-    if (!share(w)) {
-        return false;
+    w->preset =
+        (struct node_preset){ .id = "NSIM0000000000000000000000000000000000000000000000000007",
+                              .name = "sim",
+                              .gate_free_bytes = w->plan.gates ? rb_env_below(&w->gate_draw, 2000)
+                                                               : RB_GATES_FREE_BYTES,
+                              .job_waits = job_waits };
+    if (w->acct != NULL) {
+        w->plan.config.policy = acct_first_policy(w);
     }
-    for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        if (!start_shard(w, i)) {
-            return false;
-        }
+    w->node = (struct node){ .seed = &w->seed,
+                             .net = w->net,
+                             .seed_number = w->seed.number,
+                             .preset = &w->preset,
+                             .shard_count = w->plan.shard_count,
+                             .log_all = w->plan.log_all,
+                             .logged = count_line,
+                             .config = w->plan.config };
+    return node_start(&w->node, NULL);
+}
+
+bool sim_dial(struct sim_world *w, struct sim_client *client)
+{
+    w->clients = sim_grow(w->clients, &w->client_cap, w->client_count + 1, sizeof(*w->clients));
+    client->seed = &w->seed;
+    client->index = w->client_count;
+    client->corked = true;
+    w->clients[w->client_count++] = client;
+    w->totals->sessions++;
+    if (!sim_client_dial(client, w->net, 0, CLIENT_PORT)) {
+        sim_fail(w, "nobody listens");
     }
-    if (rb_shard_listen(w->shards[0], &addr, NULL, RB_TYPE_STANDARD, &bound) != RB_OK) {
-        return false;
+    return client->peer != NULL;
+}
+
+uint32_t sim_count_open(const struct sim_world *w)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < w->client_count; i++) {
+        count += w->clients[i]->peer != NULL;
     }
-    w->shared.port = bound.port;
+    return count;
+}
+
+void sim_flush_some(struct sim_world *w, struct sim_client *client)
+{
+    if (!sim_chance(w, w->plan.cork_permille)) {
+        sim_client_flush(client);
+    }
+}
+
+bool sim_read(struct sim_world *w, struct sim_client *client, size_t cap)
+{
+    const bool came = sim_client_read(client, cap);
+    if (!sim_client_ended(client)) {
+        return came;
+    }
+    if (w->acct != NULL) {
+        acct_check_end(client->owner);
+        acct_session_close(client->owner, false);
+    } else {
+        sim_check_end(client->owner);
+        sim_session_close(client->owner, false);
+    }
     return true;
+}
+
+static bool read_all(struct sim_world *w)
+{
+    bool work = false;
+    for (uint32_t i = 0; i < w->client_count && !w->seed.failed; i++) {
+        work |= sim_read(w, w->clients[i], SIM_READ_BYTES);
+    }
+    return work;
 }
 
 /** Repeated CONNECTs that wait for room in the mail before they can drop their subscriptions. */
 static void count_again(struct sim_world *w, uint32_t index)
 {
-    const struct rb_core *core = rb_shard_core(w->shards[index]);
+    const struct rb_core *core = rb_shard_core(w->node.shards[index]);
     for (struct rb_list *link = core->conns.next; link != &core->conns; link = link->next) {
         w->totals->waiting_connects += RB_CONTAINER(link, struct rb_conn, link_all)->again != NULL;
     }
@@ -134,7 +118,7 @@ static void count_again(struct sim_world *w, uint32_t index)
 /** Shard `index` closes its gate for some clients, whoever they are, or opens it. */
 static void move_gate(struct sim_world *w, uint32_t index)
 {
-    struct rb_gates *gates = w->shared.gates;
+    struct rb_gates *gates = w->node.shared.gates;
     uint64_t *ticket = &w->tickets[index];
     uint32_t draw = rb_env_below(&w->gate_draw, 100);
     if (*ticket == 0) {
@@ -143,7 +127,7 @@ static void move_gate(struct sim_world *w, uint32_t index)
         rb_gates_open(gates, *ticket);
         *ticket = 0;
     } else {
-        uint32_t cids = (uint32_t)atomic_load(&w->shared.next_cid) + 1;
+        uint32_t cids = (uint32_t)atomic_load(&w->node.shared.next_cid) + 1;
         rb_gates_name(gates, *ticket, rb_env_below(&w->gate_draw, w->plan.shard_count),
                       rb_env_below(&w->gate_draw, cids));
     }
@@ -155,7 +139,7 @@ static void open_gates(struct sim_world *w)
     w->gates_move = false;
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
         if (w->tickets[i] != 0) {
-            rb_gates_open(w->shared.gates, w->tickets[i]);
+            rb_gates_open(w->node.shared.gates, w->tickets[i]);
             w->tickets[i] = 0;
         }
     }
@@ -169,10 +153,11 @@ bool sim_turn(struct sim_world *w, uint32_t index)
     if (w->gates_move) {
         move_gate(w, index);
     }
-    rb_sim_transport_woken(w->transports[index]);
-    bool work = rb_shard_turn(w->shards[index], sim_chance(w, 200) ? -1 : 0); /* never blocks */
+    rb_sim_transport_woken(w->node.transports[index]);
+    bool work =
+        rb_shard_turn(w->node.shards[index], sim_chance(w, 200) ? -1 : 0); /* never blocks */
     for (uint32_t to = 0; to < w->plan.shard_count; to++) {
-        if (w->mail.boxes[index].pairs[to].out_count + 4 >= RB_MAIL_BLOCKS_MAX) {
+        if (w->node.mail.boxes[index].pairs[to].out_count + 4 >= RB_MAIL_BLOCKS_MAX) {
             w->totals->turns_in_tight_mail++;
             count_again(w, index);
             break;
@@ -194,7 +179,7 @@ bool sim_turn_all(struct sim_world *w)
         work |= sim_turn(w, order[i]);
     }
     for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        work |= i != w->starved && rb_sim_transport_ready(w->transports[i]);
+        work |= i != w->starved && rb_sim_transport_ready(w->node.transports[i]);
     }
     return work;
 }
@@ -202,9 +187,11 @@ bool sim_turn_all(struct sim_world *w)
 /** Say, turn, hear. Hearing comes last: a turn without events may have sent something. */
 static bool move_all(struct sim_world *w)
 {
-    w->clients->flush(w);
+    for (uint32_t i = 0; i < w->client_count; i++) {
+        sim_client_flush(w->clients[i]);
+    }
     bool work = sim_turn_all(w);
-    work |= w->clients->read(w);
+    work |= read_all(w);
     return work;
 }
 
@@ -241,16 +228,6 @@ void sim_pass_time(struct sim_world *w, uint64_t ns)
     }
 }
 
-static bool all_stopped(const struct sim_world *w)
-{
-    for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        if (!rb_shard_stopped(w->shards[i])) {
-            return false;
-        }
-    }
-    return true;
-}
-
 /** The shards close every connection, also those whose clients do not read. */
 static void stop_shards(struct sim_world *w)
 {
@@ -258,8 +235,8 @@ static void stop_shards(struct sim_world *w)
     w->gates_move = false;
     w->lazy_work = false;
     w->starved = UINT32_MAX;
-    atomic_store(&w->shared.stopping, 1);
-    for (uint32_t round = 0; !all_stopped(w) && !w->seed.failed; round++) {
+    node_end(&w->node);
+    for (uint32_t round = 0; !node_stopped(&w->node) && !w->seed.failed; round++) {
         for (uint32_t i = 0; i < 4; i++) {
             sim_turn_all(w);
         }
@@ -274,11 +251,15 @@ static void stop_shards(struct sim_world *w)
 
 static void end_clients(struct sim_world *w)
 {
-    w->clients->end(w);
-    while (!w->seed.failed && (w->clients->read(w) || rb_sim_net_due(w->net) != UINT64_MAX)) {
+    for (uint32_t i = 0; i < w->client_count; i++) {
+        sim_client_stall(w->clients[i], false);
+    }
+    while (!w->seed.failed && (read_all(w) || rb_sim_net_due(w->net) != UINT64_MAX)) {
         w->now_ns = rb_sim_net_advance(w->net, 1000000000);
     }
-    w->clients->check_ended(w);
+    if (sim_count_open(w) > 0) {
+        sim_fail(w, "%u clients are still open after the node stopped", sim_count_open(w));
+    }
 }
 
 void sim_node_stop(struct sim_world *w)
@@ -287,25 +268,14 @@ void sim_node_stop(struct sim_world *w)
     if (w->seed.failed) {
         return;
     }
-    w->clients->check_empty(w);
+    (w->acct != NULL ? acct_check_empty : sim_check_empty)(w);
     end_clients(w);
     for (uint32_t i = 0; i < w->plan.shard_count && !w->seed.failed; i++) {
-        w->totals->waits_at_gates += rb_counter_get(&rb_shard_stats(w->shards[i])->stalled);
-        rb_shard_destroy(w->shards[i]);
-    }
-    if (w->seed.failed) {
-        return;
-    }
-    rb_mail_deinit(&w->mail);
-    free_shared(w);
-    for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        rb_transport_destroy(w->transports[i]);
-        if (w->budgets[i].used_bytes != 0) {
-            sim_fail(w, "shard %u: %llu bytes of its budget are still used", i,
-                     (unsigned long long)w->budgets[i].used_bytes);
-        }
+        w->totals->waits_at_gates += rb_counter_get(&rb_shard_stats(w->node.shards[i])->stalled);
     }
     if (!w->seed.failed) {
+        node_destroy(&w->node);
         rb_sim_net_destroy(w->net);
+        free(w->clients);
     }
 }

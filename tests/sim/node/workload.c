@@ -155,20 +155,13 @@ void sim_plan_draw(struct sim_world *w)
 
 /* ---- actions ---- */
 
-static void flush_some(struct sim_session *s)
-{
-    if (!sim_chance(s->world, s->world->plan.cork_permille)) {
-        sim_session_flush(s);
-    }
-}
-
 static struct sim_session *open_session(struct sim_world *w)
 {
     struct sim_session *s = sim_session_open(w);
-    if (s->open && !sim_chance(w, 50)) {
+    if (s->client.peer != NULL && !sim_chance(w, 50)) {
         sim_session_connect(s);
     }
-    if (s->open && s->no_responders) {
+    if (s->client.peer != NULL && s->no_responders) {
         sim_session_sub(s, SIM_PATTERN_INBOX, SIM_PLAIN, 0);
         sim_session_ping(s);
     }
@@ -180,20 +173,11 @@ static struct sim_session *pick_session(struct sim_world *w)
 {
     for (uint32_t tries = 0; tries < 50; tries++) {
         struct sim_session *s = w->sessions[sim_below(w, w->session_count)];
-        if (s->open && !s->dying) {
+        if (s->client.peer != NULL && !s->dying) {
             return s;
         }
     }
     return NULL;
-}
-
-static uint32_t count_open(const struct sim_world *w)
-{
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < w->session_count; i++) {
-        count += w->sessions[i]->open;
-    }
-    return count;
 }
 
 static uint32_t draw_body_len(struct sim_world *w, const struct sim_session *s)
@@ -271,14 +255,14 @@ static void act_churn(struct sim_world *w, struct sim_session *s)
         }
         return;
     case 1:
-        sim_session_flush(s);
+        sim_client_flush(&s->client);
         sim_session_close(s, false);
         break;
     default:
         sim_session_close(s, true);
         break;
     }
-    if (sim_chance(w, 800) || count_open(w) == 0) {
+    if (sim_chance(w, 800) || sim_count_open(w) == 0) {
         open_session(w);
     }
 }
@@ -286,10 +270,10 @@ static void act_churn(struct sim_world *w, struct sim_session *s)
 static void act(struct sim_world *w)
 {
     struct sim_session *s = pick_session(w);
-    if (s == NULL || count_open(w) < w->plan.client_count / 2 + 1) {
+    if (s == NULL || sim_count_open(w) < w->plan.client_count / 2 + 1) {
         s = open_session(w);
     }
-    if (!s->open) {
+    if (s->client.peer == NULL) {
         return;
     }
     if (sim_chance(w, w->plan.churn_permille)) {
@@ -301,7 +285,7 @@ static void act(struct sim_world *w)
         return;
     }
     if (sim_chance(w, w->plan.stall_permille)) {
-        sim_session_stall(s, !s->stalled);
+        sim_client_stall(&s->client, !s->client.stalled);
     }
     uint32_t draw = sim_below(w, 100);
     if (draw < 60) {
@@ -317,7 +301,7 @@ static void act(struct sim_world *w)
     } else {
         sim_session_sub_invalid(s);
     }
-    flush_some(s);
+    sim_flush_some(w, &s->client);
 }
 
 /** Lets shards, net and clients go on for a while, in any order. */
@@ -337,7 +321,7 @@ static void run_some(struct sim_world *w)
             break;
         default: {
             struct sim_session *s = w->sessions[sim_below(w, w->session_count)];
-            sim_session_read(s, 1 + sim_below(w, 16 * KIB));
+            sim_read(w, &s->client, 1 + sim_below(w, 16 * KIB));
             break;
         }
         }
@@ -350,14 +334,14 @@ static void make_quiet(struct sim_world *w)
 {
     for (uint32_t i = 0; i < w->session_count; i++) {
         struct sim_session *s = w->sessions[i];
-        sim_session_stall(s, false);
-        if (s->open && !s->dying) {
+        sim_client_stall(&s->client, false);
+        if (s->client.peer != NULL && !s->dying) {
             sim_session_ping(s);
         }
     }
     sim_drain(w);
     for (uint32_t i = 0; i < w->session_count && !w->seed.failed; i++) {
-        if (w->sessions[i]->open && w->sessions[i]->dying) {
+        if (w->sessions[i]->client.peer != NULL && w->sessions[i]->dying) {
             sim_fail(w, "c%u: broke the protocol and was let live", i);
         }
     }
@@ -370,7 +354,7 @@ static uint32_t find_interest(const struct sim_world *w, uint32_t publisher, uin
     uint32_t found = 0;
     for (uint32_t i = 0; i < w->session_count; i++) {
         const struct sim_session *s = w->sessions[i];
-        for (uint32_t j = 0; s->open && j < s->sub_count; j++) {
+        for (uint32_t j = 0; s->client.peer != NULL && j < s->sub_count; j++) {
             const struct sim_subscription *sub = &s->subs[j];
             if (sub->pattern == SIM_PATTERN_INBOX || !sim_sub_live(s, sub) ||
                 !w->subjects.match[sub->pattern][subject]) {
@@ -400,8 +384,8 @@ static void request_in_peace(struct sim_world *w)
     sim_drain(w);
     uint32_t refused = w->pubs[index].refused_count;
     bool faulty = w->plan.net.reset_permille > 0;
-    if (!w->seed.failed && s->open && interest != 2 && refused != (interest == 0 ? 1u : 0u) &&
-        !faulty) {
+    if (!w->seed.failed && s->client.peer != NULL && interest != 2 &&
+        refused != (interest == 0 ? 1u : 0u) && !faulty) {
         sim_fail(w, "c%u: request on %s refused %u times, interest %u", s->index,
                  w->subjects.literal[subject], refused, interest);
     }
@@ -422,14 +406,14 @@ static void stall_under_load(struct sim_world *w)
     for (uint32_t i = 0; i < 3; i++) {
         struct sim_session *s = pick_session(w);
         if (s != NULL) {
-            sim_session_stall(s, true);
+            sim_client_stall(&s->client, true);
         }
     }
     for (uint32_t i = 0; i < 40; i++) {
         struct sim_session *s = pick_session(w);
         if (s != NULL) {
             act_pub(s);
-            sim_session_flush(s);
+            sim_client_flush(&s->client);
         }
     }
 }

@@ -9,26 +9,17 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "ringbus/env.h"
-#include "ringbus/log.h"
-#include "ringbus/slice.h"
-#include "server/config/config.h"
-#include "core/account/records.h"
-#include "server/shard/mailbox.h"
-#include "server/shard/shard.h"
+#include "client.h"
+#include "node.h"
 #include "sweep.h"
-#include "transport/sim/sim.h"
-#include "wire.h"
 
 #define SIM_QUEUES 3
-#define SIM_TEXT_MAX 200
 #define SIM_SUBJECTS_MAX 40
 #define SIM_PATTERNS_MAX 40
 #define SIM_PATTERN_INBOX UINT32_MAX /* the session's own "id.N.*": only no-responders replies */
 #define SIM_PLAIN UINT32_MAX         /* not in a queue group */
 #define SIM_BODY_MAX 131072
 #define SIM_HEADER_MAX 256
-#define SIM_READ_BYTES 65536
 
 /** The plan of one seed, drawn before anything runs. */
 struct sim_plan {
@@ -82,12 +73,9 @@ struct sim_expect {
 struct sim_session {
     struct sim_world *world;
     uint32_t index;
-    struct sim_wire wire;
-    bool open, stalled;
+    struct sim_client client;
     bool connect_sent, verbose, pedantic, echo, headers, no_responders, reconnected;
     uint32_t protocol;
-    const char *sid_prefix;
-    uint64_t stalled_ns, stall_longest_ns;
     bool dying; /* did something that must end the connection */
     uint64_t dying_ns;
     const char *last_words; /* the -ERR it should hear; NULL: silence */
@@ -108,22 +96,9 @@ SWEEP_TOTALS(sessions, publications, deliveries, refusals, quiet_points, time_ju
              turns_in_tight_mail, waiting_connects, waits_at_gates, crossed, answered, denied_pubs,
              denied_subs, refused_logins, doomed);
 
-/** The kind of clients of a seed: of the plain simulation, or of accounts (acct.h). */
-struct sim_clients {
-    void (*flush)(struct sim_world *w);       /* everybody says what he has to say */
-    bool (*read)(struct sim_world *w);        /* everybody hears what came; true: something did */
-    void (*end)(struct sim_world *w);         /* nobody stalls any more */
-    void (*check_ended)(struct sim_world *w); /* the node stopped: nobody may still be connected */
-    void (*check_empty)(
-        struct sim_world *w); /* nobody is connected: compares the state that must be left */
-    const struct rb_policy *(*policy)(struct sim_world *w); /* NULL: the configuration's own */
-};
-extern const struct sim_clients sim_plain_clients;
-
 struct acct_world;
 
 struct sim_world {
-    const struct sim_clients *clients;
     struct acct_world *acct; /* NULL: the plain simulation */
     bool lazy_work;          /* helper jobs come back late */
     struct seed seed;
@@ -134,15 +109,10 @@ struct sim_world {
     struct totals *totals;
     /* the node */
     struct rb_sim_net *net;
-    struct rb_log log;
-    struct rb_mail mail;
-    struct rb_node_shared shared;
-    struct rb_account_table accounts;
-    struct rb_work *work;
-    struct rb_env envs[RB_SHARDS_MAX];
-    struct rb_budget budgets[RB_SHARDS_MAX];
-    struct rb_transport *transports[RB_SHARDS_MAX];
-    struct rb_shard *shards[RB_SHARDS_MAX];
+    struct node node;
+    struct node_preset preset;
+    struct sim_client **clients; /* of the sessions of either kind */
+    uint32_t client_count, client_cap;
     uint32_t starved;        /* a shard that gets no turn until the next drain; UINT32_MAX: none */
     struct rb_env gate_draw; /* apart, so that seeds without gates mean what they meant */
     uint64_t tickets[RB_SHARDS_MAX]; /* of each shard's gate; 0: open */
@@ -165,6 +135,13 @@ struct sim_world {
 
 /* turns.c */
 bool sim_node_start(struct sim_world *w);
+/** Connects the next client, which has its `hear` and `owner`. False: the seed has failed. */
+bool sim_dial(struct sim_world *w, struct sim_client *client);
+uint32_t sim_count_open(const struct sim_world *w);
+/** Sends what the client has said, unless the plan holds it back. */
+void sim_flush_some(struct sim_world *w, struct sim_client *client);
+/** Reads at most `cap` bytes and checks them; true if something came or the end was seen. */
+bool sim_read(struct sim_world *w, struct sim_client *client, size_t cap);
 /** One turn of shard `index`. */
 bool sim_turn(struct sim_world *w, uint32_t index);
 /** Every shard once, in random order. */
@@ -190,10 +167,6 @@ struct sim_publication *sim_session_pub(struct sim_session *s, uint32_t subject,
 void sim_session_ping(struct sim_session *s);
 /** Breaks the protocol in one of several ways; the server must end the connection. */
 void sim_session_crime(struct sim_session *s);
-void sim_session_flush(struct sim_session *s);
-/** Reads at most `cap` bytes and checks them; true if something came or the end was seen. */
-bool sim_session_read(struct sim_session *s, size_t cap);
-void sim_session_stall(struct sim_session *s, bool stalled);
 void sim_session_close(struct sim_session *s, bool reset);
 void sim_sessions_free(struct sim_world *w);
 /** The subscription stands as far as the model knows. */
@@ -217,17 +190,13 @@ void sim_workload_run(struct sim_world *w);
 
 extern const char *const sim_queue_names[SIM_QUEUES];
 
-/** A message as its line tells it; slices lie in the session's input. */
-struct sim_heard {
-    bool header;
-    struct rb_slice line, subject, sid, reply, payload;
-    uint32_t header_len, total_len;
-};
+static inline const char *sim_json_bool(bool value)
+{
+    return value ? "true" : "false";
+}
 
 /* session.c */
 uint32_t sim_fill_payload(const struct sim_publication *pub, uint8_t *out);
-void sim_format_reply(const struct sim_publication *pub, char out[40]);
 
 /* session_hear.c */
-bool sim_parse_message(struct rb_slice line, struct sim_heard *heard);
-void sim_hear_message(struct sim_session *s, const struct sim_heard *heard);
+void sim_hear_message(struct sim_session *s, const struct sim_op *heard);

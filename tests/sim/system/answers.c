@@ -65,7 +65,7 @@ static void take_read(struct world *w, uint32_t index, uint32_t number, const ch
 }
 
 /* Some deliveries get no ack, and have to come again. */
-static void take_delivery(struct world *w, uint32_t host, const struct reply *reply)
+static void take_delivery(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     uint32_t index, number;
     unsigned long long seq;
@@ -91,7 +91,7 @@ static void take_delivery(struct world *w, uint32_t host, const struct reply *re
 }
 
 static void take_answer(struct world *w, enum request kind, uint32_t index, uint32_t number,
-                        const struct reply *reply)
+                        const struct sim_op *reply)
 {
     struct stream *stream = &w->streams[kind == REQUEST_UPLOAD ? 0 : index];
     bool has_config = has(reply->body, "\"config\":"),
@@ -159,7 +159,7 @@ static void take_answer(struct world *w, enum request kind, uint32_t index, uint
     }
 }
 
-void answers_take(struct world *w, uint32_t host, const struct reply *reply)
+void answers_take(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     char kind;
     uint32_t index, number;

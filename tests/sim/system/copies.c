@@ -146,15 +146,13 @@ static void publish(struct world *w, uint32_t flow, uint32_t body_len, bool at_e
         return;
     }
     const uint32_t number = ledger_open(w), host = at_edge ? w->server_count : workload_host(w);
-    const char *headers =
-        seed_chance(&w->seed, 20) ? "NATS/1.0\r\nNats-Rollup: sub\r\n\r\n" : "NATS/1.0\r\n\r\n";
+    const char *headers = seed_chance(&w->seed, 20) ? "Nats-Rollup: sub\r\n" : "";
     ledger_expect(w, number, w->edge.flows[flow].target, PROMISE_EXACTLY_ONCE);
     ledger_expect(w, number, w->edge.worker, flow == WORKED ? PROMISE_AT_LEAST_ONCE : PROMISE_NONE);
     workload_body(body, number, body_len);
     seed_trace(&w->seed, "c%u publishes message %u to O%u", host, number, flow);
-    client_say(&w->servers[host].client, "HPUB c.%u.%u r.%u.%c.%u.%u %zu %zu\r\n%s%s\r\n", flow,
-               number, host, REQUEST_COPY, WHAT_PUBLISH, number, strlen(headers),
-               strlen(headers) + body_len, headers, body);
+    sim_client_request(&w->servers[host].client, SIM_TEXT("c.%u.%u", flow, number),
+                       SIM_TEXT("%c.%u.%u", REQUEST_COPY, WHAT_PUBLISH, number), headers, body);
 }
 
 void copies_burst(struct world *w, uint32_t count)
@@ -196,7 +194,7 @@ void copies_refuse(struct world *w, uint32_t refusal)
 
 /* ---- what comes back ---- */
 
-void copies_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply)
+void copies_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply)
 {
     if (what == WHAT_MADE && strstr(reply->body, "\"config\":") != NULL) {
         w->edge.made |= 1u << number;
@@ -206,7 +204,7 @@ void copies_answer(struct world *w, uint32_t what, uint32_t number, const struct
     }
 }
 
-void copies_deliver(struct world *w, uint32_t host, const struct reply *reply)
+void copies_deliver(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     uint32_t number = UINT32_MAX;
     (void)sscanf(reply->subject, "c.%*u.%u", &number);

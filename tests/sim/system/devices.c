@@ -42,9 +42,9 @@ void devices_begin(struct world *w)
 void devices_end(struct world *w)
 {
     for (uint32_t i = 0; i < DEVICE_COUNT; i++) {
-        mqtt_close(&w->devices->all[i].client, true);
+        sim_client_close(&w->devices->all[i].client.conn, true);
     }
-    client_close(&w->devices->nats);
+    sim_client_close(&w->devices->nats, true);
     w->devices = NULL;
 }
 
@@ -65,7 +65,7 @@ static void await_answer(const struct world *w, struct device *device)
 void device_drop(struct world *w, struct device *device, uint64_t away_ns)
 {
     seed_trace(&w->seed, "d%u leaves n%u", index_of(w, device), device->host);
-    mqtt_close(&device->client, !device->accepted);
+    sim_client_close(&device->client.conn, !device->accepted);
     device->accepted = false;
     device->owed_count = 0;
     device->away_ns = away_ns == UINT64_MAX ? UINT64_MAX : w->now_ns + away_ns;
@@ -215,7 +215,7 @@ static void step(struct world *w, struct device *device)
     const uint32_t index = index_of(w, device);
     const uint64_t patience_ns =
         d->calm && device->host != d->faulty ? CALM_PATIENCE_NS : PATIENCE_NS << device->gave_up;
-    if (device->client.peer == NULL) {
+    if (device->client.conn.peer == NULL) {
         if (w->now_ns >= device->away_ns) {
             connect_device(w, device);
         }
@@ -246,6 +246,16 @@ static void step(struct world *w, struct device *device)
     }
 }
 
+/* Only the bodies of the ledger have a "#". */
+static void hear_nats(struct sim_client *client, const struct sim_op *op)
+{
+    struct world *w = client->owner;
+    if (strchr(op->body, '#') != NULL) {
+        ledger_arrive_at(w, (uint32_t)sim_number_after(op->body, "#"), w->devices->nats_target,
+                         w->devices->nats_host);
+    }
+}
+
 void devices_step(struct world *w)
 {
     struct devices *d = w->devices;
@@ -253,11 +263,15 @@ void devices_step(struct world *w)
         step(w, &d->all[i]);
     }
     if (d->nats.peer == NULL) {
+        d->nats = (struct sim_client){
+            .seed = &w->seed, .index = HOSTS_MAX + 1, .hear = hear_nats, .owner = w
+        };
         d->nats_host = seed_below(&w->seed, w->server_count);
         if (w->servers[d->nats_host].node.listens &&
-            rb_sim_peer_connect(w->net, d->nats_host, CLIENT_PORT, &d->nats.peer) == RB_OK) {
-            client_say(&d->nats, "CONNECT {\"verbose\":false,\"user\":\"user\",\"pass\":\"secret\"}"
-                                 "\r\nSUB d.> 1\r\nSUB status.* 2\r\n");
+            sim_client_dial(&d->nats, w->net, d->nats_host, CLIENT_PORT)) {
+            sim_client_say(&d->nats,
+                           "CONNECT {\"verbose\":false,\"user\":\"user\",\"pass\":\"secret\"}"
+                           "\r\nSUB d.> 1\r\nSUB status.* 2\r\n");
         }
     }
 }
@@ -403,14 +417,14 @@ static bool read_device(struct world *w, struct device *device)
     struct devices *d = w->devices;
     struct mqtt_packet packet;
     bool heard = false;
-    if (device->client.peer == NULL) {
+    if (device->client.conn.peer == NULL) {
         return false;
     }
     const bool crashed = w->servers[device->host].unreachable;
     for (; !crashed && !w->seed.failed && mqtt_read(&device->client, &packet); heard = true) {
         take_packet(w, device, &packet);
     }
-    if (crashed || rb_sim_peer_ended(device->client.peer)) {
+    if (crashed || sim_client_ended(&device->client.conn)) {
         if (d->calm && device->host != d->faulty) { /* rule 5 */
             seed_fail(&w->seed, "the healthy n%u closes d%u", device->host, index_of(w, device));
         }
@@ -419,31 +433,13 @@ static bool read_device(struct world *w, struct device *device)
     return heard;
 }
 
-/* No body has a line break, and only those of the ledger have a "#". */
 static bool read_nats(struct world *w)
 {
     struct devices *d = w->devices;
-    struct client *nats = &d->nats;
-    if (nats->peer != NULL &&
-        (w->servers[d->nats_host].unreachable || rb_sim_peer_ended(nats->peer))) {
-        client_close(nats);
+    if (w->servers[d->nats_host].unreachable || sim_client_ended(&d->nats)) {
+        sim_client_close(&d->nats, true);
     }
-    const size_t len = nats->peer == NULL ? 0
-                                          : rb_sim_peer_recv(nats->peer, nats->in + nats->in_len,
-                                                             sizeof(nats->in) - nats->in_len);
-    char *line = nats->in, *const end = nats->in + nats->in_len + len;
-    for (char *last; (last = memchr(line, '\n', (size_t)(end - line))) != NULL; line = last + 1) {
-        const char *mark = memchr(line, '#', (size_t)(last - line));
-        if (mark != NULL) {
-            ledger_arrive_at(w, (uint32_t)strtoul(mark + 1, NULL, 10), d->nats_target,
-                             d->nats_host);
-        } else if (line[0] == 'P') {
-            client_say(nats, "PONG\r\n");
-        }
-    }
-    nats->in_len = (size_t)(end - line);
-    memmove(nats->in, line, nats->in_len);
-    return len > 0;
+    return sim_client_read(&d->nats, SIM_READ_BYTES);
 }
 
 bool devices_turn(struct world *w)

@@ -62,7 +62,7 @@ struct device {
 
 struct devices {
     struct device all[DEVICE_COUNT];
-    struct client nats;
+    struct sim_client nats;
     uint32_t nats_host, nats_target;
     uint8_t qos[LEDGER_ENTRIES_MAX];
     uint64_t looked_ns; /* for the retained messages */

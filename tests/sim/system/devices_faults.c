@@ -44,8 +44,8 @@ static const char *const streams[] = { "$MQTT_sess", "$MQTT_msgs", "$MQTT_msgs",
 
 static void step_down(struct world *w, const char *stream)
 {
-    client_say(&w->servers[workload_host(w)].client,
-               "PUB $JS.API.STREAM.LEADER.STEPDOWN.%s nobody 0\r\n\r\n", stream);
+    sim_client_say(&w->servers[workload_host(w)].client,
+                   "PUB $JS.API.STREAM.LEADER.STEPDOWN.%s nobody 0\r\n\r\n", stream);
     seed_trace(&w->seed, "a client asks the leader of %s to step down", stream);
 }
 
@@ -209,8 +209,9 @@ void devices_scenario(struct world *w, uint64_t number)
     static const char config[] =
         "{\"name\":\"$MQTT_msgs\",\"subjects\":[\"$MQTT.msgs.>\"],\"num_replicas\":3,"
         "\"retention\":\"interest\",\"allow_msg_ttl\":true,\"duplicate_window\":100000000}";
-    client_say(&w->servers[0].client, "PUB $JS.API.STREAM.UPDATE.$MQTT_msgs nobody %zu\r\n%s\r\n",
-               sizeof(config) - 1, config);
+    sim_client_say(&w->servers[0].client,
+                   "PUB $JS.API.STREAM.UPDATE.$MQTT_msgs nobody %zu\r\n%s\r\n", sizeof(config) - 1,
+                   config);
     live(w, SECOND / 2, false);
     for (uint32_t i = 0; i < w->server_count; i++) {
         const struct rb_js_stream *replica = check_replica(w, i, "$MQTT_msgs");

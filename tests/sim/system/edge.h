@@ -13,7 +13,7 @@
 
 struct world;
 struct server;
-struct reply;
+struct sim_op;
 
 enum edge_link { EDGE_NONE, EDGE_LEAF, EDGE_GATEWAY, EDGE_HUB /* the cluster dials it */ };
 enum retention { RETENTION_LIMITS, RETENTION_INTEREST, RETENTION_QUEUE };
@@ -58,8 +58,8 @@ void copies_begin(struct world *w);
 void copies_step(struct world *w);
 /** Tells the ledger what the targets have stored; call before clients hear anything. */
 void copies_watch(struct world *w);
-void copies_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
-void copies_deliver(struct world *w, uint32_t host, const struct reply *reply);
+void copies_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply);
+void copies_deliver(struct world *w, uint32_t host, const struct sim_op *reply);
 /** Publishes `count` long messages to each origin of the edge. */
 void copies_burst(struct world *w, uint32_t count);
 /** The edge has lost all that it had, or all since its backup. */

@@ -155,7 +155,7 @@ void jobs_watch(struct world *w)
     }
 }
 
-void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply)
+void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply)
 {
     struct job *job = &w->settings.jobs[number];
     if (what == WHAT_MADE && strstr(reply->body, "\"config\":") != NULL) {
@@ -195,7 +195,7 @@ static void check_order(struct world *w, uint32_t number, uint64_t delivery)
     w->totals->ordered++;
 }
 
-void jobs_deliver(struct world *w, uint32_t host, const struct reply *reply)
+void jobs_deliver(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     uint32_t number;
     unsigned long long delivery;

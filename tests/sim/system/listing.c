@@ -13,8 +13,8 @@ static void make_consumer(struct world *w, const char *policy, uint64_t start_se
     struct listing *listing = &w->uploads->listing;
     const uint32_t number = ++listing->consumer_count;
     listing->consumer_seq = 0;
-    client_say(&w->servers[listing->host].client, "SUB list.%u %u\r\n", number,
-               SID_LISTING + number);
+    sim_client_say(&w->servers[listing->host].client, "SUB list.%u %u\r\n", number,
+                   SID_LISTING + number);
     uploads_ask(
         w, listing->host, "CONSUMER.CREATE." UPLOADS_STREAM,
         "{\"stream_name\":\"" UPLOADS_STREAM "\",\"config\":{\"deliver_subject\":\"list.%u\","
@@ -27,8 +27,8 @@ static void make_consumer(struct world *w, const char *policy, uint64_t start_se
 static void unsubscribe(struct world *w)
 {
     const struct listing *listing = &w->uploads->listing;
-    client_say(&w->servers[listing->host].client, "UNSUB %u\r\n",
-               SID_LISTING + listing->consumer_count);
+    sim_client_unsubscribe(&w->servers[listing->host].client, SID_LISTING + listing->consumer_count,
+                           0);
 }
 
 void listing_begin(struct world *w, uint32_t host)
@@ -50,7 +50,7 @@ static void finish(struct world *w)
     }
 }
 
-void listing_take(struct world *w, const struct reply *reply)
+void listing_take(struct world *w, const struct sim_op *reply)
 {
     struct listing *listing = &w->uploads->listing;
     uint64_t stream_seq, consumer_seq;
@@ -60,7 +60,7 @@ void listing_take(struct world *w, const struct reply *reply)
     }
     if (reply->is_status) {
         if (reply->reply_to[0] != '\0') {
-            client_say(&w->servers[listing->host].client, "PUB %s 0\r\n\r\n", reply->reply_to);
+            sim_client_say(&w->servers[listing->host].client, "PUB %s 0\r\n\r\n", reply->reply_to);
         }
     } else if (sscanf(reply->subject, "b.%u", &key) != 1 || key >= LISTED_KEYS ||
                sscanf(reply->reply_to, "$JS.ACK.%*[^.].%*[^.].%*u.%" SCNu64 ".%" SCNu64,

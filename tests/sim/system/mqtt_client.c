@@ -35,7 +35,7 @@ static void send_packet(struct mqtt_client *client, uint32_t first, const struct
     uint8_t bytes[2 + BODY_MAX] = { (uint8_t)first, (uint8_t)len };
     rb_assert(body->ok);
     memcpy(bytes + 2, body->at - len, len);
-    rb_sim_peer_send(client->peer, rb_slice_of(bytes, 2 + len));
+    sim_client_send(&client->conn, rb_slice_of(bytes, 2 + len));
 }
 
 bool mqtt_connect(struct world *w, struct mqtt_client *client, uint32_t host, const char *name,
@@ -44,8 +44,9 @@ bool mqtt_connect(struct world *w, struct mqtt_client *client, uint32_t host, co
     const struct rb_slice lasts = RB_S("\x11\0\1\0\0\x21\0\x08"); /* 18 hours; 8 under way */
     uint8_t bytes[BODY_MAX];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
+    client->conn = (struct sim_client){ .seed = &w->seed, .index = HOSTS_MAX + 2 };
     if (!w->servers[host].node.listens ||
-        rb_sim_peer_connect(w->net, host, MQTT_PORT, &client->peer) != RB_OK) {
+        !sim_client_dial(&client->conn, w->net, host, MQTT_PORT)) {
         return false;
     }
     put_text(&writer, "MQTT");
@@ -64,15 +65,6 @@ bool mqtt_connect(struct world *w, struct mqtt_client *client, uint32_t host, co
     put_text(&writer, "secret");
     send_packet(client, MQTT_CONNECT << 4, &writer);
     return true;
-}
-
-void mqtt_close(struct mqtt_client *client, bool reset)
-{
-    if (client->peer != NULL) {
-        rb_sim_peer_close(client->peer, reset);
-    }
-    client->peer = NULL;
-    client->in_len = 0;
 }
 
 void mqtt_publish(struct mqtt_client *client, const struct mqtt_packet *message)
@@ -120,7 +112,7 @@ static uint16_t take_id(struct rb_reader *reader)
 
 static struct mqtt_packet decode(const struct mqtt_client *client, struct rb_slice body)
 {
-    const uint8_t first = client->in[0];
+    const uint8_t first = client->conn.in[0];
     struct mqtt_packet packet = { .type = first >> 4 };
     struct rb_reader reader = rb_reader_over(body);
     if (packet.type == MQTT_PUBLISH) {
@@ -146,15 +138,13 @@ static struct mqtt_packet decode(const struct mqtt_client *client, struct rb_sli
 
 bool mqtt_read(struct mqtt_client *client, struct mqtt_packet *ret_packet)
 {
-    client->in_len += rb_sim_peer_recv(client->peer, client->in + client->in_len,
-                                       sizeof(client->in) - client->in_len);
-    if (client->in_len < 2 || client->in_len < 2u + client->in[1]) {
+    (void)sim_client_receive(&client->conn, 256 - client->conn.in_len);
+    if (client->conn.in_len < 2 || client->conn.in_len < 2u + client->conn.in[1]) {
         return false;
     }
-    const size_t len = client->in[1];
+    const uint32_t len = client->conn.in[1];
     rb_assert(len <= BODY_MAX);
-    *ret_packet = decode(client, rb_slice_of(client->in + 2, len));
-    client->in_len -= 2 + len;
-    memmove(client->in, client->in + 2 + len, client->in_len);
+    *ret_packet = decode(client, rb_slice_of(client->conn.in + 2, len));
+    sim_client_consume(&client->conn, 2 + len);
     return true;
 }

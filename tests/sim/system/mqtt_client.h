@@ -19,10 +19,8 @@ enum mqtt_type {
 };
 
 struct mqtt_client {
-    struct rb_sim_peer *peer; /* NULL: not connected */
+    struct sim_client conn;
     bool five;
-    uint8_t in[256];
-    size_t in_len;
 };
 
 /** Of any type; the texts end with a NUL. */
@@ -37,7 +35,6 @@ struct mqtt_packet {
 /** `will` may be NULL. False: the server does not listen. */
 bool mqtt_connect(struct world *w, struct mqtt_client *client, uint32_t host, const char *name,
                   bool clean, const struct mqtt_packet *will);
-void mqtt_close(struct mqtt_client *client, bool reset);
 void mqtt_publish(struct mqtt_client *client, const struct mqtt_packet *message);
 void mqtt_subscribe(struct mqtt_client *client, const char *filter, uint8_t qos);
 /** Sends a packet that has an id at most; 0: none. */

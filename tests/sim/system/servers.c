@@ -39,6 +39,65 @@ static void set_reachable(struct world *w, uint32_t host, bool reachable, bool r
     }
 }
 
+/* ---- clients: one at each host, and the admin ---- */
+
+#define ADMIN HOSTS_MAX /* stands for its host in reply subjects */
+
+static struct sim_client *client_of(struct world *w, uint32_t host)
+{
+    return host == ADMIN ? &w->admin : &w->servers[host].client;
+}
+
+void client_request(struct world *w, uint32_t host, const char *subject, char kind, uint32_t stream,
+                    uint32_t number, const char *body)
+{
+    const bool has_id = kind == REQUEST_PUBLISH || kind == REQUEST_JOB;
+    sim_client_request(client_of(w, kind == REQUEST_ADMIN ? ADMIN : host), subject,
+                       SIM_TEXT("%c.%u.%u", kind, stream, number),
+                       has_id ? SIM_TEXT("Nats-Msg-Id: %u\r\n", number) : "", body);
+}
+
+static void hear(struct sim_client *client, const struct sim_op *op)
+{
+    if (op->kind == SIM_OP_MSG) {
+        answers_take(client->owner, client->index, op);
+    } else if (op->kind != SIM_OP_INFO && op->kind != SIM_OP_PING) {
+        seed_fail(client->seed, "c%u heard %.*s", client->index, RB_S_ARG(op->line));
+    }
+}
+
+/* Connects if the server listens, and reads. True if something arrived. */
+static bool client_turn(struct world *w, uint32_t host, uint32_t server)
+{
+    struct sim_client *client = client_of(w, host);
+    if (client->peer == NULL && w->servers[server].node.listens) {
+        *client = (struct sim_client){ .seed = &w->seed, .index = host, .hear = hear, .owner = w };
+        (void)sim_client_dial(client, w->net, server, CLIENT_PORT);
+        sim_client_log_in(client, host == ADMIN ? "admin" : "user", true);
+    }
+    const bool came = sim_client_read(client, SIM_READ_BYTES - client->in_len);
+    if (!came && sim_client_ended(client)) {
+        sim_client_close(client, true);
+    }
+    return came;
+}
+
+static bool clients_turn(struct world *w)
+{
+    if (w->settings.on) {
+        jobs_watch(w);
+    }
+    if (w->edge.copies) {
+        copies_watch(w);
+    }
+    bool heard = client_turn(w, ADMIN, 0);
+    heard |= w->devices != NULL && devices_turn(w);
+    for (uint32_t host = 0; host <= w->server_count; host++) {
+        heard |= client_turn(w, host, host);
+    }
+    return heard;
+}
+
 /* ---- start ---- */
 
 static void count_line(struct node *node, const char *line)
@@ -207,7 +266,7 @@ void server_end(struct world *w, struct server *server, enum sim_fault how, uint
         node_end(node);
         return;
     }
-    client_close(&server->client);
+    sim_client_close(&server->client, true);
     set_reachable(w, node->index, false, how == FAULT_KILL);
     node_crash(node, how == FAULT_POWER_LOSS);
 }
@@ -230,8 +289,8 @@ void servers_end(struct world *w)
         server_take_down(w, &w->servers[i], FAULT_STOP);
     }
     for (uint32_t i = 0; i <= w->server_count && !w->seed.failed; i++) {
-        client_close(&w->servers[i].client);
+        sim_client_close(&w->servers[i].client, true);
         disks_destroy(w->servers[i].node.disks);
     }
-    client_close(&w->admin);
+    sim_client_close(&w->admin, true);
 }

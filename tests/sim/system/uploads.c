@@ -57,7 +57,7 @@ void uploads_repeat(struct world *w)
     }
 }
 
-void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply)
+void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply)
 {
     struct chunk *chunk = &w->uploads->chunks[number];
     if (what == UPLOAD_ADMIN) {
@@ -77,7 +77,7 @@ void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struc
     }
 }
 
-static void work(struct world *w, uint32_t host, const struct reply *reply)
+static void work(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     struct uploads *u = w->uploads;
     uint32_t number, count;
@@ -95,10 +95,10 @@ static void work(struct world *w, uint32_t host, const struct reply *reply)
     if (u->planned && (!is_new || count > 1)) { /* rule 1 */
         seed_fail(&w->seed, "a planned change repeats the delivery of message %u", number);
     }
-    client_say(&w->servers[host].client, "PUB %s 0\r\n\r\n", reply->reply_to);
+    sim_client_say(&w->servers[host].client, "PUB %s 0\r\n\r\n", reply->reply_to);
 }
 
-bool uploads_deliver(struct world *w, uint32_t host, const struct reply *reply)
+bool uploads_deliver(struct world *w, uint32_t host, const struct sim_op *reply)
 {
     if (reply->sid == SID_WORKER) {
         work(w, host, reply);

@@ -55,4 +55,4 @@ uploads_ask(struct world *w, uint32_t host, const char *request, const char *for
 
 /* listing.c */
 void listing_begin(struct world *w, uint32_t host);
-void listing_take(struct world *w, const struct reply *reply);
+void listing_take(struct world *w, const struct sim_op *reply);

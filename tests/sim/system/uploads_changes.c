@@ -170,14 +170,14 @@ static void change_leader(struct world *w)
     u->planned = change < PLANNED_COUNT && !(change == STOP && lags);
     u->upload_count += hosts;
     u->first_chunk = w->ledger.entry_count;
-    client_say(&w->servers[u->worker_host].client, "UNSUB %u\r\n", SID_WORKER);
+    sim_client_unsubscribe(&w->servers[u->worker_host].client, SID_WORKER, 0);
     do { /* a server that stops may take the edge's link along */
         u->worker_host = host_beside(w, leader);
     } while (change == STOP && u->worker_host == w->server_count);
-    client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
+    sim_client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
     for (uint32_t from = 0; from < hosts; from++) {
-        client_say(&w->servers[from].client, "%s %u\r\n",
-                   seed_chance(&w->seed, 400) ? "SUB u.*" : "UNSUB", SID_LISTENER);
+        sim_client_say(&w->servers[from].client, "%s %u\r\n",
+                       seed_chance(&w->seed, 400) ? "SUB u.*" : "UNSUB", SID_LISTENER);
         for (uint32_t to = 0; to < hosts; to++) {
             if (lags && from != to && seed_chance(&w->seed, 250)) {
                 set_link(w, from, to,
@@ -219,8 +219,8 @@ static void change_with_late_link(struct world *w)
     } while (sender == next);
     seed_trace(&w->seed, "the lead goes from n%u to n%u, and n%u is late", leader, next, sender);
     u->upload_count += w->server_count + 1;
-    client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
-    client_say(&w->servers[next].client, "SUB u.* %u\r\n", SID_LISTENER);
+    sim_client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
+    sim_client_say(&w->servers[next].client, "SUB u.* %u\r\n", SID_LISTENER);
     servers_run(w, SECOND);
     const bool from_hub = w->edge.link == EDGE_HUB && sender == w->server_count;
     const uint64_t delay_ns = (from_hub ? 130 : 45) * SECOND;
@@ -258,7 +258,7 @@ void uploads_scenario(struct world *w)
         "\"ack_wait\":%llu}}",
         ACK_WAIT_NS);
     for (uint32_t i = 0; i < LISTED_KEYS * LISTED_VALUES; i++) {
-        client_say(&w->servers[0].client, "PUB b.%u 1\r\nv\r\n", i / LISTED_VALUES);
+        sim_client_say(&w->servers[0].client, "PUB b.%u 1\r\nv\r\n", i / LISTED_VALUES);
     }
     settle(w);
     for (uint32_t i = 0; i < CHANGE_COUNT && !w->seed.failed; i++) {

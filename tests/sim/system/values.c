@@ -43,15 +43,9 @@ void values_step(struct world *w)
     }
 }
 
-static uint64_t number_after(const char *text, const char *name)
+static void check_get(struct world *w, enum what what, uint32_t known, const struct sim_op *reply)
 {
-    const char *at = strstr(text, name);
-    return at == NULL ? 0 : strtoull(at + strlen(name), NULL, 10);
-}
-
-static void check_get(struct world *w, enum what what, uint32_t known, const struct reply *reply)
-{
-    uint64_t seq = number_after(reply->headers, "Nats-Sequence: ");
+    uint64_t seq = sim_number_after(reply->headers, "Nats-Sequence: ");
     if (strncmp(reply->headers, "NATS/1.0 503", 12) == 0) {
         w->totals->refused_gets++;
         return;
@@ -67,10 +61,10 @@ static void check_get(struct world *w, enum what what, uint32_t known, const str
 }
 
 /* Reads follow an acknowledgement at once, when followers are most likely behind. */
-void values_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply)
+void values_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply)
 {
     struct settings *s = &w->settings;
-    uint64_t seq = number_after(reply->body, "\"seq\":");
+    uint64_t seq = sim_number_after(reply->body, "\"seq\":");
     if (what == WHAT_WRITE && seq != 0) {
         s->newest_value = seq > s->newest_value ? seq : s->newest_value;
         get(w, seed_chance(&w->seed, 500) ? WHAT_LAST : WHAT_STORED, seq);

@@ -174,14 +174,14 @@ static void pull(struct world *w, struct stream *stream)
 {
     static const char body[] = "{\"batch\":20,\"expires\":350000000}";
     if (stream->pull_sid != 0) {
-        client_say(&w->servers[stream->pull_host].client, "UNSUB %u\r\n", stream->pull_sid);
+        sim_client_unsubscribe(&w->servers[stream->pull_host].client, stream->pull_sid, 0);
     }
     uint32_t sid = stream->pull_sid = ++w->pull_count;
     stream->pull_host = workload_host(w);
     stream->pulled_ns = w->now_ns;
-    client_say(&w->servers[stream->pull_host].client,
-               "SUB p.%u %u\r\nPUB $JS.API.CONSUMER.MSG.NEXT.%s.C p.%u %zu\r\n%s\r\n", sid, sid,
-               stream->name, sid, strlen(body), body);
+    sim_client_say(&w->servers[stream->pull_host].client,
+                   "SUB p.%u %u\r\nPUB $JS.API.CONSUMER.MSG.NEXT.%s.C p.%u %zu\r\n%s\r\n", sid, sid,
+                   stream->name, sid, strlen(body), body);
 }
 
 static void read_back(struct world *w, const struct stream *stream)

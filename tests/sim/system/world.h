@@ -12,9 +12,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node.h"
+#include "client.h"
 #include "edge.h"
 #include "ledger.h"
+#include "node.h"
 #include "sweep.h"
 
 #define SERVERS_MAX 5
@@ -29,24 +30,10 @@ SWEEP_TOTALS(backups_noticed, clones_refused, conversions, snapshots, moves, cre
              fresh_gets, refused_gets, followed, arrivals, excused, refused, repeats, listings,
              heal_ns);
 
-struct client {
-    struct rb_sim_peer *peer; /* NULL: not connected */
-    char in[4 * BODY_BYTES_MAX];
-    size_t in_len;
-};
-
-/** A message that arrived; the texts end with a NUL. */
-struct reply {
-    char subject[96], reply_to[160];
-    uint32_t sid;
-    const char *headers, *body; /* the first runs on into the second */
-    bool is_status;             /* such as "no responders" */
-};
-
 struct server {
     struct node node;
     char name[16];
-    struct client client;
+    struct sim_client client;
     uint64_t turn_ns;          /* its next turn, unless the network has an event for it before */
     uint32_t next_shard_count; /* from its next start on; 0: as before */
     uint32_t key_owner;        /* the server whose keys its disks have */
@@ -148,9 +135,9 @@ struct world {
     struct server servers[HOSTS_MAX];
     struct rb_sim_link links[HOSTS_MAX][HOSTS_MAX]; /* [from][to] */
     struct rb_disk *backup[SHARDS_MAX];             /* NULL: there is none */
-    uint32_t backup_count;  /* streams that clients had begun to create when it was taken */
-    struct client admin;    /* of the system account */
-    uint32_t renamed_count; /* names "other<n>" that were used */
+    uint32_t backup_count;   /* streams that clients had begun to create when it was taken */
+    struct sim_client admin; /* of the system account */
+    uint32_t renamed_count;  /* names "other<n>" that were used */
     struct load load;
     struct settings settings;
     struct ledger ledger;
@@ -168,6 +155,9 @@ void servers_begin(struct world *w, uint64_t seed_number);
 void servers_run(struct world *w, uint64_t ns);
 /** Stops all servers in order, and frees their disks. */
 void servers_end(struct world *w);
+/** Publishes; the answer goes to "r.<host>.<kind>.<stream>.<number>". */
+void client_request(struct world *w, uint32_t host, const char *subject, char kind, uint32_t stream,
+                    uint32_t number, const char *body);
 void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link);
 /** `how`: FAULT_KILL, FAULT_POWER_LOSS or FAULT_STOP. The server starts again after `down_ns`. */
 void server_end(struct world *w, struct server *server, enum sim_fault how, uint64_t down_ns);
@@ -199,17 +189,6 @@ void fault_restore(struct world *w, uint32_t server);
 void fault_clone(struct world *w, uint32_t server);
 /** `name` NULL: a new one. */
 void fault_rename(struct world *w, struct server *server, const char *name);
-
-/* client.c */
-/** Connects the clients of servers that listen, and reads. True if something arrived. */
-bool clients_turn(struct world *w);
-void client_close(struct client *client);
-/** Sends protocol text, if the client is connected. */
-__attribute__((format(printf, 2, 3))) void client_say(struct client *client, const char *format,
-                                                      ...);
-/** Publishes; the answer goes to "r.<host>.<kind>.<stream>.<number>". */
-void client_request(struct world *w, uint32_t host, const char *subject, char kind, uint32_t stream,
-                    uint32_t number, const char *body);
 
 /* workload.c */
 /** The kinds of requests, as their reply subjects name them. */
@@ -244,12 +223,12 @@ void jobs_step(struct world *w);
 /** Notes the letters that servers have stored; call before clients hear anything. */
 void jobs_watch(struct world *w);
 /** `what` and `number` are those of the reply subject. */
-void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
-void jobs_deliver(struct world *w, uint32_t host, const struct reply *reply);
+void jobs_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply);
+void jobs_deliver(struct world *w, uint32_t host, const struct sim_op *reply);
 /** What is not as it has to be in the end; NULL: nothing. */
 const char *jobs_unfinished(struct world *w);
 void values_step(struct world *w);
-void values_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
+void values_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply);
 /** Bits of settings.made. */
 enum made { MADE_JOBS, MADE_WORKERS, MADE_LETTERS, MADE_VALUES };
 
@@ -276,13 +255,13 @@ static inline bool seed_has_late_links(uint64_t number)
 }
 /** Begins and ends at a quiet point. */
 void uploads_scenario(struct world *w);
-void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct reply *reply);
+void uploads_answer(struct world *w, uint32_t what, uint32_t number, const struct sim_op *reply);
 /** False: the message is for another client. */
-bool uploads_deliver(struct world *w, uint32_t host, const struct reply *reply);
+bool uploads_deliver(struct world *w, uint32_t host, const struct sim_op *reply);
 
 /* answers.c */
 /** Checks a message that the client of `host` got, and notes it. */
-void answers_take(struct world *w, uint32_t host, const struct reply *reply);
+void answers_take(struct world *w, uint32_t host, const struct sim_op *reply);
 
 /* check.c */
 /** NULL: the server has none, or does not run. */

@@ -220,7 +220,7 @@ void sites_end(struct world *w)
         }
     }
     for (uint32_t i = 0; i < w->server_count && !w->seed.failed; i++) {
-        client_close(&w->sites[site_of(w, i)]);
+        sim_client_close(&w->sites[site_of(w, i)].client, true);
         drop_disks(&w->servers[i]);
     }
 }

@@ -8,29 +8,12 @@
 
 #define REPEAT_NS SECOND
 
-void client_close(struct site *site)
-{
-    if (site->peer != NULL) {
-        rb_sim_peer_close(site->peer, true);
-    }
-    site->peer = NULL;
-    site->in_len = 0;
-    site->probe_ns = 0;
-}
-
 /* The answer comes on "r.<site>.<kind>.<number>". `id` 0: the message has none. */
-static void request(const struct world *w, uint32_t from, const char *subject, char kind,
-                    uint32_t id, const char *body)
+static void request(struct world *w, uint32_t from, const char *subject, char kind, uint32_t id,
+                    const char *body)
 {
-    char line[256], headers[64] = "NATS/1.0\r\n\r\n";
-    if (id != 0) {
-        (void)snprintf(headers, sizeof(headers), "NATS/1.0\r\nNats-Msg-Id: %u\r\n\r\n", id);
-    }
-    (void)snprintf(line, sizeof(line), "HPUB %s r.%u.%c.%u %zu %zu\r\n%s", subject, from, kind, id,
-                   strlen(headers), strlen(headers) + strlen(body), headers);
-    rb_sim_peer_send(w->sites[from].peer, rb_slice_text(line));
-    rb_sim_peer_send(w->sites[from].peer, rb_slice_text(body));
-    rb_sim_peer_send(w->sites[from].peer, RB_S("\r\n"));
+    sim_client_request(&w->sites[from].client, subject, SIM_TEXT("%c.%u", kind, id),
+                       id == 0 ? "" : SIM_TEXT("Nats-Msg-Id: %u\r\n", id), body);
 }
 
 static uint32_t target_of(const struct world *w, uint32_t from)
@@ -40,14 +23,14 @@ static uint32_t target_of(const struct world *w, uint32_t from)
 
 void client_probe(struct world *w, uint32_t site)
 {
-    if (w->sites[site].peer != NULL && w->sites[site].probe_ns == 0) {
+    if (w->sites[site].client.peer != NULL && w->sites[site].probe_ns == 0) {
         w->sites[site].probe_ns = w->now_ns;
         request(w, site, "$JS.API.STREAM.NAMES", 'n', 0, "");
     }
 }
 
 /* A new stream has no placement, and belongs in the cluster of its client. */
-static void place(const struct world *w, uint32_t from)
+static void place(struct world *w, uint32_t from)
 {
     const struct site *site = &w->sites[from];
     char subject[64], body[256], placement[64] = "";
@@ -89,18 +72,10 @@ static void act(struct world *w, uint32_t from)
 
 /* ---- answers ---- */
 
-static uint64_t number_in(const char *text, const char *key)
-{
-    const char *at = strstr(text, key);
-    return at == NULL ? 0 : strtoull(at + strlen(key), NULL, 10);
-}
-
 static void take_answer(struct world *w, uint32_t from, char kind, uint64_t id, const char *body)
 {
     struct site *site = &w->sites[from], *target = &w->sites[target_of(w, from)];
-    const uint64_t seq = number_in(body, "\"seq\":");
-    seed_stir(&w->seed, w->now_ns ^ rb_slice_hash(rb_slice_text(body)));
-    seed_trace(&w->seed, "c%u hears %c %.200s", from, kind, body);
+    const uint64_t seq = sim_number_after(body, "\"seq\":");
     if (kind == 'p' && seq != 0 && seq != id) {
         seed_fail(&w->seed, "message %u of S%u has the sequence %u", (uint32_t)id,
                   target_of(w, from), (uint32_t)seq);
@@ -112,52 +87,21 @@ static void take_answer(struct world *w, uint32_t from, char kind, uint64_t id, 
         site->probe_max_ns = waited_ns > site->probe_max_ns ? waited_ns : site->probe_max_ns;
         site->probe_ns = 0;
     } else if (kind == 'i' && strstr(body, "\"leader\":") != NULL) {
-        target->stored = number_in(body, "\"messages\":");
-        target->placed = number_in(body, "\"cluster\":{\"name\":\"c") == target->place &&
+        target->stored = sim_number_after(body, "\"messages\":");
+        target->placed = sim_number_after(body, "\"cluster\":{\"name\":\"c") == target->place &&
                          strstr(body, "\"desired\"") == NULL &&
                          strstr(body, "\"current\":false") == NULL;
     }
 }
 
-/* Takes one operation. Returns its length; 0: it is not all there. */
-static size_t hear(struct world *w, uint32_t from, char *input, size_t len)
+static void hear(struct sim_client *client, const struct sim_op *op)
 {
-    char *const end = memchr(input, '\n', len);
-    if (end == NULL) {
-        return 0;
-    }
-    const size_t line_len = (size_t)(end + 1 - input);
-    const char *subject = memmem(input, line_len, "MSG r.", 6);
-    if (input[0] == 'P') {
-        rb_sim_peer_send(w->sites[from].peer, RB_S("PONG\r\n"));
-    } else if (input[0] == '-') {
-        seed_fail(&w->seed, "c%u heard %.*s", from, (int)line_len, input);
-    }
-    if (subject == NULL) {
-        return line_len;
-    }
-    const size_t total = line_len + strtoul(memrchr(input, ' ', line_len), NULL, 10) + 2;
-    if (len < total) {
-        return 0;
-    }
-    const char *kind = strchr(subject + 6, '.') + 1;
-    input[total - 2] = '\0';
-    take_answer(w, from, kind[0], strtoull(kind + 2, NULL, 10), end + 1);
-    return total;
-}
-
-static void connect_to(struct world *w, uint32_t from)
-{
-    struct site *site = &w->sites[from];
-    const uint32_t server = site->first + seed_below(&w->seed, site->size);
-    char text[160];
-    if (w->servers[server].listens &&
-        rb_sim_peer_connect(w->net, server, CLIENT_PORT, &site->peer) == RB_OK) {
-        (void)snprintf(text, sizeof(text),
-                       "CONNECT {\"verbose\":false,\"headers\":true,\"user\":\"user\","
-                       "\"pass\":\"secret\"}\r\nSUB r.%u.> 0\r\n",
-                       from);
-        rb_sim_peer_send(site->peer, rb_slice_text(text));
+    char kind;
+    uint32_t id;
+    if (op->kind == SIM_OP_ERR) {
+        seed_fail(client->seed, "c%u heard %.*s", client->index, RB_S_ARG(op->line));
+    } else if (sscanf(op->subject, "r.%*u.%c.%u", &kind, &id) == 2) {
+        take_answer(client->owner, client->index, kind, id, op->body);
     }
 }
 
@@ -166,22 +110,21 @@ bool clients_turn(struct world *w)
     bool heard = false;
     for (uint32_t from = 0; from < w->site_count; from++) {
         struct site *site = &w->sites[from];
-        if (site->peer == NULL) {
-            connect_to(w, from);
+        struct sim_client *client = &site->client;
+        if (client->peer == NULL) {
+            const uint32_t server = site->first + seed_below(&w->seed, site->size);
+            *client =
+                (struct sim_client){ .seed = &w->seed, .index = from, .hear = hear, .owner = w };
+            if (w->servers[server].listens &&
+                sim_client_dial(client, w->net, server, CLIENT_PORT)) {
+                sim_client_log_in(client, "user", false);
+            }
             continue;
         }
-        const size_t len =
-            rb_sim_peer_recv(site->peer, site->in + site->in_len, sizeof(site->in) - site->in_len);
-        size_t at = 0;
-        site->in_len += len;
-        for (size_t used; (used = hear(w, from, site->in + at, site->in_len - at)) > 0;) {
-            at += used;
-        }
-        site->in_len -= at;
-        memmove(site->in, site->in + at, site->in_len);
-        heard |= len > 0;
-        if (rb_sim_peer_ended(site->peer)) {
-            client_close(site);
+        heard |= sim_client_read(client, SIM_READ_BYTES);
+        if (sim_client_ended(client)) {
+            sim_client_close(client, true);
+            site->probe_ns = 0;
         } else {
             act(w, from);
         }

@@ -2,6 +2,7 @@
  * (tests/sim/README.md). */
 #pragma once
 
+#include "client.h"
 #include "node.h"
 #include "ringbus/bounds.h"
 #include "sweep.h"
@@ -22,10 +23,7 @@ struct site {
     uint32_t wanted, body_bytes;
     uint64_t stored; /* as its info has said last */
     uint64_t publish_ns, ask_ns;
-    /* The client */
-    struct rb_sim_peer *peer;
-    char in[8192];
-    size_t in_len;
+    struct sim_client client;
     uint64_t probe_ns, probe_max_ns; /* since when a request waits; the longest wait */
 };
 
@@ -59,4 +57,3 @@ void sites_end(struct world *w);
 bool clients_turn(struct world *w);
 /** Sends a request that the meta leader answers, unless one waits. */
 void client_probe(struct world *w, uint32_t site);
-void client_close(struct site *site);
