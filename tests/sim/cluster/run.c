@@ -78,18 +78,6 @@ static void write_config(const struct node *node, char out[CONFIG_BYTES])
 
 /* ---- time ---- */
 
-/** Cuts or restores all its links. */
-static void node_cut_off(struct node *node, bool cut)
-{
-    for (uint32_t i = 0; i < node->world->plan.node_count; i++) {
-        if (i != node->index) {
-            struct rb_sim_link link = { .cut = cut };
-            rb_sim_net_set_link(node->world->net, node->index, i, link);
-            rb_sim_net_set_link(node->world->net, i, node->index, link);
-        }
-    }
-}
-
 static bool start_node(struct world *w, struct node *node)
 {
     char config[CONFIG_BYTES];
@@ -109,7 +97,8 @@ static bool turn_node(struct world *w, struct node *node)
 {
     bool ends = node->state == NODE_ENDING, work = node_turn(node);
     if (ends && node->state == NODE_DOWN && w->lost_power[node->index]) {
-        node_cut_off(node, false);
+        node->unreachable = false;
+        sim_links_set(&w->hosts, node->index, 0, w->plan.node_count, SIM_LINK_WHOLE);
     }
     return work;
 }
@@ -153,12 +142,10 @@ static void pass_time(struct world *w, uint64_t ns)
 static void heal(struct world *w)
 {
     for (uint32_t i = 0; i < w->plan.node_count; i++) {
-        struct node *node = &w->nodes[i];
-        node->paused_until_ns = 0;
-        node->start_ns = 0;
+        sim_host_fault(&w->hosts, i, FAULT_NONE, 0);
         for (uint32_t to = 0; to < w->plan.node_count; to++) {
             if (to != i && !w->lost_power[i] && !w->lost_power[to]) {
-                rb_sim_net_set_link(w->net, i, to, (struct rb_sim_link){ 0 });
+                sim_link_set(&w->hosts, i, to, SIM_LINK_WHOLE);
             }
         }
     }
@@ -287,37 +274,31 @@ static void hurt_all(struct world *w, uint32_t node)
 
 static void change_link(struct world *w, uint32_t a, uint32_t b)
 {
-    struct rb_sim_link whole = { 0 }, cut = { .cut = true },
-                       slow = { .delay_ns = seed_below(&w->seed, 200) * MS };
+    struct rb_sim_link slow = { .delay_ns = seed_below(&w->seed, 200) * MS };
     bool brief = seed_chance(&w->seed, 300), both = seed_chance(&w->seed, 500);
     if (w->lost_power[a] || w->lost_power[b]) {
         return;
     }
     if (seed_chance(&w->seed, 300)) {
-        rb_sim_net_set_link(w->net, a, b, slow);
+        sim_link_set(&w->hosts, a, b, slow);
         if (w->plan.net.window_bytes < SLOW_WINDOW) {
             hurt(w, a, b); /* a large message takes longer than the PINGs behind it may */
         }
         return;
     }
     if (seed_chance(&w->seed, 200)) {
-        seed_trace(&w->seed, "connections between n%u and n%u break", a, b);
-        w->totals->breaks++;
         hurt(w, a, b);
-        rb_sim_net_break(w->net, a, b);
+        sim_links_break(&w->hosts, a, b, 1);
         return;
     }
-    seed_trace(&w->seed, "n%u - n%u is cut%s%s", a, b, both ? "" : " one way",
-               brief ? " for a moment" : "");
-    w->totals->cuts++;
-    rb_sim_net_set_link(w->net, a, b, cut);
     if (both) {
-        rb_sim_net_set_link(w->net, b, a, cut);
+        sim_links_set(&w->hosts, a, b, 1, SIM_LINK_CUT);
+    } else {
+        sim_link_set(&w->hosts, a, b, SIM_LINK_CUT);
     }
     if (brief) {
         pass_time(w, seed_below(&w->seed, BRIEF_NS));
-        rb_sim_net_set_link(w->net, a, b, whole);
-        rb_sim_net_set_link(w->net, b, a, whole);
+        sim_links_set(&w->hosts, a, b, 1, SIM_LINK_WHOLE);
     } else {
         hurt(w, a, b);
     }
@@ -328,16 +309,10 @@ static void change_link(struct world *w, uint32_t a, uint32_t b)
 static void end_node(struct world *w, struct node *node)
 {
     bool lost_power = seed_chance(&w->seed, 500);
-    w->totals->kills += lost_power;
-    w->totals->stops += !lost_power;
-    seed_trace(&w->seed, "n%u %s", node->index, lost_power ? "loses power" : "is stopped");
     hurt_all(w, node->index);
-    node->start_ns = w->now_ns + seed_below(&w->seed, 5000) * MS;
     w->lost_power[node->index] = lost_power;
-    if (lost_power) {
-        node_cut_off(node, true);
-    }
-    node_end(node);
+    sim_host_fault(&w->hosts, node->index, lost_power ? FAULT_POWER_LOSS : FAULT_STOP,
+                   seed_below(&w->seed, 5000) * MS);
 }
 
 /* Most reloads change one thing. */
@@ -355,35 +330,36 @@ static void reload(struct world *w, struct node *node)
     }
     hurt_all(w, node->index);
     w->terms[node->index] = terms;
-    w->totals->reloads++;
-    seed_trace(&w->seed, "n%u reloads: pool_size %d, compression %s%s", node->index,
-               terms.pool_size, terms.compression, terms.pinned ? ", A1 alone" : "");
+    sim_fault_note(&w->seed, FAULT_RELOAD, "n%u, pool_size %d, compression %s%s", node->index,
+                   terms.pool_size, terms.compression, terms.pinned ? ", A1 alone" : "");
     write_config(node, config);
     node_reload(node, config);
 }
 
 static void fault(struct world *w)
 {
-    uint32_t at = seed_below(&w->seed, w->plan.node_count), draw = seed_below(&w->seed, 100);
+    static const struct sim_fault_weight weights[] = {
+        { FAULT_RELOAD, 15 }, { FAULT_CUT, 35 },  { FAULT_NONE, 10 },
+        { FAULT_PAUSE, 25 },  { FAULT_STOP, 15 }, { 0 },
+    };
+    const uint32_t at = seed_below(&w->seed, w->plan.node_count);
+    const enum sim_fault drawn = sim_fault_draw(&w->seed, weights);
     struct node *node = &w->nodes[at];
     if (node->state != NODE_UP || node->reload != NULL) {
         return;
     }
-    if (draw < 15) {
+    if (drawn == FAULT_RELOAD) {
         reload(w, node);
-    } else if (draw < 50) {
+    } else if (drawn == FAULT_CUT) { /* or another fault of a link */
         uint32_t other =
             (at + 1 + seed_below(&w->seed, w->plan.node_count - 1)) % w->plan.node_count;
         change_link(w, at, other);
-    } else if (draw < 60) {
+    } else if (drawn == FAULT_NONE) {
         heal(w);
-    } else if (draw < 85) {
+    } else if (drawn == FAULT_PAUSE) {
         bool brief = seed_chance(&w->seed, 500);
-        node->paused_until_ns = w->now_ns + (brief ? seed_below(&w->seed, BRIEF_NS)
-                                                   : seed_below(&w->seed, 20) * SECOND);
-        w->totals->pauses++;
-        seed_trace(&w->seed, "n%u pauses for %llu ms", at,
-                   (unsigned long long)((node->paused_until_ns - w->now_ns) / MS));
+        sim_host_fault(&w->hosts, at, drawn,
+                       brief ? seed_below(&w->seed, BRIEF_NS) : seed_below(&w->seed, 20) * SECOND);
         if (!brief) {
             hurt_all(w, at);
         }
@@ -472,13 +448,10 @@ static void run_seed(struct world *w)
         abort();
     }
     w->now_ns = rb_sim_net_now(w->net);
+    w->hosts = (struct sim_hosts){ .world = w, .seed = &w->seed, .net = w->net };
     for (uint32_t i = 0; i < w->plan.node_count; i++) {
         struct node *node = &w->nodes[i]; /* turn_all starts it */
-        node->world = w;
-        node->seed = &w->seed;
-        node->net = w->net;
-        node->seed_number = w->seed.number;
-        node->index = i;
+        sim_hosts_add(&w->hosts, node);
         node->log_all = w->plan.log_all;
     }
     run(w);

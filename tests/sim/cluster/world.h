@@ -1,7 +1,7 @@
 /* world.h - a simulated cluster, its clients, and what they may expect (docs/testing.md).
  *
  *   run.c --seed--> a plan, then actions --> messages.c: every message is checked as it comes
- *             |                              node.c: servers that pause, end, start again
+ *             |                              hosts.h: servers that pause, end, start again
  *             `--heal, quiet--> check.c: what is missing, and what every node knows of the others
  *
  * An epoch is the time between two quiet points, at which all links are up and nothing moves. The
@@ -15,7 +15,7 @@
 
 #include "client.h"
 #include "core/replication.h"
-#include "node.h"
+#include "hosts.h"
 #include "sweep.h"
 
 #define NODES_MAX 8
@@ -98,8 +98,8 @@ struct lane_home {
     uint32_t homes[NODES_MAX]; /* of the nodes that are there; 0: is not */
 };
 
-SWEEP_TOTALS(heal_ns, nodes, clients, published, delivered, owed, quiet_points, cuts, breaks,
-             pauses, kills, stops, ended_subs, reloads, frames, refused_frames);
+SWEEP_TOTALS(heal_ns, nodes, clients, published, delivered, owed, quiet_points, ended_subs, frames,
+             refused_frames);
 
 /** Frames from one home to another, on one lane. */
 struct lane_track {
@@ -116,6 +116,7 @@ struct world {
     uint64_t now_ns;
     struct plan plan;
     struct rb_sim_net *net;
+    struct sim_hosts hosts;
     struct node nodes[NODES_MAX];
     struct terms terms[NODES_MAX];
     bool lost_power[NODES_MAX]; /* the node's links are cut until it is down */

@@ -49,6 +49,12 @@ struct node {
     uint64_t stalled_until_ns[RB_SHARDS_MAX]; /* a single shard gets no turn */
     uint64_t behind_ns;                       /* of its wall clock */
 
+    /* For hosts.h */
+    struct sim_client *client; /* is reset when the server crashes; NULL: none */
+    uint64_t turn_ns;          /* its next turn, unless the network has an event for it before */
+    uint32_t next_shard_count; /* from its next start on; 0: as before */
+    bool unreachable;          /* it has crashed: its links carry nothing until it starts */
+
     uint32_t start_count;
     enum node_state state;
     bool listens;          /* with JetStream: from when its streams are recovered */

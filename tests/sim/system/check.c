@@ -208,8 +208,8 @@ static void check_message(struct world *w, uint32_t server, uint32_t index, uint
     enum rb_err err;
     while ((err = rb_msgstore_get(store, acked->seq, &wait, &found)) == RB_ERR_BUSY &&
            w->now_ns < end_ns && !w->seed.failed) {
-        w->servers[server].turn_ns = 0;
-        servers_run(w, MS);
+        w->servers[server].node.turn_ns = 0;
+        sim_hosts_run(&w->hosts, MS);
     }
     rb_msgstore_forget(&wait);
     (void)snprintf(subject, sizeof(subject), "s.%u.%u", index, number);

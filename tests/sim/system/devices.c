@@ -420,7 +420,7 @@ static bool read_device(struct world *w, struct device *device)
     if (device->client.conn.peer == NULL) {
         return false;
     }
-    const bool crashed = w->servers[device->host].unreachable;
+    const bool crashed = w->servers[device->host].node.unreachable;
     for (; !crashed && !w->seed.failed && mqtt_read(&device->client, &packet); heard = true) {
         take_packet(w, device, &packet);
     }
@@ -436,7 +436,7 @@ static bool read_device(struct world *w, struct device *device)
 static bool read_nats(struct world *w)
 {
     struct devices *d = w->devices;
-    if (w->servers[d->nats_host].unreachable || sim_client_ended(&d->nats)) {
+    if (w->servers[d->nats_host].node.unreachable || sim_client_ended(&d->nats)) {
         sim_client_close(&d->nats, true);
     }
     return sim_client_read(&d->nats, SIM_READ_BYTES);

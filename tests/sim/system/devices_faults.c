@@ -12,7 +12,7 @@ static void live(struct world *w, uint64_t ns, bool publishes)
     w->load = (struct load){ .publishes = publishes };
     for (uint64_t end_ns = w->now_ns + ns; w->now_ns < end_ns && !w->seed.failed;) {
         workload_step(w);
-        servers_run(w, STEP_NS);
+        sim_hosts_run(&w->hosts, STEP_NS);
     }
 }
 
@@ -88,9 +88,7 @@ static void long_pauses(struct world *w)
         live(w, SECOND, true);
         d->calm = true;
         d->faulty = host_of_a_sensor(w);
-        seed_trace(&w->seed, "n%u pauses for %llu ms", d->faulty, pause_ns / MS);
-        w->servers[d->faulty].node.paused_until_ns = w->now_ns + pause_ns;
-        w->seed.faults[FAULT_PAUSE]++;
+        sim_host_fault(&w->hosts, d->faulty, FAULT_PAUSE, pause_ns);
         live(w, pause_ns - SECOND, true);
         live(w, 3 * SECOND, seed_chance(&w->seed, 250));
         for (uint32_t k = 0; k < SENSOR_COUNT; k++) { /* their next server reads what is stored */
@@ -127,9 +125,7 @@ static void late_publishes(struct world *w)
         d->calm = d->shunned = true;
         d->faulty = host_of_a_sensor(w);
         take_leads_from(w, d->faulty);
-        seed_trace(&w->seed, "n%u pauses with messages of QoS 2", d->faulty);
-        w->servers[d->faulty].node.paused_until_ns = w->now_ns + 3500 * MS;
-        w->seed.faults[FAULT_PAUSE]++;
+        sim_host_fault(&w->hosts, d->faulty, FAULT_PAUSE, 3500 * MS);
         publish_exactly(w);
         live(w, STEP_NS, false);
         move_sensors(w);
@@ -147,12 +143,10 @@ static void dead_server(struct world *w)
 {
     struct devices *d = w->devices;
     const uint32_t host = host_of_a_sensor(w);
-    static const enum sim_fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
-    const enum sim_fault how = ends[seed_below(&w->seed, 3)];
+    const enum sim_fault how = sim_fault_draw_end(&w->seed);
     d->calm = true;
     d->faulty = host;
-    w->seed.faults[how]++;
-    server_end(w, &w->servers[host], how, seed_chance(&w->seed, 300) ? 0 : UINT64_MAX);
+    sim_host_fault(&w->hosts, host, how, seed_chance(&w->seed, 300) ? 0 : UINT64_MAX);
     for (uint32_t i = 0; i < SENSOR_COUNT; i++) {
         struct device *sensor = &d->all[i];
         if (sensor->host == host && seed_chance(&w->seed, 700)) {
@@ -174,12 +168,7 @@ static void dead_server(struct world *w)
 static void cut_off(struct world *w)
 {
     const uint32_t host = host_of_a_sensor(w);
-    seed_trace(&w->seed, "n%u is cut off", host);
-    for (uint32_t other = 0; other < w->server_count; other++) {
-        set_link(w, host, other, (struct rb_sim_link){ .cut = true });
-        set_link(w, other, host, (struct rb_sim_link){ .cut = true });
-    }
-    w->seed.faults[FAULT_CUT]++;
+    sim_links_set(&w->hosts, host, 0, w->server_count, SIM_LINK_CUT);
     live(w, (12 + seed_below(&w->seed, 10)) * SECOND, false);
 }
 

@@ -4,9 +4,6 @@
 
 #include "world.h"
 
-#define APPEND(config, cap, ...)                                                                   \
-    (void)snprintf((config) + strlen(config), (cap) - strlen(config), __VA_ARGS__)
-
 static struct server *edge_of(struct world *w)
 {
     return &w->servers[w->server_count];
@@ -27,89 +24,67 @@ void edge_begin(struct world *w)
 {
     struct server *edge = edge_of(w);
     (void)snprintf(edge->name, sizeof(edge->name), "edge");
-    disks_create(w, edge->node.disks);
+    sim_hosts_make_disks(&w->hosts, edge->node.disks, NULL);
     edge->node.start_ns = 0;
 }
 
-static void append_urls(const struct world *w, char *config, size_t cap, const char *login,
-                        uint32_t port)
-{
-    APPEND(config, cap, "urls [");
-    for (uint32_t i = 0; i < w->server_count; i++) {
-        APPEND(config, cap, " \"nats://%s10.0.0.%u:%u\",", login, i + 1, port);
-    }
-    APPEND(config, cap, " ]");
-}
-
-void edge_configure(const struct world *w, const struct server *server, char *config, size_t cap)
+void edge_configure(const struct world *w, const struct server *server, char *config)
 {
     const uint32_t host = server->node.index;
     const bool is_edge = host == w->server_count;
     if (is_edge) {
         *strstr(config, "cluster {") = '\0';
     }
-    APPEND(config, cap, "jetstream { domain: %s, max_memory_store: 1GB, max_file_store: 1GB }\n",
-           is_edge ? "edge" : "hub");
+    SIM_APPEND(config, "jetstream { domain: %s, max_memory_store: 1GB, max_file_store: 1GB }\n",
+               is_edge ? "edge" : "hub");
     if (w->edge.link == EDGE_LEAF && is_edge) {
-        APPEND(config, cap, "leafnodes { remotes [{ account: %s, ", w->account);
-        append_urls(w, config, cap, "user:secret@", LEAF_PORT);
-        APPEND(config, cap, " }] }\n");
+        SIM_APPEND(config, "leafnodes { remotes [{ account: %s, urls ", w->account);
+        sim_append_urls(config, 0, w->server_count, "user:secret@", LEAF_PORT);
+        SIM_APPEND(config, " }] }\n");
     } else if (w->edge.link == EDGE_HUB && !is_edge) {
-        APPEND(
-            config, cap,
+        SIM_APPEND(
+            config,
             "leafnodes { remotes [{ account: %s, url: \"nats://user:secret@10.0.0.%u:%u\" }] }\n",
             w->account, w->server_count + 1, LEAF_PORT);
     } else if (w->edge.link != EDGE_GATEWAY) {
-        APPEND(config, cap, "leafnodes { listen: \"10.0.0.%u:%u\" }\n", host + 1, LEAF_PORT);
+        SIM_APPEND(config, "leafnodes { listen: \"10.0.0.%u:%u\" }\n", host + 1, LEAF_PORT);
     } else {
-        APPEND(config, cap,
-               "gateway { name: %s, listen: \"10.0.0.%u:%u\", connect_retries: 1000, gateways [{ ",
-               is_edge ? "far" : "sim", host + 1, GATEWAY_PORT);
-        APPEND(config, cap, "name: sim, ");
-        append_urls(w, config, cap, "", GATEWAY_PORT);
-        APPEND(config, cap, " }, { name: far, url: \"nats://10.0.0.%u:%u\" }] }\n",
-               w->server_count + 1, GATEWAY_PORT);
+        SIM_APPEND(
+            config,
+            "gateway { name: %s, listen: \"10.0.0.%u:%u\", connect_retries: 1000, gateways [{ ",
+            is_edge ? "far" : "sim", host + 1, GATEWAY_PORT);
+        SIM_APPEND(config, "name: sim, urls ");
+        sim_append_urls(config, 0, w->server_count, "", GATEWAY_PORT);
+        SIM_APPEND(config, " }, { name: far, url: \"nats://10.0.0.%u:%u\" }] }\n",
+                   w->server_count + 1, GATEWAY_PORT);
     }
 }
 
 void edge_cut(struct world *w)
 {
-    seed_trace(&w->seed, "the edge is cut off");
-    for (uint32_t i = 0; i < w->server_count; i++) {
-        set_link(w, i, w->server_count, (struct rb_sim_link){ .cut = true });
-        set_link(w, w->server_count, i, (struct rb_sim_link){ .cut = true });
-    }
-    w->seed.faults[FAULT_CUT]++;
+    sim_links_set(&w->hosts, w->server_count, 0, w->server_count, SIM_LINK_CUT);
 }
 
 void edge_fault(struct world *w)
 {
-    static const enum sim_fault ends[] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP };
-    struct server *edge = edge_of(w);
-    const uint32_t draw = seed_below(&w->seed, 7);
+    const enum sim_fault fault = SEED_PICK(&w->seed, FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP,
+                                           FAULT_PAUSE, FAULT_CUT, FAULT_BREAK, FAULT_SLOW_LINK);
     const uint64_t ns = seed_below(&w->seed, 3000) * MS;
-    if (draw < 3) {
-        w->seed.faults[ends[draw]]++;
-        server_end(w, edge, ends[draw], ns);
-    } else if (draw == 3 && edge->node.state == NODE_UP) { /* also for longer than sources wait */
-        seed_trace(&w->seed, "the edge pauses for %llu ms", (unsigned long long)(5 * ns / MS));
-        edge->node.paused_until_ns = w->now_ns + 5 * ns;
-        w->seed.faults[FAULT_PAUSE]++;
-    } else if (draw == 4) {
+    if (fault == FAULT_CUT) {
         edge_cut(w);
-    } else if (draw == 5) { /* what is on its way is lost */
-        for (uint32_t i = 0; i < w->server_count; i++) {
-            rb_sim_net_break(w->net, i, w->server_count);
-        }
-    } else {
+    } else if (fault == FAULT_BREAK) {
+        sim_links_break(&w->hosts, w->server_count, 0, w->server_count);
+    } else if (fault == FAULT_SLOW_LINK ||
+               (fault == FAULT_PAUSE && edge_of(w)->node.state != NODE_UP)) {
         fault_slow_links(w, w->server_count, 20000 + seed_below(&w->seed, 100000), ns / 10);
+    } else { /* it also pauses for longer than sources wait */
+        sim_host_fault(&w->hosts, w->server_count, fault, fault == FAULT_PAUSE ? 5 * ns : ns);
     }
 }
 
 void edge_back_up(struct world *w)
 {
-    seed_trace(&w->seed, "the edge is backed up");
-    disks_copy(w, edge_of(w)->node.disks, w->backup);
+    sim_host_back_up(&w->hosts, w->server_count);
     for (uint32_t i = 0; i < w->ledger.entry_count; i++) {
         w->edge.backed_up[i] = w->ledger.entries[i].acknowledged;
     }
@@ -118,13 +93,9 @@ void edge_back_up(struct world *w)
 void edge_set_back(struct world *w, bool wiped)
 {
     struct server *edge = edge_of(w);
-    server_take_down(w, edge, seed_chance(&w->seed, 500) ? FAULT_KILL : FAULT_POWER_LOSS);
-    seed_trace(&w->seed, "the edge %s", wiped ? "loses its disk" : "gets its old backup");
-    if (wiped) {
-        disks_create(w, edge->node.disks);
-    } else {
-        disks_copy(w, w->backup, edge->node.disks);
-    }
+    sim_host_take_down(&w->hosts, edge->node.index,
+                       seed_chance(&w->seed, 500) ? FAULT_KILL : FAULT_POWER_LOSS);
+    sim_host_fault(&w->hosts, w->server_count, wiped ? FAULT_LOST_DISK : FAULT_OLD_BACKUP, 0);
     if (seed_chance(&w->seed, 500)) { /* often as far back as the backup, or further */
         edge->node.behind_ns = seed_below(&w->seed, 30000) * MS;
         seed_trace(&w->seed, "its clock is %llu ms behind",
@@ -132,5 +103,4 @@ void edge_set_back(struct world *w, bool wiped)
     }
     copies_lost(w, wiped);
     edge->node.start_ns = w->now_ns + seed_below(&w->seed, 2000) * MS;
-    w->seed.faults[wiped ? FAULT_LOST_DISK : FAULT_OLD_BACKUP]++;
 }

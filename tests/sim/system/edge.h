@@ -40,12 +40,12 @@ struct edge {
 };
 
 /* edge.c: the server and what happens to it */
-/** Call before servers_begin(). */
+/** Call before system_begin(). */
 void edge_plan(struct world *w, uint64_t seed_number);
 /** Call after it. */
 void edge_begin(struct world *w);
 /** Turns the configuration of a member of the cluster into that of a hub, or of the edge. */
-void edge_configure(const struct world *w, const struct server *server, char *config, size_t cap);
+void edge_configure(const struct world *w, const struct server *server, char *config);
 /** Ends or pauses the edge, or cuts, slows or heals its links. */
 void edge_fault(struct world *w);
 void edge_cut(struct world *w);

@@ -94,7 +94,8 @@ void ledger_arrive_at(struct world *w, uint32_t number, uint32_t target, uint32_
     _Static_assert(HOSTS_MAX <= 8, "a bit for each host");
     if (number < w->ledger.entry_count) {
         struct ledger_entry *entry = &w->ledger.entries[number];
-        if (w->ledger.cut && (entry->targets[target].hosts & 1u << host) == 0) {
+        const bool cut = w->seed.faults[FAULT_CUT] + w->seed.faults[FAULT_ONE_WAY_CUT] > 0;
+        if (cut && (entry->targets[target].hosts & 1u << host) == 0) {
             entry->targets[target].arrived = false;
         }
         entry->targets[target].hosts |= (uint8_t)(1u << host);

@@ -37,7 +37,6 @@ struct ledger_entry {
 
 struct ledger {
     uint32_t entry_count, target_count;
-    bool cut; /* a link has been cut */
     char names[LEDGER_TARGETS_MAX][24];
     struct ledger_entry entries[LEDGER_ENTRIES_MAX];
 };

@@ -41,7 +41,7 @@ static void live(struct world *w, uint64_t ns, struct load load, bool faults)
             edge_fault(w);
         }
         workload_step(w);
-        servers_run(w, STEP_NS);
+        sim_hosts_run(&w->hosts, STEP_NS);
     }
 }
 
@@ -144,13 +144,12 @@ static void letter_in_doubt(struct world *w)
         if (ns % STEP_NS == 0) {
             workload_step(w);
         }
-        servers_run(w, MS);
+        sim_hosts_run(&w->hosts, MS);
     }
     for (uint32_t i = 0; i < w->server_count; i++) {
         const struct rb_js_stream *jobs = check_replica(w, i, "JOBS");
         if (jobs != NULL && rb_js_stream_leads(jobs)) {
-            w->seed.faults[FAULT_POWER_LOSS]++;
-            server_end(w, &w->servers[i], FAULT_POWER_LOSS, SECOND);
+            sim_host_fault(&w->hosts, i, FAULT_POWER_LOSS, SECOND);
         }
     }
     live(w, ROUND_NS, messages_only, true);
@@ -159,7 +158,7 @@ static void letter_in_doubt(struct world *w)
 
 static void lost_disk(struct world *w)
 {
-    fault_lose_disk(w, some_server(w));
+    fault_set_back(w, some_server(w), FAULT_LOST_DISK);
     /* The meta leader may still count on that server. */
     for (uint32_t i = 0; i < w->server_count; i++) {
         workload_create(w, 1);
@@ -180,7 +179,7 @@ static void old_backup(struct world *w)
         return;
     }
     load.regrows = false; /* regrowth_on_backup() */
-    fault_restore(w, server);
+    fault_set_back(w, server, FAULT_OLD_BACKUP);
     live(w, ROUND_NS, load, seed_chance(&w->seed, 700));
     heal_after_loss(w);
 }
@@ -194,13 +193,13 @@ static void regrowth_on_backup(struct world *w)
     live(w, SECOND, messages_only, false);
     /* A stop trims the meta log, and a snapshot takes longer than its entries. */
     for (uint32_t i = 0; i < w->server_count; i++) {
-        server_end(w, &w->servers[i], FAULT_STOP, 0);
+        sim_host_fault(&w->hosts, i, FAULT_STOP, 0);
     }
     if (!heal(w)) {
         return;
     }
-    w->disk_delay_ns = 10 * MS;
-    fault_restore(w, server);
+    w->hosts.disk_delay_ns = 10 * MS;
+    fault_set_back(w, server, FAULT_OLD_BACKUP);
     w->servers[server].node.start_ns = 0;
     live(w, seed_below(&w->seed, 1000) * MS, messages_only, false);
     workload_scale_all(w, 3);
@@ -215,12 +214,12 @@ static void clone_beside(struct world *w)
     fault_clone(w, original);
     live(w, ROUND_NS, everything, false);
     if (seed_chance(&w->seed, 500)) { /* long enough for all to accept the clone */
-        server_take_down(w, &w->servers[original], FAULT_KILL);
+        sim_host_take_down(&w->hosts, original, FAULT_KILL);
         live(w, 2 * ROUND_NS, messages_only, false);
         w->servers[original].node.start_ns = 0;
     }
     live(w, 2 * ROUND_NS, everything, true);
-    server_take_down(w, &w->servers[w->server_count], FAULT_KILL);
+    sim_host_take_down(&w->hosts, w->server_count, FAULT_KILL);
     (void)heal(w);
 }
 
@@ -257,13 +256,13 @@ static void renamed_server(struct world *w)
     if (has_only_replica(w, index)) {
         seed_fail(&w->seed, "n%u is not evacuated", index);
     }
-    server_take_down(w, server, FAULT_STOP);
+    sim_host_take_down(&w->hosts, server->node.index, FAULT_STOP);
     live(w, ROUND_NS / 2, messages_only, false);
     if (index != 0) { /* the admin is a client of the first server */
         client_request(w, 0, "$JS.API.SERVER.REMOVE", REQUEST_ADMIN, 0, 0, body);
     }
     live(w, seed_below(&w->seed, 2000) * MS, messages_only, false);
-    disks_create(w, server->node.disks);
+    sim_hosts_make_disks(&w->hosts, server->node.disks, NULL);
     fault_rename(w, server, NULL);
     live(w, ROUND_NS, messages_only, false);
     if (index == 0) {
@@ -280,7 +279,7 @@ static void publish_burst(struct world *w, struct stream *stream, uint64_t bytes
     for (uint32_t i = 0; i < BURST_COUNT; i++) {
         workload_publish(w, stream, BODY_BYTES_MAX);
     }
-    servers_run(w, limit_ns);
+    sim_hosts_run(&w->hosts, limit_ns);
     uint32_t acked = (uint32_t)(w->totals->acked - before);
     if (acked != BURST_COUNT) {
         seed_fail(&w->seed, "%s acknowledges %u of %u messages in %llu s on slow links",
@@ -375,7 +374,7 @@ static void create_first(struct world *w)
         return;
     }
     workload_create(w, 3);
-    servers_run(w, FIRST_CREATE_NS);
+    sim_hosts_run(&w->hosts, FIRST_CREATE_NS);
     if (w->is_fast && w->streams[0].state != STREAM_LIVE) {
         seed_fail(&w->seed, "the first stream is not created within %llu ms", FIRST_CREATE_NS / MS);
     }
@@ -413,7 +412,7 @@ static void run(struct world *w, uint64_t number)
     if (w->devices != NULL) {
         devices_end(w);
     }
-    servers_end(w);
+    system_end(w);
 }
 
 static void run_uploads(struct world *w)
@@ -421,7 +420,7 @@ static void run_uploads(struct world *w)
     if (heal(w)) {
         uploads_scenario(w);
     }
-    servers_end(w);
+    system_end(w);
 }
 
 static void draw_plan(struct world *w)
@@ -455,7 +454,7 @@ static void run_seed(struct world *w)
     if (number / 1000000 == 3) {
         devices_begin(w);
     }
-    servers_begin(w, number);
+    system_begin(w);
     if (w->edge.link != EDGE_NONE) {
         edge_begin(w);
     }
@@ -464,11 +463,9 @@ static void run_seed(struct world *w)
     } else {
         run(w, number);
     }
-    if (w->seed.failed) {
-        return;
+    if (!w->seed.failed) {
+        rb_sim_net_destroy(w->net);
     }
-    disks_destroy(w->backup);
-    rb_sim_net_destroy(w->net);
 }
 
 SWEEP_MAIN(world, run_seed, 0)

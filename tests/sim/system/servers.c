@@ -1,43 +1,10 @@
-/* servers.c - starts, turns and ends of the servers, their links, and the passing of time. */
+/* servers.c - the servers, their configurations and their clients. */
 #include <stdio.h>
 #include <string.h>
 
-#include "server/jetstream/jetstream.h"
-#include "storage/disk/sim.h"
 #include "world.h"
 
-#define TURN_NS (MS / 5)  /* a turn with work takes so long; the next one finds several events */
-#define IDLE_NS (50 * MS) /* between turns that only the timers of connections may need */
 #define KEYS_BYTES 96
-#define END_NS (30 * SECOND)
-
-static uint64_t earlier(uint64_t a_ns, uint64_t b_ns)
-{
-    return a_ns < b_ns ? a_ns : b_ns;
-}
-
-/* ---- links ---- */
-
-void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link)
-{
-    w->links[from][to] = link;
-    w->ledger.cut |= link.cut;
-    link.cut |= w->servers[from].unreachable || w->servers[to].unreachable;
-    rb_sim_net_set_link(w->net, from, to, link);
-}
-
-/* `resets`: the other ends of its connections learn that those are gone. */
-static void set_reachable(struct world *w, uint32_t host, bool reachable, bool resets)
-{
-    w->servers[host].unreachable = !reachable;
-    for (uint32_t other = 0; other <= w->server_count; other++) {
-        if (resets) {
-            rb_sim_net_break(w->net, host, other);
-        }
-        set_link(w, host, other, w->links[host][other]);
-        set_link(w, other, host, w->links[other][host]);
-    }
-}
 
 /* ---- clients: one at each host, and the admin ---- */
 
@@ -98,7 +65,7 @@ static bool clients_turn(struct world *w)
     return heard;
 }
 
-/* ---- start ---- */
+/* ---- servers ---- */
 
 static void count_line(struct node *node, const char *line)
 {
@@ -128,169 +95,71 @@ static void draw_keys(struct world *w, struct server *server, char out[KEYS_BYTE
     }
 }
 
-static void start(struct world *w, struct server *server)
+static void configure(struct world *w, struct node *node, char config[CONFIG_BYTES])
 {
-    char routes[256], keys[KEYS_BYTES] = "", config[CONFIG_BYTES];
+    struct server *server = &w->servers[node->index];
+    char routes[256], keys[KEYS_BYTES] = "";
     size_t len = 0;
-    const bool maps =
-        seed_has_late_links(server->node.seed_number) && server->node.index < w->server_count;
-    if (seed_has_keys(server->node.seed_number)) {
+    const bool maps = seed_has_late_links(w->seed.number) && server->node.index < w->server_count;
+    if (seed_has_keys(w->seed.number)) {
         draw_keys(w, server, keys);
     }
     for (uint32_t i = 0; i < w->server_count; i++) {
         len += (size_t)snprintf(routes + len, sizeof(routes) - len,
                                 " \"nats-route://10.0.0.%u:%u\",", i + 1, ROUTE_PORT);
     }
-    (void)snprintf(config, sizeof(config),
-                   "server_name: %s\n"
-                   "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
-                   "accounts {\n"
-                   "  %s { jetstream: enabled, users [{ user: user, password: secret }]%s }\n"
-                   "  SYS { users [{ user: admin, password: secret }] }\n"
-                   "}\n"
-                   "system_account: SYS\n"
-                   "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, ping_max: %u,"
-                   " routes [%s ] }\n",
-                   server->name, keys, w->account, maps ? ", mappings { \"m.*\": \"u.$1\" }" : "",
-                   ROUTE_PORT, seed_has_late_links(server->node.seed_number) ? 100u : 2u, routes);
+    SIM_APPEND(config,
+               "server_name: %s\n"
+               "jetstream { max_memory_store: 1GB, max_file_store: 1GB%s }\n"
+               "accounts {\n"
+               "  %s { jetstream: enabled, users [{ user: user, password: secret }]%s }\n"
+               "  SYS { users [{ user: admin, password: secret }] }\n"
+               "}\n"
+               "system_account: SYS\n"
+               "cluster { name: sim, port: %u, pool_size: 1, ping_interval: 2s, ping_max: %u,"
+               " routes [%s ] }\n",
+               server->name, keys, w->account, maps ? ", mappings { \"m.*\": \"u.$1\" }" : "",
+               ROUTE_PORT, seed_has_late_links(w->seed.number) ? 100u : 2u, routes);
     if (w->edge.link != EDGE_NONE) {
-        edge_configure(w, server, config, sizeof(config));
+        edge_configure(w, server, config);
     }
     if (w->devices != NULL) {
-        len = strlen(config);
-        (void)snprintf(config + len, sizeof(config) - len,
-                       "mqtt { port: %u, stream_replicas: 3, ack_wait: 5s }\n", MQTT_PORT);
+        SIM_APPEND(config, "mqtt { port: %u, stream_replicas: 3, ack_wait: 5s }\n", MQTT_PORT);
     }
-    if (server->unreachable) {
-        set_reachable(w, server->node.index, true, true);
-    }
-    if (server->next_shard_count != 0) {
-        server->node.shard_count = server->next_shard_count;
-        server->next_shard_count = 0;
-    }
-    server->turn_ns = 0;
-    server->node.start_ns = UINT64_MAX; /* a start that is refused is not repeated */
-    (void)node_start(&server->node, config);
 }
 
-void servers_begin(struct world *w, uint64_t seed_number)
+void system_begin(struct world *w)
 {
+    w->hosts = (struct sim_hosts){ .world = w,
+                                   .seed = &w->seed,
+                                   .net = w->net,
+                                   .disk_delay_ns = w->disk_delay_ns,
+                                   .now_ns = &w->now_ns,
+                                   .turn_ns = MS / 5,
+                                   .configure = configure,
+                                   .clients_turn = clients_turn };
     for (uint32_t i = 0; i <= w->server_count; i++) {
         struct server *server = &w->servers[i];
         struct node *node = &server->node;
-        node->world = w;
-        node->seed = &w->seed;
-        node->net = w->net;
-        node->seed_number = seed_number;
-        node->index = server->key_owner = i;
+        sim_hosts_add(&w->hosts, node);
+        server->key_owner = i;
+        node->client = &server->client;
         node->shard_count = 1 + seed_below(&w->seed, 3);
         node->logged = count_line;
         node->start_ns = UINT64_MAX;
         if (i < w->server_count) {
             (void)snprintf(server->name, sizeof(server->name), "n%u", i);
-            disks_create(w, node->disks);
+            sim_hosts_make_disks(&w->hosts, node->disks, NULL);
             node->start_ns = w->now_ns + seed_below(&w->seed, 500) * MS;
         }
     }
 }
 
-/* ---- turns ---- */
-
-static uint64_t idle_until(const struct world *w, const struct node *node)
+void system_end(struct world *w)
 {
-    uint64_t due_ns = w->now_ns + IDLE_NS;
-    for (uint32_t i = 0; i < node->shard_count && node->parts[i] != NULL; i++) {
-        due_ns = earlier(due_ns, rb_jetstream_part_due(node->parts[i]));
-    }
-    for (uint32_t i = 0; i < SHARDS_MAX; i++) {
-        due_ns = earlier(due_ns, rb_sim_disk_due(node->disks[i]));
-    }
-    return due_ns;
-}
-
-/* Returns the time of the server's next turn. */
-static uint64_t turn(struct world *w, struct server *server)
-{
-    struct node *node = &server->node;
-    if (node->state == NODE_DOWN && w->now_ns >= node->start_ns) {
-        start(w, server);
-    }
-    if (node->state == NODE_DOWN) {
-        return node->start_ns;
-    }
-    if (w->now_ns < node->paused_until_ns) {
-        return node->paused_until_ns;
-    }
-    if (w->now_ns >= server->turn_ns || node_ready(node)) {
-        node->woken = false;
-        server->turn_ns = node_turn(node) || node->woken ? w->now_ns : idle_until(w, node);
-    }
-    if (node->misnamed && node->listens) {
-        seed_fail(&w->seed, "n%u starts under the name %s", node->index, server->name);
-    }
-    return server->turn_ns;
-}
-
-void servers_run(struct world *w, uint64_t ns)
-{
-    uint32_t hosts = w->server_count + 1;
-    for (uint64_t end_ns = w->now_ns + ns; w->now_ns < end_ns && !w->seed.failed;) {
-        uint64_t next_ns = end_ns;
-        uint32_t first = seed_below(&w->seed, hosts);
-        for (uint32_t i = 0; i < hosts && !w->seed.failed; i++) {
-            next_ns = earlier(next_ns, turn(w, &w->servers[(first + i) % hosts]));
-        }
-        next_ns = clients_turn(w) ? w->now_ns : earlier(next_ns, rb_sim_net_due(w->net));
-        next_ns = next_ns > w->now_ns + TURN_NS ? next_ns : w->now_ns + TURN_NS;
-        while (w->now_ns < next_ns) {
-            w->now_ns = rb_sim_net_advance(w->net, next_ns - w->now_ns);
-        }
-    }
-}
-
-/* ---- the end ---- */
-
-void server_end(struct world *w, struct server *server, enum sim_fault how, uint64_t down_ns)
-{
-    struct node *node = &server->node;
-    node->start_ns = down_ns == UINT64_MAX ? UINT64_MAX : w->now_ns + down_ns;
-    if (node->state == NODE_DOWN) {
-        return;
-    }
-    seed_trace(&w->seed, "n%u %s", node->index,
-               how == FAULT_STOP   ? "is stopped"
-               : how == FAULT_KILL ? "is killed"
-                                   : "loses power");
-    server->turn_ns = 0;
-    if (how == FAULT_STOP) {
-        node_end(node);
-        return;
-    }
-    sim_client_close(&server->client, true);
-    set_reachable(w, node->index, false, how == FAULT_KILL);
-    node_crash(node, how == FAULT_POWER_LOSS);
-}
-
-void server_take_down(struct world *w, struct server *server, enum sim_fault how)
-{
-    uint64_t end_ns = w->now_ns + END_NS;
-    server_end(w, server, how, UINT64_MAX);
-    while (server->node.state != NODE_DOWN && !w->seed.failed) {
-        servers_run(w, MS);
-        if (w->now_ns > end_ns) {
-            seed_fail(&w->seed, "n%u does not end", server->node.index);
-        }
-    }
-}
-
-void servers_end(struct world *w)
-{
-    for (uint32_t i = 0; i <= w->server_count && !w->seed.failed; i++) {
-        server_take_down(w, &w->servers[i], FAULT_STOP);
-    }
+    sim_hosts_end(&w->hosts);
     for (uint32_t i = 0; i <= w->server_count && !w->seed.failed; i++) {
         sim_client_close(&w->servers[i].client, true);
-        disks_destroy(w->servers[i].node.disks);
     }
     sim_client_close(&w->admin, true);
 }

@@ -57,7 +57,7 @@ static void upload(struct world *w, uint32_t ms, uint32_t count)
             uploads_send(w, host);
         }
         uploads_repeat(w);
-        servers_run(w, MS);
+        sim_hosts_run(&w->hosts, MS);
     }
 }
 
@@ -88,7 +88,7 @@ static void settle(struct world *w)
     for (uint64_t whole_ns = begin_ns;
          w->now_ns < whole_ns + ACK_WAIT_NS + SECOND && !w->seed.failed;) {
         uploads_repeat(w);
-        servers_run(w, 50 * MS);
+        sim_hosts_run(&w->hosts, 50 * MS);
         const char *why = unfinished(w);
         whole_ns = why == NULL ? whole_ns : w->now_ns;
         if (whole_ns > begin_ns + WHOLE_NS) {
@@ -97,20 +97,12 @@ static void settle(struct world *w)
     }
 }
 
-static void hold_disks(struct server *server, bool held)
-{
-    for (uint32_t i = 0; i < SHARDS_MAX; i++) {
-        rb_sim_disk_hold(server->node.disks[i], held);
-    }
-    server->turn_ns = 0;
-}
-
 static void set_lame_duck(struct server *server, bool lame_duck)
 {
     for (uint32_t i = 0; i < server->node.shard_count; i++) {
         rb_shard_core(server->node.shards[i])->lame_duck = lame_duck;
     }
-    server->turn_ns = 0;
+    server->node.turn_ns = 0;
 }
 
 static void bring_about(struct world *w, enum change change, uint32_t leader)
@@ -123,16 +115,16 @@ static void bring_about(struct world *w, enum change change, uint32_t leader)
     } else if (change == SCALE) {
         configure(w, "STREAM.UPDATE." UPLOADS_STREAM, 1);
     } else if (change == SILENT_DISK) {
-        hold_disks(server, true);
+        sim_host_hang_disks(&w->hosts, leader, true);
         upload(w, 950, 50);
     } else if (change == PAUSE) {
-        server->node.paused_until_ns = w->now_ns + 2400 * MS;
+        sim_host_fault(&w->hosts, leader, FAULT_PAUSE, 2400 * MS);
     } else {
-        server_end(w, server,
-                   change == STOP   ? FAULT_STOP
-                   : change == KILL ? FAULT_KILL
-                                    : FAULT_POWER_LOSS,
-                   2 * SECOND);
+        sim_host_fault(&w->hosts, server->node.index,
+                       change == STOP   ? FAULT_STOP
+                       : change == KILL ? FAULT_KILL
+                                        : FAULT_POWER_LOSS,
+                       2 * SECOND);
     }
     upload(w, 400, 400);
     for (uint32_t i = 0; i < 4; i++) {
@@ -142,7 +134,7 @@ static void bring_about(struct world *w, enum change change, uint32_t leader)
         upload(w, 600, 75);
     }
     if (change == SILENT_DISK) {
-        hold_disks(server, false);
+        sim_host_hang_disks(&w->hosts, leader, false);
     } else if (change == LAME_DUCK) {
         set_lame_duck(server, false);
     }
@@ -180,19 +172,20 @@ static void change_leader(struct world *w)
                        seed_chance(&w->seed, 400) ? "SUB u.*" : "UNSUB", SID_LISTENER);
         for (uint32_t to = 0; to < hosts; to++) {
             if (lags && from != to && seed_chance(&w->seed, 250)) {
-                set_link(w, from, to,
-                         (struct rb_sim_link){ .delay_ns = seed_below(&w->seed, 120) * MS });
+                sim_link_set(&w->hosts, from, to,
+                             (struct rb_sim_link){ .delay_ns = seed_below(&w->seed, 120) * MS });
             }
         }
     }
     if (lags && seed_chance(&w->seed, 500)) { /* the next leader's deliveries may overtake */
-        set_link(w, leader, u->worker_host, (struct rb_sim_link){ .delay_ns = 200 * MS });
+        sim_link_set(&w->hosts, leader, u->worker_host,
+                     (struct rb_sim_link){ .delay_ns = 200 * MS });
     }
-    servers_run(w, 500 * MS);
+    sim_hosts_run(&w->hosts, 500 * MS);
     if (u->planned) {
         listing_begin(w, u->worker_host);
     }
-    servers_run(w, 600 * MS);
+    sim_hosts_run(&w->hosts, 600 * MS);
     upload(w, 150, 150);
     bring_about(w, change, leader);
     settle(w);
@@ -200,7 +193,7 @@ static void change_leader(struct world *w)
         check_answers(w);
     }
     if (seed_chance(&w->seed, 300)) { /* the next change meets a leader that is not new */
-        servers_run(w, 30 * SECOND);
+        sim_hosts_run(&w->hosts, 30 * SECOND);
     }
 }
 
@@ -221,23 +214,23 @@ static void change_with_late_link(struct world *w)
     u->upload_count += w->server_count + 1;
     sim_client_say(&w->servers[u->worker_host].client, "SUB work %u\r\n", SID_WORKER);
     sim_client_say(&w->servers[next].client, "SUB u.* %u\r\n", SID_LISTENER);
-    servers_run(w, SECOND);
+    sim_hosts_run(&w->hosts, SECOND);
     const bool from_hub = w->edge.link == EDGE_HUB && sender == w->server_count;
     const uint64_t delay_ns = (from_hub ? 130 : 45) * SECOND;
     u->mapped = w->edge.link != EDGE_GATEWAY && seed_chance(&w->seed, 500);
-    set_link(w, sender, next, (struct rb_sim_link){ .delay_ns = delay_ns });
+    sim_link_set(&w->hosts, sender, next, (struct rb_sim_link){ .delay_ns = delay_ns });
     uploads_send(w, sender);
-    servers_run(w, 100 * MS);
+    sim_hosts_run(&w->hosts, 100 * MS);
     faults_heal(w);
     uploads_ask(w, leader, "STREAM.LEADER.STEPDOWN." UPLOADS_STREAM,
                 "{\"placement\":{\"preferred\":\"%s\"}}", w->servers[next].name);
-    servers_run(w, delay_ns + 10 * SECOND);
+    sim_hosts_run(&w->hosts, delay_ns + 10 * SECOND);
     settle(w);
     u->first_chunk = w->ledger.entry_count;
     upload(w, 100, 50);
     settle(w);
     check_answers(w);
-    servers_run(w, 20 * SECOND);
+    sim_hosts_run(&w->hosts, 20 * SECOND);
     if (!w->seed.failed && check_replica(w, leader_of(w), UPLOADS_STREAM)->handover != NULL) {
         seed_fail(&w->seed, "the leader stays in its queue group after all links have caught up");
     }
@@ -250,7 +243,7 @@ void uploads_scenario(struct world *w)
     w->uploads->target = ledger_target(w, UPLOADS_STREAM);
     w->uploads->first_chunk = w->ledger.entry_count;
     configure(w, "STREAM.CREATE." UPLOADS_STREAM, 3);
-    servers_run(w, 3 * SECOND);
+    sim_hosts_run(&w->hosts, 3 * SECOND);
     uploads_ask(
         w, 0, "CONSUMER.CREATE." UPLOADS_STREAM ".W",
         "{\"stream_name\":\"" UPLOADS_STREAM "\",\"config\":{\"durable_name\":\"W\","

@@ -1,8 +1,8 @@
 /* world.h - whole servers with JetStream, their clients, and what those may expect
  * (tests/sim/README.md).
  *
- *   run.c: rounds --> hurt.c, disks.c --> servers.c <--NATS protocol--> client.c
- *     |                                                     workload.c --^  `--> answers.c
+ *   run.c: rounds --> hurt.c --> servers.c <--requests-- workload.c
+ *     |                             `--> answers.c
  *     `--heal, quiet point--> check.c: what every server has
  *
  * A round is the time between two quiet points, at which every request is answered or lost for good.
@@ -14,8 +14,8 @@
 
 #include "client.h"
 #include "edge.h"
+#include "hosts.h"
 #include "ledger.h"
-#include "node.h"
 #include "sweep.h"
 
 #define SERVERS_MAX 5
@@ -34,11 +34,8 @@ struct server {
     struct node node;
     char name[16];
     struct sim_client client;
-    uint64_t turn_ns;          /* its next turn, unless the network has an event for it before */
-    uint32_t next_shard_count; /* from its next start on; 0: as before */
-    uint32_t key_owner;        /* the server whose keys its disks have */
-    uint32_t keying;           /* which of them it uses, and which cipher */
-    bool unreachable;          /* it has crashed: its links carry nothing until it starts */
+    uint32_t key_owner; /* the server whose keys its disks have */
+    uint32_t keying;    /* which of them it uses, and which cipher */
 };
 
 /** Published to "s.<stream>.<number>", with its number as the message id. */
@@ -130,12 +127,11 @@ struct world {
     char account[4];
     uint32_t server_count, round;
     uint32_t disk_lost_round; /* the last one with a lost disk or an old backup; 0: none */
-    uint64_t disk_delay_ns;
-    bool is_fast; /* network and disks take less than a ms */
+    uint64_t disk_delay_ns;   /* at first */
+    bool is_fast;             /* network and disks take less than a ms */
     struct server servers[HOSTS_MAX];
-    struct rb_sim_link links[HOSTS_MAX][HOSTS_MAX]; /* [from][to] */
-    struct rb_disk *backup[SHARDS_MAX];             /* NULL: there is none */
-    uint32_t backup_count;   /* streams that clients had begun to create when it was taken */
+    struct sim_hosts hosts;
+    uint32_t backup_count;   /* streams that clients had begun to create at the backup */
     struct sim_client admin; /* of the system account */
     uint32_t renamed_count;  /* names "other<n>" that were used */
     struct load load;
@@ -150,42 +146,26 @@ struct world {
 };
 
 /* servers.c */
-void servers_begin(struct world *w, uint64_t seed_number);
-/** Runs servers and network for `ns`; clients hear what arrives. */
-void servers_run(struct world *w, uint64_t ns);
+void system_begin(struct world *w);
 /** Stops all servers in order, and frees their disks. */
-void servers_end(struct world *w);
+void system_end(struct world *w);
 /** Publishes; the answer goes to "r.<host>.<kind>.<stream>.<number>". */
 void client_request(struct world *w, uint32_t host, const char *subject, char kind, uint32_t stream,
                     uint32_t number, const char *body);
-void set_link(struct world *w, uint32_t from, uint32_t to, struct rb_sim_link link);
-/** `how`: FAULT_KILL, FAULT_POWER_LOSS or FAULT_STOP. The server starts again after `down_ns`. */
-void server_end(struct world *w, struct server *server, enum sim_fault how, uint64_t down_ns);
-/** The same, but returns when the server is down; it stays down until `node.start_ns` is set. */
-void server_take_down(struct world *w, struct server *server, enum sim_fault how);
-
-/* disks.c: each call is about the disks of all shards of a server */
-/** Replaces `disks` with empty ones. */
-void disks_create(struct world *w, struct rb_disk *disks[SHARDS_MAX]);
-/** Replaces `to` with a copy of `from` at this instant; a server may be running on `from`. */
-void disks_copy(struct world *w, struct rb_disk *const from[SHARDS_MAX],
-                struct rb_disk *to[SHARDS_MAX]);
-void disks_destroy(struct rb_disk *disks[SHARDS_MAX]);
 
 /* hurt.c */
+void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns);
 /** Ends or pauses a server, or cuts, slows or heals links. */
 void fault_any(struct world *w);
-void fault_slow_links(struct world *w, uint32_t server, uint64_t bytes_per_s, uint64_t delay_ns);
 /** Restarts a server with other numbers of shards, and ends some of those starts halfway. */
 void fault_reshard(struct world *w, uint32_t server);
 /** Makes all links whole, and lets all servers run. */
 void faults_heal(struct world *w);
-/** Copies its disks to `w->backup`. */
+/** Copies its disks to `hosts.backup`. */
 void fault_back_up(struct world *w, uint32_t server);
-/* These four begin at a quiet point. */
-void fault_lose_disk(struct world *w, uint32_t server);
-/** Puts `w->backup` in place of its disks. */
-void fault_restore(struct world *w, uint32_t server);
+/* These three begin at a quiet point. */
+/** It loses its disks, or gets the backup. */
+void fault_set_back(struct world *w, uint32_t server, enum sim_fault fault);
 void fault_clone(struct world *w, uint32_t server);
 /** `name` NULL: a new one. */
 void fault_rename(struct world *w, struct server *server, const char *name);

@@ -68,7 +68,7 @@ static void settle(struct world *w)
     }
     while (!w->seed.failed && !is_quiet(w, why)) {
         seed_trace(&w->seed, "%s", why);
-        sites_run(w, STEP_NS);
+        sim_hosts_run(&w->hosts, STEP_NS);
         if (w->now_ns > begin_ns + HEAL_NS) {
             seed_fail(&w->seed, "%llu s after the last fault %s", HEAL_NS / SECOND, why);
         }
@@ -88,24 +88,19 @@ static void publish_more(struct world *w)
 
 /* ---- scenarios ---- */
 
-static void fault(struct world *w)
+static void hurt(struct world *w)
 {
-    const uint32_t server = seed_below(&w->seed, w->server_count), draw = seed_below(&w->seed, 6);
-    const uint64_t ns = seed_below(&w->seed, 3000) * MS;
-    seed_trace(&w->seed, "fault %u of n%u", draw, server);
-    w->totals->faults++;
-    if (draw < 2) {
-        server_crash(w, server, draw == 0, ns);
-    } else if (draw == 2 && w->servers[server].state == NODE_UP) {
-        w->servers[server].paused_until_ns = w->now_ns + ns;
-    } else if (draw == 3) { /* pieces on their way are lost */
-        for (uint32_t other = 0; other < w->server_count; other++) {
-            if (site_of(w, other) != site_of(w, server)) {
-                rb_sim_net_break(w->net, server, other);
-            }
-        }
-    } else {
-        sites_link(w, site_of(w, server), (struct rb_sim_link){ .cut = draw == 4 });
+    const uint32_t server = seed_below(&w->seed, w->server_count), site = site_of(w, server);
+    const uint32_t first = w->sites[site].first, end = first + w->sites[site].size;
+    const enum sim_fault fault = SEED_PICK(&w->seed, FAULT_POWER_LOSS, FAULT_KILL, FAULT_PAUSE,
+                                           FAULT_BREAK, FAULT_CUT, FAULT_NONE);
+    if (fault == FAULT_BREAK) {
+        sim_links_break(&w->hosts, server, 0, first);
+        sim_links_break(&w->hosts, server, end, w->server_count - end);
+    } else if (fault == FAULT_CUT || fault == FAULT_NONE) {
+        sites_link(w, site, (struct rb_sim_link){ .cut = fault == FAULT_CUT });
+    } else if (w->servers[server].state == NODE_UP) {
+        sim_host_fault(&w->hosts, server, fault, seed_below(&w->seed, 3000) * MS);
     }
 }
 
@@ -113,14 +108,12 @@ static void faults(struct world *w, uint32_t steps)
 {
     for (uint32_t i = 0; i < steps && !w->seed.failed; i++) {
         if (seed_chance(&w->seed, 120)) {
-            fault(w);
+            hurt(w);
         }
         publish_more(w);
-        sites_run(w, STEP_NS);
+        sim_hosts_run(&w->hosts, STEP_NS);
     }
-    for (uint32_t i = 0; i < w->site_count; i++) {
-        sites_link(w, i, (struct rb_sim_link){ 0 });
-    }
+    sim_links_heal(&w->hosts);
     settle(w);
 }
 
@@ -131,13 +124,9 @@ static void lost_disk(struct world *w)
     while (server + 1 < w->server_count && !status_of(w, server).leads) {
         server++;
     }
-    server_crash(w, server, true, HEAL_NS);
-    while (w->servers[server].state != NODE_DOWN && !w->seed.failed) {
-        sites_run(w, STEP_NS);
-    }
-    server_wipe(w, server);
+    sim_host_take_down(&w->hosts, server, FAULT_POWER_LOSS);
+    sim_host_fault(&w->hosts, server, FAULT_LOST_DISK, 0);
     w->servers[server].start_ns = 0;
-    w->totals->faults++;
     publish_more(w);
     settle(w);
 }
@@ -159,7 +148,7 @@ static void thin_line(struct world *w)
     const uint64_t end_ns = w->now_ns + 2 * line_ns * site->replicas + 10 * SECOND;
     while (!site->placed && w->now_ns < end_ns && !w->seed.failed) {
         client_probe(w, far);
-        sites_run(w, STEP_NS);
+        sim_hosts_run(&w->hosts, STEP_NS);
     }
     const uint64_t held_ns = w->sites[far].probe_max_ns;
     if (!site->placed || held_ns == 0 || held_ns > BEHIND_BULK_NS || status_of(w, 0).term != term) {
@@ -181,7 +170,15 @@ static void plan(struct world *w, bool large)
 {
     w->hub_count = large ? 12 : 1 + seed_below(&w->seed, 3);
     w->reachable = !large && seed_chance(&w->seed, 200);
-    w->turn_ns = large ? 5 * MS : MS / 2;
+    w->hosts = (struct sim_hosts){ .world = w,
+                                   .seed = &w->seed,
+                                   .net = w->net,
+                                   .disk_delay_ns = MS,
+                                   .now_ns = &w->now_ns,
+                                   .turn_ns = large ? 5 * MS : MS / 2,
+                                   .leaps = true,
+                                   .configure = sites_configure,
+                                   .clients_turn = clients_turn };
     for (uint32_t i = 0; i < w->hub_count; i++) {
         sites_add(w, large ? 8 : 3, i);
     }

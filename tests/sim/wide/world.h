@@ -3,14 +3,14 @@
 #pragma once
 
 #include "client.h"
-#include "node.h"
+#include "hosts.h"
 #include "ringbus/bounds.h"
 #include "sweep.h"
 
 #define SITES_MAX 28
 #define BODY_BYTES 16384
 
-SWEEP_TOTALS(servers, edges, faults, acked, moved, heal_ns, behind_bulk_ns);
+SWEEP_TOTALS(servers, edges, acked, moved, heal_ns, behind_bulk_ns);
 
 /** A cluster behind gateways, or an edge. It has one stream, and a client that uses another site's. */
 struct site {
@@ -29,27 +29,23 @@ struct site {
 
 struct world {
     struct seed seed;
-    uint64_t now_ns, turn_ns;
+    uint64_t now_ns;
     struct rb_sim_net *net;
+    struct sim_hosts hosts;
     uint32_t hub_count, site_count, server_count;
     bool founded;   /* all servers have been members */
     bool reachable; /* the servers behind gateways advertise their own addresses */
     struct site sites[SITES_MAX];
     struct node servers[RB_JS_SERVERS_MAX];
-    uint64_t due_ns[RB_JS_SERVERS_MAX];
     struct totals *totals;
 };
 
 /* sites.c */
 void sites_add(struct world *w, uint32_t size, uint32_t hub);
+void sites_configure(struct world *w, struct node *node, char config[CONFIG_BYTES]);
 uint32_t site_of(const struct world *w, uint32_t server);
-/** Runs servers, network and clients. */
-void sites_run(struct world *w, uint64_t ns);
 /** Sets the links between a site and all others, both ways. */
 void sites_link(struct world *w, uint32_t site, struct rb_sim_link link);
-/** The server starts again after `down_ns`. */
-void server_crash(struct world *w, uint32_t server, bool lost_power, uint64_t down_ns);
-void server_wipe(struct world *w, uint32_t server);
 void sites_end(struct world *w);
 
 /* workload.c */
