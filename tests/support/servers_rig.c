@@ -102,6 +102,9 @@ static void down(struct server *server)
     server->rig.feed = NULL;
     server->up = server->serves = server->closing = false;
     server->up_at = all->now_ns + 1 + seed_below(all->seed, (uint32_t)all->down_max_ns);
+    if (all->ended != NULL) {
+        all->ended(server);
+    }
 }
 
 void servers_break(struct servers *all, uint32_t a, uint32_t b, bool told)
@@ -163,6 +166,19 @@ void server_close(struct server *server)
     }
 }
 
+bool server_closed(struct server *server)
+{
+    if (!server->closing || !rb_js_closed(server->rig.js)) {
+        return false;
+    }
+    leave(server);
+    rb_js_destroy(server->rig.js);
+    server->rig.js = NULL;
+    seed_trace(server->all->seed, "%s is closed", server->name);
+    down(server);
+    return true;
+}
+
 void server_start(struct server *server)
 {
     server->held = false;
@@ -205,12 +221,7 @@ static void turn(struct server *server)
         seed_fail(all->seed, "%s does not start: %s", server->name, js->failure);
         return;
     }
-    if (server->closing && rb_js_closed(js)) {
-        leave(server);
-        rb_js_destroy(server->rig.js);
-        server->rig.js = NULL;
-        seed_trace(all->seed, "%s is closed", server->name);
-        down(server);
+    if (server_closed(server)) {
         return;
     }
     if (!server->closing && js->ready_to_serve) {
@@ -240,13 +251,15 @@ static void join_some(struct servers *all)
 void servers_run(struct servers *all)
 {
     uint64_t end = all->now_ns + SERVERS_MS;
-    join_some(all);
+    if (all->turn == NULL) {
+        join_some(all);
+    }
     while (all->now_ns < end && !all->seed->failed) {
         uint64_t next = end;
         for (uint32_t i = 0; i < all->count && !all->seed->failed; i++) {
             struct server *server = &all->server[i];
             if (!server->up && !server->held && all->now_ns >= server->up_at) {
-                start(server);
+                (all->start == NULL ? start : all->start)(server);
             }
             if (server->disk_until != 0 && all->now_ns >= server->disk_until) {
                 server_hold_disk(server, 0);
@@ -255,7 +268,7 @@ void servers_run(struct servers *all)
                 continue;
             }
             if (all->now_ns >= server->due || all->now_ns >= js_lanes_due(&all->lanes, i)) {
-                turn(server);
+                (all->turn == NULL ? turn : all->turn)(server);
             }
             uint64_t heard = js_lanes_due(&all->lanes, i);
             next = server->due < next ? server->due : next;

@@ -38,6 +38,10 @@ struct servers {
     uint64_t down_max_ns;        /* a server that ended starts again within that time */
     struct server server[SERVERS_RIG_MAX];
     struct js_lanes lanes;
+    /* For servers without a meta group, which begin, start, turn and join in their own way; else NULL. */
+    void (*start)(struct server *server);
+    void (*turn)(struct server *server);
+    void (*ended)(struct server *server);
     /** Called after each turn of a server that serves. NULL is allowed. */
     void (*turned)(void *ctx, struct server *server);
     void *ctx;
@@ -61,6 +65,8 @@ void server_wake(struct server *server);
 void server_crash(struct server *server, bool power);
 /** In order; it takes some turns. */
 void server_close(struct server *server);
+/** After a turn: true if it has closed, and is down now. */
+bool server_closed(struct server *server);
 /** It crashes and loses its disk. */
 void server_wipe(struct server *server);
 /** Its writes hang until then; 0: no longer. */
