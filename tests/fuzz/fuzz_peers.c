@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     world->totals = &totals;
     world->home_count = HOMES;
     world->group_count = 1;
-    world->delay_max_ns = 1000;
+    world->lanes.delay_max_ns = 1000;
     seed_begin(&world->seed, 1, false, failure, &world->now_ns);
     struct home *home = &world->homes[0];
     home_begin(world, 0);

@@ -18,7 +18,15 @@ struct js_packet {
 
 static bool listens(const struct js_lanes_end *end)
 {
+    if (end->rig == NULL) {
+        return end->peers != NULL && *end->peers != NULL;
+    }
     return end->rig->js != NULL && end->rig->js->peers != NULL;
+}
+
+static struct rb_replication_user user_of(const struct js_lanes_end *end)
+{
+    return end->rig == NULL ? rb_js_peers_user(*end->peers) : rb_js_replication_user(end->rig->js);
 }
 
 static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
@@ -55,6 +63,9 @@ static enum rb_err send(void *ctx, struct rb_home_id to, enum rb_channel number,
         }
         packet->len += (uint32_t)parts[i].len;
     }
+    if (all->watch != NULL) {
+        all->watch(all, from, number, rb_slice_of(packet->bytes, packet->len));
+    }
     if (lane->last != NULL && packet->at < lane->last->at) {
         packet->at = lane->last->at;
     }
@@ -70,7 +81,7 @@ struct rb_replication js_lanes_add(struct js_lanes *all, uint64_t node, struct j
 {
     rb_assert(all->count < JS_LANES_MAX);
     struct js_lanes_end *end = &all->end[all->count];
-    *end = (struct js_lanes_end){ all, all->count++, node, rig, due };
+    *end = (struct js_lanes_end){ all, all->count++, node, rig, NULL, due };
     return (struct rb_replication){ end, send };
 }
 
@@ -89,20 +100,21 @@ void js_lanes_deliver(struct js_lanes *all, uint32_t to)
     if (!listens(&all->end[to])) {
         return;
     }
-    struct rb_replication_user user = rb_js_replication_user(all->end[to].rig->js);
+    struct rb_replication_user user = user_of(&all->end[to]);
     for (uint32_t from = 0; from < all->count; from++) {
         for (uint32_t i = 0; i < RB_CHANNEL_COUNT && !all->cut[from][to]; i++) {
             struct js_lane *lane = &all->lanes[from][to][i];
             while (lane->first != NULL && lane->first->at <= *all->seed->now_ns) {
                 struct js_packet *packet = take(&all->end[to], lane);
                 seed_stir(all->seed, packet->len);
+                all->heard_at[from][to] = packet->at;
                 user.take(user.ctx, (struct rb_home_id){ all->end[from].node, 0 },
                           (enum rb_channel)i, rb_slice_of(packet->bytes, packet->len));
                 free(packet);
             }
             const struct js_lanes_end *sender = &all->end[from];
             if (lane->told_full && lane->bytes < LANE_BYTES / 2 && listens(sender)) {
-                struct rb_replication_user other = rb_js_replication_user(sender->rig->js);
+                struct rb_replication_user other = user_of(sender);
                 lane->told_full = false;
                 other.room(other.ctx, (struct rb_home_id){ all->end[to].node, 0 },
                            (enum rb_channel)i);
@@ -127,7 +139,7 @@ uint64_t js_lanes_due(const struct js_lanes *all, uint32_t to)
 static void tell(struct js_lanes *all, uint32_t to, uint32_t of, uint32_t count)
 {
     if (listens(&all->end[to])) {
-        struct rb_replication_user user = rb_js_replication_user(all->end[to].rig->js);
+        struct rb_replication_user user = user_of(&all->end[to]);
         user.changed(user.ctx, all->end[of].node, count);
         *all->end[to].due = 0;
     }
@@ -143,7 +155,7 @@ static void lose(struct js_lanes *all, uint32_t from, uint32_t to)
         bool told_full = lane->told_full;
         lane->told_full = false;
         if (told_full && listens(&all->end[from])) {
-            struct rb_replication_user user = rb_js_replication_user(all->end[from].rig->js);
+            struct rb_replication_user user = user_of(&all->end[from]);
             user.room(user.ctx, (struct rb_home_id){ all->end[to].node, 0 }, (enum rb_channel)i);
         }
     }
@@ -171,5 +183,42 @@ void js_lanes_join(struct js_lanes *all, uint32_t a, uint32_t b)
         all->joined[a][b] = all->joined[b][a] = true;
         tell(all, a, b, 1);
         tell(all, b, a, 1);
+    }
+}
+
+void js_lanes_join_all(struct js_lanes *all)
+{
+    for (uint32_t a = 0; a < all->count; a++) {
+        for (uint32_t b = 0; b < a; b++) {
+            js_lanes_join(all, a, b);
+        }
+    }
+}
+
+void js_lanes_hurt(struct js_lanes *all, const struct js_lanes_faults *faults, void *ctx)
+{
+    struct seed *seed = all->seed;
+    uint32_t a = seed_below(seed, all->count), b = seed_below(seed, all->count);
+    if (seed_maybe(seed, faults->one_way_cut)) {
+        all->cut[a][b] = !all->cut[a][b];
+        sim_fault_note(seed, all->cut[a][b] ? FAULT_ONE_WAY_CUT : FAULT_NONE, "end %u to %u", a, b);
+    }
+    if (seed_maybe(seed, faults->cut)) {
+        a = faults->victim == NULL ? a : faults->victim(ctx);
+        sim_fault_note(seed, FAULT_CUT, "end %u", a);
+        for (uint32_t i = 0; i < all->count; i++) {
+            all->cut[a][i] = all->cut[i][a] = true;
+        }
+    }
+    if (seed_maybe(seed, faults->heal)) {
+        sim_fault_note(seed, FAULT_NONE, "all lanes");
+        memset(all->cut, 0, sizeof(all->cut));
+    }
+    if (a != b && seed_maybe(seed, faults->breaks)) {
+        sim_fault_note(seed, FAULT_BREAK, "ends %u and %u", a, b);
+        js_lanes_break(all, a, b, seed_chance(seed, 500));
+    }
+    if (seed_maybe(seed, faults->join)) {
+        js_lanes_join(all, a, b);
     }
 }

@@ -400,32 +400,25 @@ static void take_extra(struct run *r, const char *body)
     }
 }
 
+static void take(void *ctx, const struct js_rig_message *m)
+{
+    struct run *r = ctx;
+    unsigned a, b;
+    seed_trace(&r->seed, "heard %s: %.90s", m->to, m->body);
+    if (sscanf(m->to, "_INBOX.sim.o.%u.%u", &a, &b) == 2) {
+        take_answer(r, a, b, m->body);
+    } else if (sscanf(m->to, "_INBOX.sim.a.%u", &a) == 1) {
+        take_ack(r, a);
+    } else if (sscanf(m->to, "_INBOX.sim.p.%u", &a) == 1 || sscanf(m->to, "push.%u", &a) == 1) {
+        take_delivery(r, a, m);
+    } else if (strcmp(m->to, "_INBOX.sim.x") == 0) {
+        take_extra(r, m->body);
+    }
+}
+
 void ask_heard(struct run *r)
 {
     while (r->rig.first != NULL && !r->seed.failed) {
-        /* What is sent meanwhile comes into a list of its own. */
-        struct js_rig_message *first = r->rig.first, *last = r->rig.last;
-        r->rig.first = r->rig.last = NULL;
-        for (const struct js_rig_message *m = first; m != NULL && !r->seed.failed; m = m->next) {
-            unsigned a, b;
-            seed_stir(&r->seed, rb_slice_hash(rb_slice_text(m->to)) ^ m->len);
-            seed_trace(&r->seed, "heard %s: %.90s", m->to, m->body);
-            if (sscanf(m->to, "_INBOX.sim.o.%u.%u", &a, &b) == 2) {
-                take_answer(r, a, b, m->body);
-            } else if (sscanf(m->to, "_INBOX.sim.a.%u", &a) == 1) {
-                take_ack(r, a);
-            } else if (sscanf(m->to, "_INBOX.sim.p.%u", &a) == 1 ||
-                       sscanf(m->to, "push.%u", &a) == 1) {
-                take_delivery(r, a, m);
-            } else if (strcmp(m->to, "_INBOX.sim.x") == 0) {
-                take_extra(r, m->body);
-            }
-        }
-        struct js_rig_message *more = r->rig.first, *more_last = r->rig.last;
-        r->rig.first = first;
-        r->rig.last = last;
-        js_rig_forget(&r->rig);
-        r->rig.first = more;
-        r->rig.last = more_last;
+        sim_js_hear(&r->seed, &r->rig, take, r);
     }
 }

@@ -1,7 +1,8 @@
 /* inside.h - what the files of this simulation share: run (plan, sessions, faults), ask (what clients send and hear), check. */
 #pragma once
 
-#include "js_rig.h"
+#include "disks.h"
+#include "js_hosts.h"
 #include "model.h"
 #include "sweep.h"
 
@@ -41,8 +42,8 @@ struct sim_ack {
     uint64_t seq;
 };
 
-SWEEP_TOTALS(sessions, publishes, confirmed, refused, changes, deliveries, redeliveries, acks, cuts,
-             kills, closes, cut_starts, full_starts, holds, flips, offline, unreadable, staged);
+SWEEP_TOTALS(sessions, publishes, confirmed, refused, changes, deliveries, redeliveries, acks,
+             cut_starts, full_starts, offline, unreadable, staged);
 
 struct run {
     struct js_rig rig;

@@ -15,7 +15,6 @@
 
 #include "inside.h"
 #include "ringbus/check.h"
-#include "storage/disk/sim.h"
 
 #define TURN_STEPS_MAX 1000 /* far less than a stream of a seed may hold */
 
@@ -92,22 +91,15 @@ static void draw_plan(struct run *r)
 
 /* ---- the disk ---- */
 
-enum trouble { NONE, WRITES_FAIL, WRITES_STUCK, SMALL_DISK, HELD };
-
-static void set_disk(struct run *r, enum trouble trouble)
+static void set_disk(struct run *r, enum sim_fault trouble)
 {
     struct rb_sim_disk_options disk = { .delay_min_ns = 10000, .delay_max_ns = 100000 };
-    r->full = trouble == SMALL_DISK;
-    if (trouble == WRITES_FAIL) {
-        disk.write_fail_permille = 5;
-        disk.other_fail_permille = 5;
-    } else if (trouble == WRITES_STUCK) {
-        disk.stuck_permille = 5;
-    } else if (trouble == SMALL_DISK) {
+    r->full = trouble == FAULT_FULL_DISK;
+    disk.other_fail_permille = trouble == FAULT_FAILING_WRITES ? 5 : 0;
+    if (r->full) {
         r->capacity = (uint32_t)r->rig.wal_file_bytes * 3 + seed_below(&r->seed, 16u << 20);
-        disk.capacity_bytes = r->capacity;
     }
-    rb_sim_disk_set(r->rig.disk, &disk);
+    sim_disk_fault(&r->seed, r->rig.disk, &disk, trouble, r->full ? r->capacity : 5);
 }
 
 static void step_time(struct run *r)
@@ -124,13 +116,12 @@ static void step_time(struct run *r)
 
 static void cut(struct run *r)
 {
-    bool power = seed_chance(&r->seed, 600);
-    seed_trace(&r->seed, "%s", power ? "power cut" : "kill");
-    *(power ? &r->totals->cuts : &r->totals->kills) += 1;
+    const enum sim_fault fault = sim_fault_draw_crash(&r->seed);
+    sim_fault_note(&r->seed, fault, "the server");
     ask_heard(r);
     rb_sim_disk_hold(r->rig.disk, false);
     r->held = false;
-    js_rig_cut(&r->rig, power);
+    js_rig_cut(&r->rig, fault == FAULT_POWER_LOSS);
     js_rig_forget(&r->rig);
 }
 
@@ -168,7 +159,7 @@ static void start(struct run *r)
         return;
     }
     for (uint32_t tries = seed_below(&r->seed, 3); tries > 0 && r->life > 0; tries--) {
-        set_disk(r, seed_chance(&r->seed, 300) ? WRITES_FAIL : NONE);
+        set_disk(r, seed_chance(&r->seed, 300) ? FAULT_FAILING_WRITES : FAULT_NONE);
         js_rig_start(&r->rig);
         for (uint32_t turns = seed_below(&r->seed, 80); turns > 0; turns--) {
             (void)js_rig_turn(&r->rig);
@@ -177,7 +168,7 @@ static void start(struct run *r)
         r->totals->cut_starts++;
         cut(r);
     }
-    set_disk(r, NONE);
+    set_disk(r, FAULT_NONE);
     r->life++;
     seed_trace(&r->seed, "start %u", r->life);
     js_rig_open(&r->rig);
@@ -209,18 +200,15 @@ static void hold(struct run *r)
 {
     js_rig_settle(&r->rig);
     ask_heard(r);
-    r->totals->holds++;
-    seed_trace(&r->seed, "writes are held back");
-    rb_sim_disk_hold(r->rig.disk, true);
+    set_disk(r, FAULT_HUNG_DISK);
     r->held = true;
 }
 
-static void work(struct run *r, enum trouble trouble)
+static void work(struct run *r, enum sim_fault trouble)
 {
     uint32_t turns = 20 + seed_below(&r->seed, 250), busy = seed_below(&r->seed, 2) == 0 ? 3 : 12;
-    seed_trace(&r->seed, "trouble %d", trouble);
-    uint32_t held_at = trouble == HELD ? seed_below(&r->seed, turns) : UINT32_MAX;
-    set_disk(r, trouble);
+    uint32_t held_at = trouble == FAULT_HUNG_DISK ? seed_below(&r->seed, turns) : UINT32_MAX;
+    set_disk(r, trouble == FAULT_HUNG_DISK ? FAULT_NONE : trouble);
     for (uint32_t i = 0; i < turns && !r->seed.failed; i++) {
         if (i == held_at) {
             hold(r);
@@ -238,7 +226,7 @@ static void work(struct run *r, enum trouble trouble)
         (void)js_rig_turn(&r->rig);
         step_time(r);
         ask_heard(r);
-        if (seed_chance(&r->seed, 10) && trouble == NONE && !r->seed.failed) {
+        if (seed_chance(&r->seed, 10) && trouble == FAULT_NONE && !r->seed.failed) {
             if (seed_chance(&r->seed, 300)) {
                 js_rig_advance(&r->rig, UINT64_C(1000000) * seed_below(&r->seed, 6000));
             }
@@ -251,15 +239,15 @@ static void work(struct run *r, enum trouble trouble)
     }
 }
 
-static void end(struct run *r, enum trouble trouble)
+static void end(struct run *r, enum sim_fault trouble)
 {
     struct rb_wal_stats stats;
     rb_wal_stats(r->rig.js->log, &stats);
     r->totals->staged += rb_counter_get(&r->rig.js->stats.staged);
     bool closes =
-        !r->held && trouble != WRITES_STUCK && !stats.stopped && seed_chance(&r->seed, 350);
-    if (closes && trouble == SMALL_DISK) { /* somebody makes room: all goes on by itself */
-        set_disk(r, NONE);
+        !r->held && trouble != FAULT_STUCK_WRITES && !stats.stopped && seed_chance(&r->seed, 350);
+    if (closes && trouble == FAULT_FULL_DISK) { /* somebody makes room: all goes on by itself */
+        set_disk(r, FAULT_NONE);
         js_rig_advance(&r->rig, UINT64_C(3000000000));
         ask_heard(r);
     }
@@ -267,15 +255,14 @@ static void end(struct run *r, enum trouble trouble)
         cut(r);
         return;
     }
-    if (trouble != WRITES_FAIL) {
+    if (trouble != FAULT_FAILING_WRITES) {
         rest(r);
     }
     if (r->seed.failed) {
         return;
     }
-    set_disk(r, NONE);
-    seed_trace(&r->seed, "close");
-    r->totals->closes++;
+    set_disk(r, FAULT_NONE);
+    sim_fault_note(&r->seed, FAULT_STOP, "the server");
     js_rig_close(&r->rig);
     ask_heard(r);
     js_rig_forget(&r->rig);
@@ -283,26 +270,17 @@ static void end(struct run *r, enum trouble trouble)
 
 static void flip(struct run *r)
 {
-    uint32_t count = 0;
     for (uint32_t n = 1 + seed_below(&r->seed, 4); n > 0; n--) {
-        uint64_t size = 0;
-        for (count = 0; rb_sim_disk_name(r->rig.disk, count) != NULL;) {
-            count++;
-        }
-        const char *name =
-            count == 0 ? NULL : rb_sim_disk_name(r->rig.disk, seed_below(&r->seed, count));
-        if (name == NULL || rb_sim_disk_bytes(r->rig.disk, name, &size) == NULL || size == 0) {
-            continue;
-        }
-        if (rb_sim_disk_flip(r->rig.disk, name, seed_below(&r->seed, (uint32_t)size),
-                             (uint8_t)(1u << seed_below(&r->seed, 8)))) {
-            seed_trace(&r->seed, "flip in %s", name);
-            r->totals->flips++;
+        uint64_t size;
+        const char *name = sim_disk_draw_file(&r->seed, r->rig.disk, &size);
+        if (name != NULL) {
+            const uint32_t bit = seed_below(&r->seed, 8);
+            sim_disk_flip(&r->seed, r->rig.disk, name, seed_below(&r->seed, (uint32_t)size), bit);
         }
     }
     r->flipped = true;
     r->rig.log_count = 0;
-    set_disk(r, NONE);
+    set_disk(r, FAULT_NONE);
     js_rig_open(&r->rig);
     if (!r->rig.js->ready_to_serve) {
         if (r->rig.js->failure[0] == '\0') {
@@ -333,9 +311,11 @@ static void run_seed(struct run *r)
     js_rig_listen(&r->rig, "push.*");
     for (uint32_t sessions = 2 + seed_below(&r->seed, 5); sessions > 0 && !r->seed.failed;
          sessions--) {
-        static const enum trouble troubles[] = { NONE, NONE,         NONE,       HELD,
-                                                 HELD, WRITES_STUCK, SMALL_DISK, WRITES_FAIL };
-        enum trouble trouble = troubles[seed_below(&r->seed, 8)];
+        static const struct sim_fault_weight troubles[] = {
+            { FAULT_NONE, 3 },      { FAULT_HUNG_DISK, 2 },      { FAULT_STUCK_WRITES, 1 },
+            { FAULT_FULL_DISK, 1 }, { FAULT_FAILING_WRITES, 1 }, { 0 },
+        };
+        const enum sim_fault trouble = sim_fault_draw(&r->seed, troubles);
         start(r);
         if (!r->seed.failed) {
             check_found(r);

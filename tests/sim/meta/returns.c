@@ -105,13 +105,11 @@ static void offer_leads(struct world *world, const struct server *heir)
 
 static void go_away(struct world *world, struct server *server, enum absence absence)
 {
+    static const enum sim_fault faults[PAUSED] = { FAULT_KILL, FAULT_POWER_LOSS, FAULT_STOP,
+                                                   FAULT_LOST_DISK };
     server->held = true;
-    if (absence == STOPPED) {
-        server_close(server);
-    } else if (absence == WIPED) {
-        server_wipe(server);
-    } else if (absence == KILLED || absence == POWERLESS) {
-        server_crash(server, absence == POWERLESS);
+    if (absence < PAUSED) {
+        sim_js_fault(server, faults[absence]);
     } else {
         server->paused_until = UINT64_MAX;
     }

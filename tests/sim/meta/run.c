@@ -56,9 +56,8 @@ static void wipe(struct world *world, struct server *server)
         seed_trace(&world->seed, "%s is removed: %s", server->name, rb_err_text(err));
         world->totals->removed += err == RB_OK;
     }
-    server_wipe(server);
+    sim_js_fault(server, FAULT_LOST_DISK);
     world->wiped++;
-    world->totals->wipes++;
 }
 
 /* Overwrites some runs of pages. The last ones of a file stay, since damage there is a torn write. */
@@ -71,14 +70,14 @@ static void damage_file(struct world *world, uint8_t *bytes, uint64_t size)
         uint32_t count =
             1 + seed_below(&world->seed, seed_chance(&world->seed, 500) ? 1 : pages - from);
         log_pages_damage(bytes, from, count);
-        seed_trace(&world->seed, "%u pages from %u of %u are damaged", count, from, pages);
+        sim_fault_note(&world->seed, FAULT_DAMAGE, "%u pages from %u of %u", count, from, pages);
     }
 }
 
 static void damage_log(struct world *world, struct server *server)
 {
     const char *name;
-    server_crash(server, true);
+    sim_js_fault(server, FAULT_POWER_LOSS);
     for (uint32_t i = 0; (name = rb_sim_disk_name(server->rig.disk, i)) != NULL; i++) {
         uint64_t size;
         uint8_t *bytes = rb_sim_disk_bytes(server->rig.disk, name, &size);
@@ -87,12 +86,11 @@ static void damage_log(struct world *world, struct server *server)
         }
     }
     world->wiped++;
-    world->totals->damages++;
 }
 
 static void back_up(struct world *world, struct server *server)
 {
-    server_crash(server, true);
+    sim_js_fault(server, FAULT_POWER_LOSS);
     seed_trace(&world->seed, "%s is backed up", server->name);
     disk_copy_take(&world->backup, server->rig.disk);
     world->backed_up = server;
@@ -100,11 +98,10 @@ static void back_up(struct world *world, struct server *server)
 
 static void restore(struct world *world, struct server *server)
 {
-    server_crash(server, true);
-    seed_trace(&world->seed, "%s gets its backup", server->name);
+    sim_js_fault(server, FAULT_POWER_LOSS);
+    sim_fault_note(&world->seed, FAULT_OLD_BACKUP, "%s", server->name);
     disk_copy_put_back(&world->backup, server->rig.disk);
     world->wiped = WIPES_MAX;
-    world->totals->restores++;
 }
 
 /* Its streams go to others, one by one. */
@@ -123,21 +120,18 @@ static void empty(struct world *world, struct server *server)
 static void break_servers(struct world *world)
 {
     struct seed *seed = &world->seed;
-    struct servers *servers = &world->servers;
     struct server *server = some_server(world);
     if (seed_chance(seed, 2)) {
-        server->paused_until = servers->now_ns + seed_below(seed, 600) * MS;
+        sim_js_fault(server, FAULT_PAUSE);
     }
     if (server->up && seed_chance(seed, 1)) {
-        server_hold_disk(server, servers->now_ns + 1 + seed_below(seed, 1500) * MS);
+        sim_js_fault(server, FAULT_HUNG_DISK);
     }
     if (seed_chance(seed, 1)) {
-        server_close(server);
-        world->totals->closes++;
+        sim_js_fault(server, FAULT_STOP);
     }
     if (server->up && seed_chance(seed, 2)) {
-        server_crash(server, seed_chance(seed, 600));
-        world->totals->crashes++;
+        sim_js_fault(server, sim_fault_draw_crash(seed));
     }
     if (world->restores && world->backed_up == NULL && seed_chance(seed, 10)) {
         back_up(world, server);
@@ -151,53 +145,24 @@ static void break_servers(struct world *world)
         empty(world, server);
     }
     if (seed_below(seed, 4000) == 0) {
-        seed_trace(seed, "the power goes");
-        for (uint32_t i = 0; i < servers->count; i++) {
-            server_crash(&servers->server[i], true);
-        }
+        sim_js_fault(server, FAULT_BLACKOUT);
     }
 }
 
-static void break_lanes(struct world *world)
+static uint32_t victim(void *world)
 {
-    struct seed *seed = &world->seed;
-    struct servers *servers = &world->servers;
-    uint32_t a = seed_below(seed, servers->count), b = seed_below(seed, servers->count);
-    if (seed_chance(seed, 4)) {
-        servers->lanes.cut[a][b] = !servers->lanes.cut[a][b];
-    }
-    if (seed_chance(seed, 3)) {
-        a = some_server(world)->number;
-        for (uint32_t i = 0; i < servers->count; i++) {
-            servers->lanes.cut[a][i] = servers->lanes.cut[i][a] = true; /* alone */
-        }
-    }
-    if (seed_chance(seed, 5)) {
-        memset(servers->lanes.cut, 0, sizeof(servers->lanes.cut));
-    }
-    if (a != b && seed_chance(seed, 3)) {
-        servers_break(servers, a, b, seed_chance(seed, 500));
-        world->totals->breaks++;
-    }
+    return some_server(world)->number;
 }
 
-static void heal(struct world *world)
-{
-    seed_trace(&world->seed, "all heals");
-    memset(world->servers.lanes.cut, 0, sizeof(world->servers.lanes.cut));
-    for (uint32_t i = 0; i < world->servers.count; i++) {
-        struct server *server = &world->servers.server[i];
-        server->paused_until = 0;
-        server_start(server);
-        server_hold_disk(server, 0);
-    }
-}
+static const struct js_lanes_faults lane_faults = {
+    .one_way_cut = 4, .cut = 3, .heal = 5, .breaks = 3, .victim = victim
+};
 
 static void run_for(struct world *world, uint64_t ms, bool broken)
 {
     for (uint64_t i = 0; i < ms && !world->seed.failed; i++) {
         if (broken && seed_chance(&world->seed, world->trouble)) {
-            break_lanes(world);
+            js_lanes_hurt(&world->servers.lanes, &lane_faults, world);
             break_servers(world);
         }
         client_turn(world);
@@ -228,7 +193,7 @@ static void run_faults(struct world *world, uint64_t seed)
     user_begin(world);
     world->servers.lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
     run_for(world, FAULTS_MS, true);
-    heal(world);
+    sim_js_heal(&world->servers);
     run_for(world, HEAL_MS, false);
     world->silent = true;
     for (uint32_t i = 0; i < REST_MS && !check_rest(world) && !world->seed.failed; i++) {

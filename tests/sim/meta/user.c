@@ -127,21 +127,27 @@ static void take_ack(struct world *world, const struct server *server, uint32_t 
     }
 }
 
+static void take(void *ctx, const struct js_rig_message *message)
+{
+    struct server *server = ctx;
+    struct world *world = server->all->ctx;
+    uint32_t slot, life, value;
+    if (sscanf(message->to, "in.r.%u.%u", &slot, &life) == 2) {
+        take_answer(world, slot, life, message->body);
+    } else if (sscanf(message->to, "in.p.%u.%u.%u", &slot, &life, &value) == 3) {
+        take_ack(world, server, slot, life, value, message->body);
+    } else {
+        lister_hear(world, server, message);
+    }
+}
+
 static void hear(struct world *world)
 {
     for (uint32_t i = 0; i < world->servers.count; i++) {
-        struct js_rig *rig = &world->servers.server[i].rig;
-        for (const struct js_rig_message *at = rig->first; at != NULL; at = at->next) {
-            uint32_t slot, life, value;
-            if (sscanf(at->to, "in.r.%u.%u", &slot, &life) == 2) {
-                take_answer(world, slot, life, at->body);
-            } else if (sscanf(at->to, "in.p.%u.%u.%u", &slot, &life, &value) == 3) {
-                take_ack(world, &world->servers.server[i], slot, life, value, at->body);
-            } else {
-                lister_hear(world, &world->servers.server[i], at);
-            }
+        struct server *server = &world->servers.server[i];
+        while (server->rig.first != NULL) {
+            sim_js_hear(&world->seed, &server->rig, take, server);
         }
-        js_rig_forget(rig);
     }
 }
 

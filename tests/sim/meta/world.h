@@ -1,9 +1,9 @@
-/* world.h - servers that found a cluster and agree on its streams: run (the plan), client (proposes changes), user (uses streams), check (what has to
+/* world.h - servers that found a cluster and agree on its streams: run (the plan), proposals (of changes), user (uses streams), check (what has to
  * hold). */
 #pragma once
 
 #include "disk_copy.h"
-#include "servers_rig.h"
+#include "js_hosts.h"
 #include "sweep.h"
 
 #define NAMES_MAX 12 /* streams */
@@ -45,8 +45,8 @@ struct user_stream {
     uint64_t applied[SERVERS_RIG_MAX]; /* the last sequence that each server has acknowledged */
 };
 
-SWEEP_TOTALS(proposed, decided, refused, unknown_outcomes, leads, founded, crashes, closes, wipes,
-             breaks, compared, streams, acked, removed, emptied, damages, restores);
+SWEEP_TOTALS(proposed, decided, refused, unknown_outcomes, leads, founded, compared, streams, acked,
+             removed, emptied);
 
 struct world {
     struct seed seed;

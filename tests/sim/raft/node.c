@@ -102,21 +102,19 @@ void node_turn(struct world *world, struct node *node)
 void node_crash(struct world *world, struct node *node, bool wipe)
 {
     struct owner *owner = &node->owner;
-    seed_trace(&world->seed, "%llu crashes%s", (unsigned long long)owner->self.node,
-               wipe ? ", loses its disk" : "");
+    sim_fault_note(&world->seed, wipe ? FAULT_LOST_DISK : FAULT_POWER_LOSS, "%llu",
+                   (unsigned long long)owner->self.node);
     if (owner->written_count > 0) {
         owner_write_end(owner, seed_below(&world->seed, owner->written_count + 1));
     }
     if (wipe) {
         memset(&owner->disk, 0, offsetof(struct owner_image, items));
         owner->self.incarnation++;
-        world->totals->wipes++;
     }
     node->up = false;
     node->up_at = world->now_ms + 1 + seed_below(&world->seed, 400);
     node->read_count = 0;
     node->snapshot_at = 0;
-    world->totals->crashes++;
 }
 
 void node_start(struct world *world, struct node *node)

@@ -32,8 +32,7 @@ struct node {
     uint64_t starts_seen;
 };
 
-SWEEP_TOTALS(proposals, commits, reads, leaders, crashes, wipes, changes, snapshots, quiet_groups,
-             messages);
+SWEEP_TOTALS(proposals, commits, reads, leaders, changes, snapshots, quiet_groups, messages);
 
 struct world {
     struct seed seed;

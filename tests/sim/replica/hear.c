@@ -81,36 +81,24 @@ static void take_delivery(struct world *w, const struct js_rig_message *message)
     }
 }
 
+static void take(void *ctx, const struct js_rig_message *message)
+{
+    struct world *w = ctx;
+    if (strncmp(message->reply, "$JS.ACK.", 8) == 0) {
+        take_delivery(w, message);
+    } else if (strncmp(message->reply, "$JS.FC.", 7) == 0) {
+        js_rig_publish(&w->leader->rig, message->reply, NULL, NULL, "");
+    } else if (strncmp(message->to, "in.a.", 5) == 0 && message->len == 0) {
+        w->steady.acked[strtoull(message->to + 5, NULL, 10)] |= 2;
+        w->totals->acks++;
+    } else if (strncmp(message->to, "in.d.", 5) == 0 && message->len == 0) {
+        w->steady.delay_confirmed[strtoull(message->to + 5, NULL, 10)] = true;
+    } else if (strcmp(message->to, "in.r") == 0 && strstr(message->body, "\"error\"") != NULL) {
+        seed_trace(&w->seed, "refused: %.160s", message->body);
+    }
+}
+
 void hear_all(struct world *w)
 {
-    struct js_rig *rig = &w->leader->rig;
-    struct js_rig_message *message = rig->first;
-    uint32_t count = rig->message_count; /* answers may come at once, and are heard next time */
-    for (; count > 0 && !w->seed.failed; count--, message = message->next) {
-        seed_stir(&w->seed, rb_slice_hash(rb_slice_text(message->to)));
-        if (strncmp(message->reply, "$JS.ACK.", 8) == 0) {
-            take_delivery(w, message);
-        } else if (strncmp(message->reply, "$JS.FC.", 7) == 0) {
-            js_rig_publish(rig, message->reply, NULL, NULL, "");
-        } else if (strncmp(message->to, "in.a.", 5) == 0 && message->len == 0) {
-            w->steady.acked[strtoull(message->to + 5, NULL, 10)] |= 2;
-            w->totals->acks++;
-        } else if (strncmp(message->to, "in.d.", 5) == 0 && message->len == 0) {
-            w->steady.delay_confirmed[strtoull(message->to + 5, NULL, 10)] = true;
-        } else if (strcmp(message->to, "in.r") == 0 && strstr(message->body, "\"error\"") != NULL) {
-            seed_trace(&w->seed, "refused: %.160s", message->body);
-        }
-    }
-    /* forget what was heard, and keep the rest */
-    while (rig->first != message && rig->first != NULL) {
-        struct js_rig_message *first = rig->first;
-        rig->first = first->next;
-        rig->message_count--;
-        free(first->to);
-        free(first->subject);
-        free(first->reply);
-        free(first->payload);
-        free(first);
-    }
-    rig->last = rig->first == NULL ? NULL : rig->last;
+    sim_js_hear(&w->seed, &w->leader->rig, take, w);
 }

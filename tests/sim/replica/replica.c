@@ -236,11 +236,9 @@ void replica_rest(struct world *w)
 static void start(struct replica *r, uint32_t how)
 {
     struct world *w = r->world;
-    seed_trace(&w->seed, "replica %u at %llu %s", r->number,
-               (unsigned long long)r->stream->group.applied,
-               how == 0   ? "closes"
-               : how == 1 ? "loses power"
-                          : "is killed");
+    static const enum sim_fault ends[] = { FAULT_STOP, FAULT_POWER_LOSS, FAULT_KILL };
+    sim_fault_note(&w->seed, ends[how], "replica %u at %llu", r->number,
+                   (unsigned long long)r->stream->group.applied);
     if (how == 0) {
         js_rig_close(&r->rig);
     } else {
@@ -255,7 +253,6 @@ static void start(struct replica *r, uint32_t how)
         return;
     }
     hook(r);
-    w->totals->restarts++;
     if (r->stream->group.applied > w->log_len) {
         seed_fail(&w->seed, "replica %u has more than the log", r->number);
         return;

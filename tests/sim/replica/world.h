@@ -3,7 +3,7 @@
 #pragma once
 
 #include "digest.h"
-#include "js_rig.h"
+#include "js_hosts.h"
 #include "sweep.h"
 
 #define REPLICAS 2
@@ -47,7 +47,7 @@ struct held {
     uint64_t seq;
 };
 
-SWEEP_TOTALS(commands, publishes, deliveries, redeliveries, acks, leads, lost_commands, restarts,
+SWEEP_TOTALS(commands, publishes, deliveries, redeliveries, acks, leads, lost_commands,
              checkpoints);
 
 struct world {

@@ -40,11 +40,10 @@ void run_faults(struct run *r, bool on)
 
 static void cut(struct run *r)
 {
-    bool power = seed_chance(&r->seed, 600);
-    seed_trace(&r->seed, "%s", power ? "power cut" : "kill");
+    const enum sim_fault fault = sim_fault_draw_crash(&r->seed);
+    sim_fault_note(&r->seed, fault, "the server");
     run_pins_deinit(r);
-    store_rig_cut(&r->rig, power);
-    *(power ? &r->totals->cuts : &r->totals->kills) += 1;
+    store_rig_cut(&r->rig, fault == FAULT_POWER_LOSS);
     run_drop_gets(r, NULL);
     run_view_deinit(r);
     for (int i = 0; i < STORES; i++) {
@@ -176,28 +175,22 @@ static void work(struct run *r)
 /* Some bits of files whose names have `among` in them. */
 static void flip(struct run *r, const char *among)
 {
-    uint32_t files = 0;
-    while (rb_sim_disk_name(r->rig.disk, files) != NULL) {
-        files++;
-    }
-    for (uint32_t n = files == 0 ? 0 : 1 + seed_below(&r->seed, 3); n > 0; n--) {
-        const char *name = rb_sim_disk_name(r->rig.disk, seed_below(&r->seed, files));
-        uint64_t size = 0;
-        if (name == NULL || strstr(name, among) == NULL ||
-            rb_sim_disk_bytes(r->rig.disk, name, &size) == NULL || size == 0) {
+    for (uint32_t n = sim_disk_name_count(r->rig.disk) == 0 ? 0 : 1 + seed_below(&r->seed, 3);
+         n > 0; n--) {
+        uint64_t size;
+        const char *name = sim_disk_draw_file(&r->seed, r->rig.disk, &size);
+        if (name == NULL || strstr(name, among) == NULL) {
             continue;
         }
         uint64_t at = seed_below(
             &r->seed, (uint32_t)(seed_chance(&r->seed, 300) && size > 8192 ? 8192 : size));
-        seed_trace(&r->seed, "a bit of %s at %llu flips", name, (unsigned long long)at);
-        rb_sim_disk_flip(r->rig.disk, name, at, (uint8_t)(1 << seed_below(&r->seed, 8)));
+        sim_disk_flip(&r->seed, r->rig.disk, name, at, seed_below(&r->seed, 8));
         for (int i = 0; i < STORES; i++) {
             struct subject_store *s = &r->stores[i];
             size_t len = strlen(s->directory);
             s->flipped = s->flipped || (strncmp(name, s->directory, len) == 0 && name[len] == '/');
         }
         r->view.copy.flipped |= strncmp(name, "copy/", 5) == 0;
-        r->totals->flips++;
     }
 }
 
@@ -251,7 +244,7 @@ static void close_all(struct run *r)
     }
     model_free(&r->stores[STORES - 1].model);
     run_drop_gets(r, NULL);
-    r->totals->closes++;
+    sim_fault_note(&r->seed, FAULT_STOP, "the server");
 }
 
 static void end_session(struct run *r)

@@ -4,6 +4,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "disks.h"
 #include "ringbus/budget.h"
 #include "model.h"
 #include "store_rig.h"
@@ -71,9 +72,9 @@ struct pending_get {
     uint64_t seq;
 };
 
-SWEEP_TOTALS(sessions, appends, removes, gets, loads, checkpoints, checkpoint_errors, cuts, kills,
-             closes, flips, damages, corrupt, scans, pressure, destroyed, moved_back, page_loads,
-             page_fetches, page_drops, lost, copies, mended, wiped);
+SWEEP_TOTALS(sessions, appends, removes, gets, loads, checkpoints, checkpoint_errors, damages,
+             corrupt, scans, pressure, destroyed, moved_back, page_loads, page_fetches, page_drops,
+             lost, copies, mended, wiped);
 
 struct run {
     struct store_rig rig;

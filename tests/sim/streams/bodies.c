@@ -9,10 +9,10 @@ static bool read_body(struct world *world, struct home *home, uint64_t seq, uint
     struct rb_message message = { 0 };
     enum rb_err err = RB_ERR_BUSY;
     for (uint32_t i = 0; err == RB_ERR_BUSY && i < PATIENCE_MS && !world->seed.failed; i++) {
-        home_wake(home);
+        server_wake(home->server);
         err = rb_msgstore_get(home->stream->store, seq, &wait, &message);
         if (err == RB_ERR_BUSY) {
-            homes_run(world);
+            servers_run(&world->all);
         }
     }
     rb_msgstore_forget(&wait);

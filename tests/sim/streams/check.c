@@ -35,7 +35,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
                   const void **ret_outcome)
 {
     struct rb_js_stream *stream = owner;
-    struct home *home = RB_CONTAINER(stream->account->js->options.ctx, struct home, rig);
+    struct home *home = home_at(stream->account->js->options.ctx);
     struct world *world = home->world;
     uint64_t hash = hash_command(command);
     if (index >= INDEX_MAX) {

@@ -47,7 +47,7 @@ static void decide(struct world *world, struct decision decision)
 {
     rb_assert(world->decision_count < DECISIONS_MAX);
     world->decisions[world->decision_count++] = decision;
-    world->decided_ns = world->now_ns;
+    world->decided_ns = world->all.now_ns;
     world->totals->decisions++;
     seed_trace(&world->seed, "decision %u: members %x, leaving %x%s", world->decision_count,
                decision.members, decision.leaving, decision.deleted ? ", deleted" : "");
@@ -57,7 +57,7 @@ static void decide(struct world *world, struct decision decision)
 
 static void settled(struct rb_js_assignment *assignment)
 {
-    struct home *home = RB_CONTAINER(assignment->account->js->options.ctx, struct home, rig);
+    struct home *home = home_at(assignment->account->js->options.ctx);
     struct world *world = home->world;
     struct decision next = *decided(world);
     if (assignment->version == world->decision_count && next.leaving != 0 &&
@@ -70,7 +70,7 @@ static void settled(struct rb_js_assignment *assignment)
 
 void decide_begin(struct home *home)
 {
-    home->rig.js->settled = settled;
+    home->rig->js->settled = settled;
     home->told_version = 0;
 }
 
@@ -126,12 +126,12 @@ static void tell(struct home *home, uint32_t version)
                                      .first = first_members(world, arena, decision->first),
                                      .first_config = first_config,
                                      .deleted = decision->deleted };
-    err = rb_js_assignment_set(js_rig_js_account(&home->rig), &doc, version, &assignment);
+    err = rb_js_assignment_set(js_rig_js_account(home->rig), &doc, version, &assignment);
     rb_assert(err == RB_OK);
     rb_js_assign(assignment);
     seed_trace(&world->seed, "home %u is told of decision %u", home->number, version);
     home->told_version = version;
-    home->due = 0;
+    home->server->due = 0;
     rb_arena_destroy(arena);
 }
 
@@ -139,10 +139,11 @@ static void tell_homes(struct world *world)
 {
     for (uint32_t i = 0; i < world->home_count && !world->mute; i++) {
         struct home *home = &world->homes[i];
-        if (home->up && home->told && !home->closing && world->now_ns >= home->paused_until &&
+        if (home->server->up && home->server->serves && !home->server->closing &&
+            world->all.now_ns >= home->server->paused_until &&
             home->told_version < world->decision_count && seed_chance(&world->seed, 100)) {
-            home_wake(home);
-            js_rig_begin(&home->rig);
+            server_wake(home->server);
+            js_rig_begin(home->rig);
             tell(home, home->told_version == 0 ? world->decision_count : home->told_version + 1);
         }
     }
@@ -174,7 +175,7 @@ void decide_turn(struct world *world)
         members = seed_chance(&world->seed, 400) ? members & -members : members; /* only one */
         decide(world, (struct decision){ .members = members, .first = members });
     } else if (!world->ends && world->decision_count + 2 < DECISIONS_MAX &&
-               world->now_ns > world->decided_ns + 300 * MS && seed_chance(&world->seed, 3)) {
+               world->all.now_ns > world->decided_ns + 300 * MS && seed_chance(&world->seed, 3)) {
         struct decision next = *decided(world);
         uint32_t before = next.members | next.leaving;
         next.members = other_members(world, next.members);
@@ -211,7 +212,7 @@ void decide_check_deleted(struct world *world)
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
         const char *name;
-        for (uint32_t at = 0; (name = rb_sim_disk_name(world->homes[i].rig.disk, at)) != NULL;
+        for (uint32_t at = 0; (name = rb_sim_disk_name(world->homes[i].rig->disk, at)) != NULL;
              at++) {
             if (strncmp(name, "streams/", 8) == 0) {
                 seed_fail(&world->seed, "home %u has %s of a deleted stream", i, name);
@@ -224,12 +225,12 @@ void decide_show(struct world *world)
 {
     for (uint32_t i = 0; i < world->home_count; i++) {
         const struct home *home = &world->homes[i];
-        for (uint32_t line = 0; line < home->rig.log_count; line++) {
-            seed_trace(&world->seed, "home %u said: %s", i, home->rig.logs[line]);
+        for (uint32_t line = 0; line < home->rig->log_count; line++) {
+            seed_trace(&world->seed, "home %u said: %s", i, home->rig->logs[line]);
         }
         if (home->stream == NULL) {
-            seed_trace(&world->seed, "home %u: %s, told %u", i, home->up ? "no replica" : "down",
-                       home->told_version);
+            seed_trace(&world->seed, "home %u: %s, told %u", i,
+                       home->server->up ? "no replica" : "down", home->told_version);
             continue;
         }
         const struct rb_js_group *group = &home->stream->group;

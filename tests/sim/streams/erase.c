@@ -25,18 +25,18 @@ void erase_some(struct home *home)
         return;
     }
     const uint32_t number = seed_below(&world->seed, SECRETS_MAX);
-    home_wake(home);
+    server_wake(home->server);
     if (number < world->secret_count && world->secret_seqs[number] != 0) {
         (void)snprintf(reply, sizeof(reply), "in.E.%u", number);
         (void)snprintf(text, sizeof(text), "{\"seq\":%llu}",
                        (unsigned long long)world->secret_seqs[number]);
-        js_rig_publish(&home->rig, "$JS.API.STREAM.MSG.DELETE." STREAM, reply, NULL, text);
+        js_rig_publish(home->rig, "$JS.API.STREAM.MSG.DELETE." STREAM, reply, NULL, text);
     } else if (number >= world->secret_count) {
         secret_of(world->secret_count, secret);
         (void)snprintf(subject, sizeof(subject), "n.%s", secret);
         (void)snprintf(reply, sizeof(reply), "in.S.%u", world->secret_count++);
         (void)snprintf(text, sizeof(text), "Header: %s\r\n", secret);
-        js_rig_publish(&home->rig, subject, reply, text, secret);
+        js_rig_publish(home->rig, subject, reply, text, secret);
     }
 }
 
@@ -59,7 +59,7 @@ bool erase_hear(struct home *home, const struct js_rig_message *message)
 static bool some_home_wipes(struct world *world)
 {
     for (uint32_t i = 0; i < world->home_count; i++) {
-        const struct rb_js *js = world->homes[i].rig.js;
+        const struct rb_js *js = world->homes[i].rig->js;
         if (js != NULL && (rb_msgwipe_any(js->store_home) ||
                            rb_js_has_state(js->log, RB_JS_HOME_GROUP, RB_JS_STATE_ERASING, 0))) {
             return true;
@@ -72,7 +72,7 @@ static void search_file(struct home *home, const char *name)
 {
     struct world *const world = home->world;
     uint64_t size = 0;
-    const uint8_t *const bytes = rb_sim_disk_bytes(home->rig.disk, name, &size);
+    const uint8_t *const bytes = rb_sim_disk_bytes(home->rig->disk, name, &size);
     for (const uint8_t *at = bytes;
          size > 0 && (at = memmem(at, size - (size_t)(at - bytes), "~secret~", 8)) != NULL; at++) {
         const unsigned long number = strtoul((const char *)at + 8, NULL, 10);
@@ -93,12 +93,12 @@ void erase_check(struct world *world)
         if (world->seed.failed) {
             return;
         }
-        homes_run(world);
+        servers_run(&world->all);
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
         const char *name;
-        for (uint32_t at = 0;
-             is_member(world, i) && (name = rb_sim_disk_name(world->homes[i].rig.disk, at)) != NULL;
+        for (uint32_t at = 0; is_member(world, i) &&
+                              (name = rb_sim_disk_name(world->homes[i].rig->disk, at)) != NULL;
              at++) {
             if (strstr(name, ".aside") == NULL && strstr(name, ".damaged") == NULL) {
                 search_file(&world->homes[i], name);

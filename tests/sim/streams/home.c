@@ -10,55 +10,8 @@
 #include "js/stream/rules.h"
 #include "ringbus/check.h"
 #include "ringbus/msgmend.h"
-#include "storage/disk/sim.h"
 
 #define MEND_NS (300 * MS) /* until a text from another replica is in a checkpoint */
-
-static void start(struct home *home)
-{
-    js_rig_start(&home->rig);
-    home->rig.js->homes->raised = home->world->stages || home->world->settings;
-    home->staged = 0;
-    home->up = true;
-    home->told = home->making = home->closing = false;
-    home->due = 0;
-}
-
-void home_wake(struct home *home)
-{
-    home->rig.now_ns = home->clock_ns + home->world->now_ns;
-    home->due = 0;
-}
-
-void home_begin(struct world *world, uint32_t number)
-{
-    struct home *home = &world->homes[number];
-    home->world = world;
-    home->number = number;
-    js_rig_init(&home->rig, rb_env_random(&world->seed.draw));
-    home->clock_ns = home->rig.now_ns + seed_below(&world->seed, 1000000000);
-    home->rig.wall_offset_ns += seed_below(&world->seed, 1000000000);
-    home->peers =
-        (struct rb_js_peers_options){ .replication = js_lanes_add(&world->lanes, node_of(number),
-                                                                  &home->rig, &home->due),
-                                      .node = node_of(number),
-                                      .cluster = 77,
-                                      .incarnation = 1,
-                                      .heartbeat_ns = 20 * MS,
-                                      .election_ns = 200 * MS,
-                                      .tail_bytes = 100000 };
-    home->rig.peers = &home->peers;
-    home->rig.settings.server_name = name_of(number);
-    if (world->stages) {
-        home->rig.settings.segment_bytes = 64u << 10;
-        home->rig.settings.stage_message_bytes = home->rig.settings.stage_backlog_bytes = 1;
-    }
-    js_rig_listen(&home->rig, "in.>");
-    js_rig_listen(&home->rig, "push.0");
-    js_rig_listen(&home->rig, "push.1");
-    home_wake(home);
-    start(home);
-}
 
 /* ---------------------------------------------------------------- the stream */
 
@@ -67,7 +20,7 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
 {
     struct home *home = RB_CONTAINER(change, struct home, change);
     home->making = false;
-    if (home->up && outcome->error.code != 0) {
+    if (home->server->up && outcome->error.code != 0) {
         seed_fail(&home->world->seed, "home %u cannot make its replica: %s", home->number,
                   outcome->error.text);
     }
@@ -99,7 +52,7 @@ const struct rb_js_stream_config *home_read_config(struct home *home, struct rb_
     bool good = rb_doc_read(arena, &rb_js_stream_config_type,
                             rb_slice_text(config_for(home->world, variant, replicas)), true, config,
                             text) &&
-                rb_js_stream_config_valid(js_rig_js_account(&home->rig), config, arena, &error);
+                rb_js_stream_config_valid(js_rig_js_account(home->rig), config, arena, &error);
     rb_assert(good);
     return config;
 }
@@ -107,7 +60,7 @@ const struct rb_js_stream_config *home_read_config(struct home *home, struct rb_
 static void make(struct home *home)
 {
     /* one that lost its disk is none of them: its leader will add it */
-    struct rb_raft_members first = { .count = home->peers.incarnation > 1
+    struct rb_raft_members first = { .count = home->server->peers.incarnation > 1
                                                   ? 0
                                                   : home->world->home_count };
     for (uint32_t i = 0; i < first.count; i++) {
@@ -123,14 +76,14 @@ static void make(struct home *home)
                                           .created_ns = 1700000000 };
     home->making = true;
     home->change = (struct rb_js_change){ .done = made };
-    rb_js_stream_create_replica(js_rig_js_account(&home->rig), config, &replica, &home->change);
+    rb_js_stream_create_replica(js_rig_js_account(home->rig), config, &replica, &home->change);
     rb_arena_destroy(arena);
 }
 
 static void look_at_stream(struct home *home)
 {
     struct world *world = home->world;
-    struct rb_js_stream *stream = js_rig_stream(&home->rig, STREAM);
+    struct rb_js_stream *stream = js_rig_stream(home->rig, STREAM);
     if (world->decides && (stream == NULL || stream != home->stream)) {
         if (home->stream != NULL) {
             seed_trace(&world->seed, "home %u has no replica any more", home->number);
@@ -156,9 +109,9 @@ static void look_at_stream(struct home *home)
     }
     home->applied = stream->group.applied;
     if (rb_msgmend_next(stream->store, 1) != 0) {
-        home->mends_until = world->now_ns + MEND_NS;
+        home->mends_until = world->all.now_ns + MEND_NS;
     }
-    uint64_t staged = rb_counter_get(&home->rig.js->stats.staged);
+    uint64_t staged = rb_counter_get(&home->rig->js->stats.staged);
     world->totals->staged += staged - home->staged;
     home->staged = staged;
     if (home->files != stream->life->store_id) {
@@ -178,56 +131,33 @@ static void look_at_stream(struct home *home)
 
 /* ---------------------------------------------------------------- turns */
 
-/* After a JetStream has ended: the next one starts a while later. */
-static void down(struct home *home)
+static void start(struct server *server)
 {
+    struct home *home = home_at(&server->rig);
+    server_wake(server);
+    js_rig_start(home->rig);
+    home->rig->js->homes->raised = home->world->stages || home->world->settings;
+    home->staged = 0;
+    home->making = false;
+    server->up = true;
+}
+
+static void ended(struct server *server)
+{
+    struct home *home = home_at(&server->rig);
     struct world *world = home->world;
-    world->spread |= world->now_ns < home->mends_until && world->flipped != home->number + 1;
-    home->up = false;
+    world->spread |= world->all.now_ns < home->mends_until && world->flipped != home->number + 1;
     home->stream = NULL;
-    home->up_at = world->now_ns + 1 + seed_below(&world->seed, 1500000000);
-}
-
-void homes_break(struct world *world, uint32_t a, uint32_t b, bool told)
-{
-    world->totals->breaks++;
-    js_lanes_break(&world->lanes, a, b, told);
-}
-
-static void break_all(struct home *home)
-{
-    for (uint32_t i = 0; i < home->world->home_count; i++) {
-        homes_break(home->world, home->number, i, true);
-    }
-}
-
-void home_hold_disk(struct home *home, uint64_t until_ns)
-{
-    rb_sim_disk_hold(home->rig.disk, until_ns != 0);
-    home->held_until = until_ns;
-    home->due = 0;
 }
 
 void home_checkpoint(struct home *home)
 {
-    if (home->stream != NULL && !home->closing) {
-        home_wake(home);
-        js_rig_begin(&home->rig);
+    if (home->stream != NULL && !home->server->closing) {
+        server_wake(home->server);
+        js_rig_begin(home->rig);
         rb_js_checkpoint(home->stream, true);
         home->world->totals->checkpoints++;
     }
-}
-
-void home_crash(struct home *home, bool power)
-{
-    home_hold_disk(home, 0);
-    seed_trace(&home->world->seed, "home %u %s", home->number,
-               power ? "loses its power" : "is killed");
-    home->up = false;
-    break_all(home);
-    js_rig_cut(&home->rig, power);
-    home->world->totals->crashes++;
-    down(home);
 }
 
 /* Every replica is a voter, by what is committed and by what it says of itself. */
@@ -248,7 +178,7 @@ static bool all_vote(const struct world *world)
         const struct rb_raft_member *member = &point.members.member[i];
         const struct home *home = &world->homes[home_of(world, member->id.node)];
         count +=
-            member->voter && home->stream != NULL && !home->closing &&
+            member->voter && home->stream != NULL && !home->server->closing &&
             rb_js_group_status(&home->stream->group).self.incarnation == member->id.incarnation;
     }
     return leaders == 1 && count >= 3 && count == point.members.count;
@@ -271,24 +201,24 @@ void home_harm(struct home *home)
     }
     home->harmed_at = home->applied;
     (void)snprintf(begin, sizeof(begin), "streams/%llu/", (unsigned long long)home->files);
-    home_crash(home, true);
+    sim_js_fault(home->server, FAULT_POWER_LOSS);
     bool flips = seed_chance(&world->seed, 500) &&
                  (world->flipped == 0 || world->flipped == home->number + 1);
-    for (uint32_t i = 0; (name = rb_sim_disk_name(home->rig.disk, i)) != NULL; i++) {
+    for (uint32_t i = 0; (name = rb_sim_disk_name(home->rig->disk, i)) != NULL; i++) {
         uint64_t size;
         if (strncmp(name, begin, strlen(begin)) != 0 || !seed_chance(&world->seed, 500)) {
             continue;
         }
-        (void)rb_sim_disk_bytes(home->rig.disk, name, &size);
-        seed_trace(&world->seed, "home %u: %s %s", home->number, name, flips ? "flips" : "is lost");
+        (void)rb_sim_disk_bytes(home->rig->disk, name, &size);
         if (flips) {
             for (uint32_t bit = 0; bit < 4 && size > 0; bit++) {
                 uint64_t at = rb_env_random(&world->seed.draw) % size;
-                world->totals->flips += rb_sim_disk_flip(home->rig.disk, name, at, 4);
+                sim_disk_flip(&world->seed, home->rig->disk, name, at, 2);
             }
             world->flipped = home->number + 1;
         } else {
-            world->totals->harms += rb_sim_disk_unlink(home->rig.disk, name);
+            sim_fault_note(&world->seed, FAULT_LOST_FILE, "%s", name);
+            (void)rb_sim_disk_unlink(home->rig->disk, name);
             i--; /* another name took its place */
         }
     }
@@ -297,122 +227,117 @@ void home_harm(struct home *home)
 void home_wipe(struct home *home)
 {
     struct world *world = home->world;
-    if (!home->up || !all_vote(world) || (world->decides && decided(world)->leaving != 0)) {
+    if (!home->server->up || !all_vote(world) || (world->decides && decided(world)->leaving != 0)) {
         return;
     }
-    world->decided_ns = world->now_ns + 200 * MS; /* a group of two must not lose one of them */
-    home_crash(home, true);
-    seed_trace(&world->seed, "home %u loses its disk", home->number);
-    js_rig_new_disk(&home->rig, rb_env_random(&world->seed.draw));
-    home->peers.incarnation++;
+    world->decided_ns = world->all.now_ns + 200 * MS; /* a group of two must not lose one of them */
+    sim_js_fault(home->server, FAULT_LOST_DISK);
+    home->server->peers.incarnation++;
     home->applied = home->files = 0;
     world->wiped++;
-    world->totals->wipes++;
-}
-
-void home_close(struct home *home)
-{
-    if (!home->closing) {
-        seed_trace(&home->world->seed, "home %u closes", home->number);
-        home->closing = true;
-        home_wake(home);
-        js_rig_begin(&home->rig);
-        rb_js_close(home->rig.js);
-        home->world->totals->closes++;
-    }
 }
 
 static void set_due(struct home *home, bool worked)
 {
     struct world *world = home->world;
-    uint64_t now_ns = home->rig.now_ns, due = rb_js_due(home->rig.js);
-    uint64_t disk = rb_sim_disk_due(home->rig.disk), duties = rb_js_assign_due(home->rig.js);
+    uint64_t now_ns = home->rig->now_ns, due = rb_js_due(home->rig->js);
+    uint64_t disk = rb_sim_disk_due(home->rig->disk), duties = rb_js_assign_due(home->rig->js);
     due = duties < due ? duties : due;
     due = disk < due ? disk : due;
     if (worked || due <= now_ns) {
-        home->due = world->now_ns + 2000 + seed_below(&world->seed, 20000);
+        home->server->due = world->all.now_ns + 2000 + seed_below(&world->seed, 20000);
     } else {
-        home->due = due == UINT64_MAX ? due : world->now_ns + (due - now_ns);
+        home->server->due = due == UINT64_MAX ? due : world->all.now_ns + (due - now_ns);
     }
 }
 
-static void turn(struct home *home)
+static void turn(struct server *server)
 {
+    struct home *home = home_at(&server->rig);
     struct world *world = home->world;
-    home_wake(home);
-    js_rig_begin(&home->rig);
-    js_lanes_deliver(&world->lanes, home->number);
-    bool worked = rb_js_assign_turn(home->rig.js);
-    worked |= js_rig_turn(&home->rig);
-    struct rb_js *js = home->rig.js;
+    server_wake(server);
+    js_rig_begin(home->rig);
+    js_lanes_deliver(&world->all.lanes, home->number);
+    bool worked = rb_js_assign_turn(home->rig->js);
+    worked |= js_rig_turn(home->rig);
+    struct rb_js *js = home->rig->js;
     if (js->failed) {
         seed_fail(&world->seed, "home %u does not start: %s", home->number, js->failure);
         return;
     }
-    if (home->closing) {
+    if (server->closing) {
         home->applied = home->stream == NULL ? home->applied : home->stream->group.applied;
         client_hear(home);
-        if (rb_js_closed(js)) {
-            break_all(home);
-            rb_js_destroy(js);
-            home->rig.js = NULL;
-            seed_trace(&world->seed, "home %u is closed", home->number);
-            down(home);
+        if (server_closed(server)) {
             return;
         }
     } else if (js->ready_to_serve) {
-        if (!home->told) {
-            home->told = true;
-            js_rig_accounts_changed(&home->rig);
+        if (!server->serves) {
+            server->serves = true;
+            js_rig_accounts_changed(home->rig);
             decide_begin(home);
             for (uint32_t i = 0; i < world->home_count; i++) {
-                js_lanes_join(&world->lanes, home->number, i);
+                js_lanes_join(&world->all.lanes, home->number, i);
             }
         }
         look_at_stream(home);
         client_hear(home);
     }
     set_due(home, worked);
-    if (world->slow_ns > 0 && !world->ends && home->held_until == 0) {
-        home->held_until = world->now_ns + 1 + seed_below(&world->seed, world->slow_ns);
-        rb_sim_disk_hold(home->rig.disk, true);
+    if (world->slow_ns > 0 && !world->ends && server->disk_until == 0) {
+        server->disk_until = world->all.now_ns + 1 + seed_below(&world->seed, world->slow_ns);
+        rb_sim_disk_hold(home->rig->disk, true);
     }
 }
 
-void homes_run(struct world *world)
+static void begin(struct world *world, uint32_t number)
 {
-    uint64_t end = world->now_ns + MS;
-    while (world->now_ns < end && !world->seed.failed) {
-        uint64_t next = end;
-        for (uint32_t i = 0; i < world->home_count && !world->seed.failed; i++) {
-            struct home *home = &world->homes[i];
-            if (!home->up && world->now_ns >= home->up_at) {
-                home_wake(home);
-                start(home);
-            }
-            if (home->held_until != 0 && world->now_ns >= home->held_until) {
-                home_hold_disk(home, 0);
-            }
-            if (!home->up || world->now_ns < home->paused_until) {
-                continue;
-            }
-            if (world->now_ns >= home->due ||
-                world->now_ns >= js_lanes_due(&world->lanes, home->number)) {
-                turn(home);
-            }
-            uint64_t heard = js_lanes_due(&world->lanes, home->number);
-            next = home->due < next ? home->due : next;
-            next = heard < next ? heard : next;
+    struct home *home = &world->homes[number];
+    home->world = world;
+    struct server *server = home->server = &world->all.server[number];
+    home->rig = &server->rig;
+    home->number = server->number = number;
+    server->all = &world->all;
+    (void)snprintf(server->name, sizeof(server->name), "home %u", number % HOMES_MAX);
+    js_rig_init(home->rig, rb_env_random(&world->seed.draw));
+    server->clock_ns = home->rig->now_ns + seed_below(&world->seed, 1000000000);
+    home->rig->wall_offset_ns += seed_below(&world->seed, 1000000000);
+    server->peers = (struct rb_js_peers_options){
+        .replication = js_lanes_add(&world->all.lanes, node_of(number), home->rig, &server->due),
+        .node = node_of(number),
+        .cluster = 77,
+        .incarnation = 1,
+        .heartbeat_ns = 20 * MS,
+        .election_ns = 200 * MS,
+        .tail_bytes = 100000,
+    };
+    home->rig->peers = &server->peers;
+    home->rig->settings.server_name = name_of(number);
+    if (world->stages) {
+        home->rig->settings.segment_bytes = 64u << 10;
+        home->rig->settings.stage_message_bytes = home->rig->settings.stage_backlog_bytes = 1;
+    }
+    js_rig_listen(home->rig, "in.>");
+    js_rig_listen(home->rig, "push.0");
+    js_rig_listen(home->rig, "push.1");
+    start(server);
+}
+
+void homes_begin(struct world *world)
+{
+    struct servers *all = &world->all;
+    all->seed = all->lanes.seed = &world->seed;
+    all->count = world->home_count;
+    all->down_max_ns = 1500 * MS;
+    all->ctx = world;
+    all->start = start;
+    all->turn = turn;
+    all->ended = ended;
+    for (uint32_t i = 0; i < world->home_count; i++) {
+        begin(world, i);
+        if (world->decides && seed_chance(&world->seed, 200)) {
+            /* it hears of the stream when that has changed */
+            sim_js_fault(&all->server[i], FAULT_POWER_LOSS);
         }
-        world->now_ns = next <= world->now_ns ? world->now_ns + 10000 : next;
     }
-    world->now_ns = world->now_ns < end ? end : world->now_ns;
-}
-
-void home_end(struct home *home)
-{
-    if (home->up) {
-        home_crash(home, true);
-    }
-    js_rig_deinit(&home->rig);
 }

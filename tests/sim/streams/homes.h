@@ -1,12 +1,13 @@
 /* homes.h - homes of several servers, each with a replica of one stream: run (the plan), home (turns, ends and starts),
- * client (what is published and consumed), check (what has to hold). */
+ * workload (what is published and consumed), check (what has to hold). */
 #pragma once
 
 #include "digest.h"
+#include "disks.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
-#include "js_lanes.h"
+#include "js_hosts.h"
 #include "sweep.h"
 
 #define HOMES_MAX 5
@@ -21,16 +22,13 @@
 struct home {
     struct world *world;
     uint32_t number; /* its server's is one more */
-    struct js_rig rig;
-    struct rb_js_peers_options peers;
+    struct server *server;
+    struct js_rig *rig;          /* the server's */
     struct rb_js_stream *stream; /* once it serves */
     void (*apply)(void *owner, const struct rb_command *command, uint64_t index,
                   const void **ret_outcome); /* the stream's */
     struct rb_js_change change;
-    bool up, told, making, closing;
-    uint64_t clock_ns; /* its clock is ahead by this */
-    uint64_t up_at, paused_until, due;
-    uint64_t held_until;   /* its disk hangs; 0: no */
+    bool making;
     uint64_t mends_until;  /* an end before this may make it forget a damaged message */
     uint64_t lead_term;    /* in which it led last */
     uint64_t applied;      /* by its replica, which is durable */
@@ -55,16 +53,14 @@ struct record {
 };
 
 SWEEP_TOTALS(messages, sent_again, deliveries, redeliveries, acks, commands, states_compared, leads,
-             crashes, closes, pauses, stuck_disks, wipes, breaks, checkpoints, refusals, snapshots,
-             crashes_in_snapshots, decisions, flips, harms, staged, erased);
+             checkpoints, refusals, snapshots, crashes_in_snapshots, decisions, staged, erased);
 
 struct world {
     struct seed seed;
     struct totals *totals;
-    uint64_t now_ns;
     uint32_t home_count;
     struct home homes[HOMES_MAX];
-    struct js_lanes lanes;
+    struct servers all;
     uint32_t busy, trouble; /* permille per millisecond */
     uint32_t stride;        /* states are compared before each so many commands */
     uint32_t slow_ns;       /* disks take up to this long for a write; 0: no time to speak of */
@@ -107,28 +103,23 @@ struct world {
 };
 
 /* home.c */
-void home_begin(struct world *world, uint32_t number);
-void home_crash(struct home *home, bool power);
-/** In order; it takes some turns. */
-void home_close(struct home *home);
+void homes_begin(struct world *world);
 /** It loses its disk, and gets a new replica, if the others are a majority without it. */
 void home_wipe(struct home *home);
 /** It crashes, and bits flip in its files, or some are gone. */
 void home_harm(struct home *home);
-void home_hold_disk(struct home *home, uint64_t until_ns);
-/** The lanes between two homes lose what is on its way. `told`: both hear of it. */
-void homes_break(struct world *world, uint32_t a, uint32_t b, bool told);
 /** Writes a checkpoint, after which the log drops entries. */
 void home_checkpoint(struct home *home);
-void home_end(struct home *home);
-/** Before clients send to it. */
-void home_wake(struct home *home);
-/** All homes for a millisecond. */
-void homes_run(struct world *world);
+/** The home of a rig, which is also the `ctx` of its JetStream. */
+static inline struct home *home_at(struct js_rig *rig)
+{
+    const struct server *server = RB_CONTAINER(rig, struct server, rig);
+    return &((struct world *)server->all->ctx)->homes[server->number];
+}
 static inline bool home_leads(const struct home *home)
 {
-    return home->up && home->stream != NULL && home->stream->phase == RB_JS_STREAM_SERVING &&
-           rb_js_stream_leads(home->stream);
+    return home->server->up && home->stream != NULL &&
+           home->stream->phase == RB_JS_STREAM_SERVING && rb_js_stream_leads(home->stream);
 }
 
 /** The stream's configuration; valid until the next call. */

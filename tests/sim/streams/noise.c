@@ -30,7 +30,7 @@ static void publish(struct home *home)
                        "Nats-Schedule-TTL: 1s\r\n",
                        seed_below(&world->seed, SUBJECTS));
     }
-    js_rig_publish(&home->rig, subject, chance(world, 500) ? "in.r" : NULL,
+    js_rig_publish(home->rig, subject, chance(world, 500) ? "in.r" : NULL,
                    headers[0] == '\0' ? NULL : headers, "noise");
 }
 
@@ -49,7 +49,7 @@ static void publish_batch(struct home *home)
                        i == 1 && count > 1 ? 0
                        : i == count        ? 2
                                            : 1);
-        js_rig_publish(&home->rig, subject, fast ? reply : "in.r", fast ? NULL : headers, "batch");
+        js_rig_publish(home->rig, subject, fast ? reply : "in.r", fast ? NULL : headers, "batch");
     }
 }
 
@@ -59,7 +59,7 @@ static void remove_some(struct home *home)
     char body[64];
     (void)snprintf(body, sizeof(body), "{\"filter\":\"n.%u\",\"keep\":%u}",
                    seed_below(&world->seed, SUBJECTS), seed_below(&world->seed, 3));
-    js_rig_publish(&home->rig, "$JS.API.STREAM.PURGE." STREAM, "in.r", NULL, body);
+    js_rig_publish(home->rig, "$JS.API.STREAM.PURGE." STREAM, "in.r", NULL, body);
 }
 
 /* The target of the letters does not exist, so they wait until their message or the setting is removed. */
@@ -109,7 +109,7 @@ static void change_consumer(struct home *home)
                        : what == 9 ? "{}"
                                    : "");
     }
-    js_rig_publish(&home->rig, subject, "in.r", NULL, body);
+    js_rig_publish(home->rig, subject, "in.r", NULL, body);
 }
 
 static void pull(struct home *home)
@@ -117,14 +117,14 @@ static void pull(struct home *home)
     char subject[64];
     (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.MSG.NEXT." STREAM ".x%u",
                    2 + seed_below(&home->world->seed, CONSUMERS - 2));
-    js_rig_publish(&home->rig, subject, "in.z", NULL, "{\"batch\":5,\"expires\":200000000}");
+    js_rig_publish(home->rig, subject, "in.z", NULL, "{\"batch\":5,\"expires\":200000000}");
 }
 
 void noise_make(struct home *home)
 {
     struct world *world = home->world;
     uint32_t what = seed_below(&world->seed, 100);
-    home_wake(home);
+    server_wake(home->server);
     if (what < 55) {
         publish(home);
     } else if (what < 65) {
@@ -136,7 +136,7 @@ void noise_make(struct home *home)
     } else if (what < 98) {
         pull(home);
     } else if (!world->decides) {
-        js_rig_publish(&home->rig, "$JS.API.STREAM.UPDATE." STREAM, "in.r", NULL,
+        js_rig_publish(home->rig, "$JS.API.STREAM.UPDATE." STREAM, "in.r", NULL,
                        home_config(world, seed_below(&world->seed, 2)));
     }
 }
@@ -149,8 +149,7 @@ void noise_hear(struct home *home, const struct js_rig_message *message)
         seed_trace(&world->seed, "refused: %.160s", message->body);
     }
     if (strncmp(message->reply, "$JS.ACK.", 8) == 0 && chance(world, 800)) {
-        home_wake(home);
-        js_rig_publish(&home->rig, message->reply, chance(world, 500) ? "in.y" : NULL, NULL,
+        sim_js_request(home->server, message->reply, chance(world, 500) ? "in.y" : NULL, NULL,
                        verbs[seed_below(&world->seed, 6)]);
     }
 }

@@ -31,74 +31,37 @@ static void break_homes(struct world *world)
 {
     struct home *home = seed_chance(&world->seed, 500) ? the_leader(world) : some_home(world);
     if (seed_chance(&world->seed, 2)) {
-        home->paused_until = world->now_ns + seed_below(&world->seed, 600) * MS;
-        world->totals->pauses++;
+        sim_js_fault(home->server, FAULT_PAUSE);
     }
-    if (!home->up) {
+    if (!home->server->up) {
         return;
     }
     if (seed_chance(&world->seed, 1)) {
-        home_hold_disk(home, world->now_ns + 1 + seed_below(&world->seed, 1500) * MS);
-        world->totals->stuck_disks++;
+        sim_js_fault(home->server, FAULT_HUNG_DISK);
     }
     if (seed_chance(&world->seed, 1)) {
-        home_close(home);
+        sim_js_fault(home->server, FAULT_STOP);
     }
     /* a snapshot takes some ms, and may end at any step */
     bool copies =
-        home->rig.js->snapshots != NULL && rb_js_snapshots_due(home->rig.js) != UINT64_MAX;
+        home->rig->js->snapshots != NULL && rb_js_snapshots_due(home->rig->js) != UINT64_MAX;
     if (seed_chance(&world->seed, copies ? 100 : 2)) {
         world->totals->crashes_in_snapshots += copies;
-        home_crash(home, seed_chance(&world->seed, 600));
+        sim_js_fault(home->server, sim_fault_draw_crash(&world->seed));
     }
     if (seed_below(&world->seed, 4000) == 0) {
-        seed_trace(&world->seed, "the power goes");
-        for (uint32_t i = 0; i < world->home_count; i++) {
-            if (world->homes[i].up) {
-                home_crash(&world->homes[i], true);
-            }
-        }
+        sim_js_fault(home->server, FAULT_BLACKOUT);
     }
 }
 
-static void break_lanes(struct world *world)
+static uint32_t victim(void *world)
 {
-    uint32_t a = seed_below(&world->seed, world->home_count);
-    uint32_t b = seed_below(&world->seed, world->home_count);
-    if (seed_chance(&world->seed, 4)) {
-        world->lanes.cut[a][b] = !world->lanes.cut[a][b];
-    }
-    if (seed_chance(&world->seed, 3)) {
-        a = the_leader(world)->number;
-        for (uint32_t i = 0; i < world->home_count; i++) {
-            world->lanes.cut[a][i] = world->lanes.cut[i][a] = true; /* alone */
-        }
-    }
-    if (seed_chance(&world->seed, 5)) {
-        memset(world->lanes.cut, 0, sizeof(world->lanes.cut));
-    }
-    if (a != b && seed_chance(&world->seed, 3)) {
-        homes_break(world, a, b, seed_chance(&world->seed, 500));
-    }
-    if (seed_chance(&world->seed, 20)) {
-        js_lanes_join(&world->lanes, a, b);
-    }
+    return the_leader(world)->number;
 }
 
-static void heal(struct world *world)
-{
-    seed_trace(&world->seed, "all heals");
-    memset(world->lanes.cut, 0, sizeof(world->lanes.cut));
-    for (uint32_t i = 0; i < world->home_count; i++) {
-        struct home *home = &world->homes[i];
-        home->paused_until = 0;
-        home->up_at = home->up ? 0 : world->now_ns;
-        home_hold_disk(home, 0);
-        for (uint32_t other = 0; other < i; other++) {
-            js_lanes_join(&world->lanes, i, other);
-        }
-    }
-}
+static const struct js_lanes_faults lane_faults = {
+    .one_way_cut = 4, .cut = 3, .heal = 5, .breaks = 3, .join = 20, .victim = victim
+};
 
 static void run_for(struct world *world, uint64_t ms, bool broken)
 {
@@ -110,7 +73,7 @@ static void run_for(struct world *world, uint64_t ms, bool broken)
             home_harm(some_home(world));
         }
         if (broken && seed_chance(&world->seed, world->trouble)) {
-            break_lanes(world);
+            js_lanes_hurt(&world->all.lanes, &lane_faults, world);
             break_homes(world);
         }
         if (seed_chance(&world->seed, 10)) {
@@ -118,7 +81,7 @@ static void run_for(struct world *world, uint64_t ms, bool broken)
         }
         decide_turn(world);
         client_turn(world);
-        homes_run(world);
+        servers_run(&world->all);
     }
 }
 
@@ -138,8 +101,9 @@ static void forget_records(struct world *world)
     uint32_t leaders = 0;
     world->mute = true;
     for (uint32_t i = 0; i < world->home_count; i++) {
-        home_crash(&world->homes[i], seed_chance(&world->seed, 500));
-        world->homes[i].up_at = world->now_ns;
+        sim_js_fault(&world->all.server[i],
+                     seed_chance(&world->seed, 500) ? FAULT_POWER_LOSS : FAULT_KILL);
+        server_start(&world->all.server[i]);
     }
     run_for(world, MUTE_MS, false);
     for (uint32_t i = 0; i < HEAL_MS && !has_leader(world) && !world->seed.failed; i++) {
@@ -160,11 +124,10 @@ static void forget_records(struct world *world)
 static void run_seed(struct world *world)
 {
     const uint64_t seed = world->seed.number;
-    world->now_ns = MS;
-    world->seed.now_ns = &world->now_ns;
+    world->all.now_ns = MS;
+    world->seed.now_ns = &world->all.now_ns;
     world->home_count = seed_chance(&world->seed, 750) ? 3 : 5;
-    world->lanes.seed = &world->seed;
-    world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
+    world->all.lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 20 * MS : MS;
     world->stages = seed % 3 == 0;
     world->settings = seed_has_settings(seed);
     world->erases = seed % 4 == 1;
@@ -181,15 +144,11 @@ static void run_seed(struct world *world)
         world->harms = false;
         world->home_count = 5;
     }
-    for (uint32_t i = 0; i < world->home_count; i++) {
-        home_begin(world, i);
-        if (world->decides && seed_chance(&world->seed, 200)) {
-            home_crash(&world->homes[i], true); /* it hears of the stream when that has changed */
-        }
-    }
+    homes_begin(world);
     run_for(world, 1000, false);
     run_for(world, FAULTS_MS, true);
-    heal(world);
+    sim_js_heal(&world->all);
+    js_lanes_join_all(&world->all.lanes);
     run_for(world, HEAL_MS, false);
     world->ends = true;
     run_for(world, REST_MS, false);
@@ -220,9 +179,7 @@ static void run_seed(struct world *world)
         decide_show(world);
     }
     seed_stir(&world->seed, world->applied);
-    for (uint32_t i = 0; i < world->home_count; i++) {
-        home_end(&world->homes[i]);
-    }
+    servers_end(&world->all);
 }
 
 SWEEP_MAIN(world, run_seed, 0)

@@ -21,7 +21,8 @@ static struct home *some_leader(struct world *world)
     uint32_t count = 0;
     for (uint32_t i = 0; i < world->home_count; i++) {
         struct home *home = &world->homes[i];
-        if (home_leads(home) && !home->closing && world->now_ns >= home->paused_until) {
+        if (home_leads(home) && !home->server->closing &&
+            world->all.now_ns >= home->server->paused_until) {
             leaders[count++] = home;
         }
     }
@@ -32,15 +33,14 @@ static void publish(struct world *world, uint32_t key)
 {
     struct home *home = some_leader(world);
     char subject[32], reply[32], id[64];
-    world->sent_ns[key] = world->now_ns;
+    world->sent_ns[key] = world->all.now_ns;
     if (home == NULL) {
         return;
     }
     (void)snprintf(subject, sizeof(subject), "s.%u", key);
     (void)snprintf(reply, sizeof(reply), "in.p.%u", key);
     (void)snprintf(id, sizeof(id), "Nats-Msg-Id: %u\r\n", key);
-    home_wake(home);
-    js_rig_publish(&home->rig, subject, reply, id, "body");
+    sim_js_request(home->server, subject, reply, id, "body");
 }
 
 static void publish_some(struct world *world)
@@ -49,7 +49,7 @@ static void publish_some(struct world *world)
         uint32_t key = world->open[i];
         if (world->seqs[key] != 0) {
             world->open[i--] = world->open[--world->open_count];
-        } else if (world->sent_ns[key] + PATIENCE_NS < world->now_ns) {
+        } else if (world->sent_ns[key] + PATIENCE_NS < world->all.now_ns) {
             world->totals->sent_again++;
             publish(world, key);
         }
@@ -66,8 +66,7 @@ static void ask(struct world *world, const char *subject, const char *reply, con
 {
     struct home *home = some_leader(world);
     if (home != NULL) {
-        home_wake(home);
-        js_rig_publish(&home->rig, subject, reply, NULL, body);
+        sim_js_request(home->server, subject, reply, NULL, body);
     }
 }
 
@@ -76,14 +75,15 @@ static void ask(struct world *world, const char *subject, const char *reply, con
 static void ask_in_vain(struct world *world)
 {
     struct home *home = &world->homes[seed_below(&world->seed, world->home_count)];
-    if (!home->told || !home->up || home->closing || home->stream == NULL) {
+    if (!home->server->serves || !home->server->up || home->server->closing ||
+        home->stream == NULL) {
         return;
     }
-    home_wake(home);
+    server_wake(home->server);
     if (home->stream->replicated && seed_chance(&world->seed, 300)) {
-        js_rig_publish(&home->rig, "$JS.API.STREAM.DELETE." STREAM, "in.x", NULL, "");
+        js_rig_publish(home->rig, "$JS.API.STREAM.DELETE." STREAM, "in.x", NULL, "");
     } else if (!home_leads(home)) {
-        js_rig_publish(&home->rig, "$JS.API.STREAM.PURGE." STREAM, "in.n", NULL, "{\"seq\":1}");
+        js_rig_publish(home->rig, "$JS.API.STREAM.PURGE." STREAM, "in.n", NULL, "{\"seq\":1}");
     }
 }
 
@@ -117,8 +117,8 @@ void client_turn(struct world *world)
         ask_in_vain(world);
     }
     if (!world->consumer_made) {
-        if (world->consumer_asked_ns + PATIENCE_NS < world->now_ns) {
-            world->consumer_asked_ns = world->now_ns;
+        if (world->consumer_asked_ns + PATIENCE_NS < world->all.now_ns) {
+            world->consumer_asked_ns = world->all.now_ns;
             ask(world, "$JS.API.CONSUMER.CREATE." STREAM ".c.s.*", "in.c", CONSUMER);
         }
     } else if (seed_chance(&world->seed, 50)) {
@@ -134,8 +134,7 @@ static void take_answer(struct home *home, const struct js_rig_message *message)
 {
     struct world *world = home->world;
     uint32_t key = (uint32_t)strtoul(message->to + 5, NULL, 10);
-    const char *at = strstr(message->body, "\"seq\":");
-    uint64_t seq = at == NULL ? 0 : strtoull(at + 6, NULL, 10);
+    uint64_t seq = sim_number_after(message->body, "\"seq\":");
     if (seq == 0 || strstr(message->body, "\"error\"") != NULL) {
         seed_trace(&world->seed, "home %u refuses %u: %.120s", home->number, key, message->body);
         return; /* it is sent again later */
@@ -188,8 +187,9 @@ static void take_delivery(struct home *home, const struct js_rig_message *messag
     }
 }
 
-static void take(struct home *home, const struct js_rig_message *message)
+static void take(void *ctx, const struct js_rig_message *message)
 {
+    struct home *home = ctx;
     struct world *world = home->world;
     if (strncmp(message->reply, "$JS.ACK." STREAM ".c.", 11) == 0) {
         take_delivery(home, message);
@@ -220,18 +220,5 @@ static void take(struct home *home, const struct js_rig_message *message)
 /* Answers may bring further messages at once; those are heard after the home's next turn. */
 void client_hear(struct home *home)
 {
-    struct js_rig *rig = &home->rig;
-    for (uint32_t count = rig->message_count; count > 0; count--) {
-        struct js_rig_message *message = rig->first;
-        rig->first = message->next;
-        rig->last = rig->first == NULL ? NULL : rig->last;
-        rig->message_count--;
-        seed_stir(&home->world->seed, rb_slice_hash(rb_slice_text(message->to)));
-        take(home, message);
-        free(message->to);
-        free(message->subject);
-        free(message->reply);
-        free(message->payload);
-        free(message);
-    }
+    sim_js_hear(&home->world->seed, home->rig, take, home);
 }

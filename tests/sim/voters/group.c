@@ -314,7 +314,7 @@ static void fetch(struct group *group)
     group->snapshot_at = 0;
     if (!world->homes[group->snapshot_from - 1].up || !from->made ||
         rb_js_group_stopped(&from->group) ||
-        world->cut[group->snapshot_from - 1][group->home->node - 1] ||
+        world->lanes.cut[group->snapshot_from - 1][group->home->node - 1] ||
         rb_js_replica_point(&from->group, &point) != RB_OK) {
         return;
     }

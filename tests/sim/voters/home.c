@@ -39,6 +39,10 @@ void home_begin(struct world *world, uint32_t number)
     home->clock_ns = 1000000000 + seed_below(&world->seed, 2000000000);
     home->rate = 950 + seed_below(&world->seed, 100);
     home->incarnation = 1;
+    world->lanes.seed = &world->seed;
+    world->lanes.watch = voters_check_sent;
+    home->replication = js_lanes_add(&world->lanes, home->node, NULL, &home->due);
+    world->lanes.end[number].peers = &home->peers;
     rb_env_seed(&home->env, rb_env_random(&world->seed.draw));
     home->env.now_ns = home->env.wall_ns = clock_of;
     home->env.entropy = entropy;
@@ -83,7 +87,7 @@ static void opened(struct home *home)
     rb_assert(err == RB_OK);
     struct rb_js_peers_options options = {
         .relay = home->relay,
-        .replication = lanes_of(home),
+        .replication = home->replication,
         .log = home->log,
         .disk = home->disk,
         .budget = &home->budget,
@@ -105,7 +109,7 @@ static void opened(struct home *home)
         group_make(home, i);
     }
     for (uint32_t i = 0; i < world->home_count; i++) {
-        lanes_join(world, (uint32_t)home->node - 1, i);
+        js_lanes_join(&world->lanes, (uint32_t)home->node - 1, i);
     }
 }
 
@@ -179,7 +183,7 @@ void home_turn(struct home *home)
         take_event(home, &events[i]);
     }
     if (home->opened) {
-        lanes_deliver(home->world, home);
+        js_lanes_deliver(&home->world->lanes, (uint32_t)home->node - 1);
         for (uint32_t i = 0; i < home->world->group_count; i++) {
             group_turn(&home->groups[i]);
         }
@@ -202,11 +206,11 @@ void home_turn(struct home *home)
 void home_crash(struct home *home, bool power)
 {
     struct world *world = home->world;
-    seed_trace(&world->seed, "home %llu %s", (unsigned long long)home->node,
-               power ? "loses its power" : "is killed");
+    sim_fault_note(&world->seed, power ? FAULT_POWER_LOSS : FAULT_KILL, "home %u",
+                   (uint32_t)home->node);
     for (uint32_t i = 0; i < world->home_count; i++) {
-        lanes_break(world, (uint32_t)home->node - 1, i, true);
-        world->heard_at[i][home->node - 1] = 0;
+        js_lanes_break(&world->lanes, (uint32_t)home->node - 1, i, true);
+        world->lanes.heard_at[i][home->node - 1] = 0;
     }
     if (power) {
         rb_sim_disk_cut(home->disk);
@@ -237,7 +241,6 @@ void home_crash(struct home *home, bool power)
     }
     home->up = home->opened = false;
     home->up_at = world->now_ns + 1 + rb_env_random(&world->seed.draw) % 1500000000;
-    world->totals->crashes++;
 }
 
 void home_end(struct home *home)
@@ -250,28 +253,21 @@ void home_end(struct home *home)
 
 void home_faults(struct home *home, bool on)
 {
-    struct world *world = home->world;
-    struct rb_sim_disk_options options = home->disk_options;
-    options.delay_max_ns = 400000;
-    options.capacity_bytes = options.write_fail_permille = 0;
-    rb_sim_disk_hold(home->disk, false);
-    if (on && seed_chance(&world->seed, 300)) {
-        options.delay_max_ns = 1 + seed_below(&world->seed, 50000000);
-        options.delay_max_ns +=
-            options.delay_max_ns < options.delay_min_ns ? options.delay_min_ns : 0;
-    } else if (on && seed_chance(&world->seed, 300)) {
-        options.capacity_bytes = 1; /* no new files */
-        world->totals->full_disks++;
-        seed_trace(&world->seed, "the disk of home %llu is full", (unsigned long long)home->node);
-    } else if (on && seed_chance(&world->seed, 200)) {
-        rb_sim_disk_hold(home->disk, true);
-        world->totals->stuck_disks++;
-        seed_trace(&world->seed, "the disk of home %llu hangs", (unsigned long long)home->node);
-    } else if (on && seed_chance(&world->seed, 100)) {
-        options.write_fail_permille = 5;
+    struct seed *seed = &home->world->seed;
+    struct rb_sim_disk_options *options = &home->disk_options;
+    options->delay_max_ns = 400000;
+    options->capacity_bytes = options->write_fail_permille = 0;
+    seed_trace(seed, "the disk of home %u changes", (uint32_t)home->node);
+    sim_disk_fault(seed, home->disk, options, FAULT_NONE, 0);
+    if (on && seed_chance(seed, 300)) {
+        sim_disk_fault(seed, home->disk, options, FAULT_SLOW_DISK, 1 + seed_below(seed, 50000000));
+    } else if (on && seed_chance(seed, 300)) {
+        sim_disk_fault(seed, home->disk, options, FAULT_FULL_DISK, 1); /* no new files */
+    } else if (on && seed_chance(seed, 200)) {
+        sim_disk_fault(seed, home->disk, options, FAULT_HUNG_DISK, 0);
+    } else if (on && seed_chance(seed, 100)) {
+        sim_disk_fault(seed, home->disk, options, FAULT_FAILING_WRITES, 5);
     }
-    home->disk_options = options;
-    rb_sim_disk_set(home->disk, &options);
 }
 
 void homes_run(struct world *world)
@@ -290,10 +286,10 @@ void homes_run(struct world *world)
             if (!home->up || world->now_ns < home->paused_until) {
                 continue;
             }
-            uint64_t heard = home->opened ? lanes_due(world, home) : UINT64_MAX;
+            uint64_t heard = home->opened ? js_lanes_due(&world->lanes, i) : UINT64_MAX;
             if (world->now_ns >= home->due || world->now_ns >= heard) {
                 home_turn(home);
-                heard = home->opened ? lanes_due(world, home) : UINT64_MAX;
+                heard = home->opened ? js_lanes_due(&world->lanes, i) : UINT64_MAX;
             }
             next = home->due < next ? home->due : next;
             next = heard < next ? heard : next;

@@ -2,9 +2,10 @@
  * delay and break, and the checker (tests/sim/README.md). */
 #pragma once
 
+#include "disks.h"
 #include "js/replica/peers.h"
 #include "js/replica/replica.h"
-#include "storage/disk/sim.h"
+#include "js_lanes.h"
 #include "storage/log/wal.h"
 #include "sweep.h"
 
@@ -13,7 +14,6 @@
 #define INDEX_MAX 32768
 #define VALUES_MAX 65536
 #define TERMS_MAX 4096
-#define LANE_BYTES (1u << 20) /* that a lane holds before it is full */
 
 /** A state, as small as it can be: equal states have equal sums. */
 struct state {
@@ -50,6 +50,7 @@ struct home {
     struct rb_log text_log;
     struct rb_js_pools pools;
     struct rb_list ready; /* groups of one with work */
+    struct rb_replication replication;
     struct rb_js_peers *peers;
     struct rb_js_relay *relay;
     uint64_t incarnation;
@@ -59,23 +60,8 @@ struct home {
     struct group groups[GROUPS_MAX];
 };
 
-struct packet {
-    struct packet *next;
-    uint64_t at;
-    uint32_t len;
-    uint8_t bytes[];
-};
-
-/** One direction of a lane between two homes. */
-struct lane {
-    struct packet *first, *last;
-    uint32_t bytes;
-    bool told_full;
-};
-
-SWEEP_TOTALS(proposals, acknowledged, refused, unknown, reads, leads, crashes, breaks, snapshots,
-             backups, flips, changes, checkpoints, renewals, wipes, frames, frame_bytes, log_reads,
-             full_disks, stuck_disks, quiet);
+SWEEP_TOTALS(proposals, acknowledged, refused, unknown, reads, leads, snapshots, changes,
+             checkpoints, renewals, frames, frame_bytes, log_reads, quiet);
 
 enum fate { FATE_NONE, FATE_OPEN, FATE_REFUSED, FATE_APPLIED };
 
@@ -84,17 +70,13 @@ struct world {
     uint64_t now_ns;
     uint32_t home_count, group_count;
     struct home homes[HOMES_MAX];
-    struct lane lanes[HOMES_MAX][HOMES_MAX][RB_CHANNEL_COUNT]; /* from, to */
-    bool cut[HOMES_MAX][HOMES_MAX], joined[HOMES_MAX][HOMES_MAX];
-    uint64_t delay_max_ns;
+    struct js_lanes lanes;
     uint32_t body_max, busy, trouble; /* the last two: permille per millisecond */
     bool healed, large;
     bool single;       /* homes have no relay, and send as to an older release */
     struct home *hurt; /* this one lost something; until all groups are whole again */
     uint32_t plot_stage, plot_victim; /* hurt.c: the worst moment for it */
     uint64_t plot_until;
-    /* when the newest frame from a home to another was due; 0: none since that one's start */
-    uint64_t heard_at[HOMES_MAX][HOMES_MAX];
     bool backup_is_old;
     struct backup *backup; /* of an earlier disk */
     struct totals *totals;
@@ -109,14 +91,9 @@ struct world {
     uint8_t body[2u << 20];
 };
 
-/* lanes.c */
-struct rb_replication lanes_of(struct home *home);
-void lanes_deliver(struct world *world, struct home *home);
-/** When the next frame for this home arrives. */
-uint64_t lanes_due(struct world *world, const struct home *home);
-/** Frames on their way are lost. `told`: both sides hear of it. */
-void lanes_break(struct world *world, uint32_t a, uint32_t b, bool told);
-void lanes_join(struct world *world, uint32_t a, uint32_t b);
+/* promises.c */
+void voters_check_sent(struct js_lanes *lanes, uint32_t from, enum rb_channel channel,
+                       struct rb_slice frame);
 
 /* hurt.c - what costs a replica its votes: never more of them than the groups can spare */
 /** All members of all groups are voters that remember everything. */

@@ -136,18 +136,14 @@ static void flip(struct world *world, struct home *home)
 {
     uint64_t last = world->plot_stage == 0 ? 0 : last_batch(home);
     uint64_t spared = world->plot_stage == 0 ? UINT64_MAX : last > 8 ? last - 8 : 0;
-    uint32_t files = 0;
-    while (rb_sim_disk_name(home->disk, files) != NULL) {
-        files++;
-    }
-    for (uint32_t i = 1 + seed_below(&world->seed, 40); i > 0 && files > 0; i--) {
-        const char *name = rb_sim_disk_name(home->disk, seed_below(&world->seed, files));
-        uint64_t size = 0;
-        const uint8_t *bytes = rb_sim_disk_bytes(home->disk, name, &size);
-        for (uint32_t tries = 0; bytes != NULL && size > 0 && tries < 50; tries++) {
+    for (uint32_t i = 1 + seed_below(&world->seed, 40); i > 0; i--) {
+        uint64_t size;
+        const char *name = sim_disk_draw_file(&world->seed, home->disk, &size);
+        const uint8_t *bytes = name == NULL ? NULL : rb_sim_disk_bytes(home->disk, name, NULL);
+        for (uint32_t tries = 0; bytes != NULL && tries < 50; tries++) {
             uint32_t at = seed_below(&world->seed, (uint32_t)size);
             if (bytes[at] != 0 && batch_at(bytes, at) < spared) {
-                rb_sim_disk_flip(home->disk, name, at, (uint8_t)(1 << seed_below(&world->seed, 8)));
+                sim_disk_flip(&world->seed, home->disk, name, at, seed_below(&world->seed, 8));
                 break;
             }
         }
@@ -169,7 +165,7 @@ static bool is_old(struct world *world)
     }
     uint32_t from = (uint32_t)backup->home->node - 1;
     for (uint32_t to = 0; to < world->home_count; to++) {
-        if (to != from && world->heard_at[from][to] <= backup->moved_at + 100000000) {
+        if (to != from && world->lanes.heard_at[from][to] <= backup->moved_at + 100000000) {
             return false;
         }
     }
@@ -182,19 +178,15 @@ static void hurt(struct world *world, struct home *home)
     bool has_backup = world->backup != NULL && world->backup->home == home;
     if (has_backup && world->backup_is_old && seed_chance(&world->seed, 700)) {
         home_crash(home, true);
-        seed_trace(&world->seed, "home %llu gets an old backup", (unsigned long long)home->node);
+        sim_fault_note(&world->seed, FAULT_OLD_BACKUP, "home %llu", (unsigned long long)home->node);
         use_backup(world, home);
-        world->totals->backups++;
     } else if (seed_chance(&world->seed, 400)) {
         home_crash(home, true);
-        seed_trace(&world->seed, "home %llu loses its disk", (unsigned long long)home->node);
+        sim_fault_note(&world->seed, FAULT_LOST_DISK, "home %llu", (unsigned long long)home->node);
         wipe(home);
-        world->totals->wipes++;
     } else {
         home_crash(home, seed_chance(&world->seed, 500));
-        seed_trace(&world->seed, "bits of home %llu flip", (unsigned long long)home->node);
         flip(world, home);
-        world->totals->flips++;
     }
     home->up_at = world->now_ns + 1000000;
 }
@@ -208,7 +200,7 @@ static void cut_between(struct world *world,
     for (uint32_t i = 0; i < world->home_count * world->home_count; i++) {
         uint32_t a = i / world->home_count;
         uint32_t b = i % world->home_count;
-        world->cut[a][b] = apart != NULL && apart(world, a, b);
+        world->lanes.cut[a][b] = apart != NULL && apart(world, a, b);
     }
 }
 

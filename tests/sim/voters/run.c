@@ -16,34 +16,16 @@ static struct home *some_home(struct world *world)
     return &world->homes[seed_below(&world->seed, world->home_count)];
 }
 
-static void break_lanes(struct world *world)
-{
-    uint32_t a = seed_below(&world->seed, world->home_count);
-    uint32_t b = seed_below(&world->seed, world->home_count);
-    if (seed_chance(&world->seed, 6)) {
-        world->cut[a][b] = !world->cut[a][b];
-    }
-    if (seed_chance(&world->seed, 4)) {
-        for (uint32_t i = 0; i < world->home_count; i++) {
-            world->cut[a][i] = world->cut[i][a] = true; /* alone */
-        }
-    }
-    if (seed_chance(&world->seed, 4)) {
-        memset(world->cut, 0, sizeof(world->cut));
-    }
-    if (a != b && seed_chance(&world->seed, 4)) {
-        lanes_break(world, a, b, seed_chance(&world->seed, 500));
-    }
-    if (seed_chance(&world->seed, 20)) {
-        lanes_join(world, a, b);
-    }
-}
+static const struct js_lanes_faults lane_faults = {
+    .one_way_cut = 6, .cut = 4, .heal = 4, .breaks = 4, .join = 20
+};
 
 static void break_homes(struct world *world)
 {
     struct home *home = some_home(world);
     if (seed_chance(&world->seed, 2)) {
         home->paused_until = world->now_ns + seed_below(&world->seed, 600) * MS;
+        sim_fault_note(&world->seed, FAULT_PAUSE, "home %u", (uint32_t)home->node);
     }
     if (seed_chance(&world->seed, 3)) {
         home_faults(home, true);
@@ -55,7 +37,7 @@ static void break_homes(struct world *world)
         home_crash(home, seed_chance(&world->seed, 600));
     }
     if (seed_chance(&world->seed, 1) && world->hurt == NULL) {
-        seed_trace(&world->seed, "the power goes");
+        sim_fault_note(&world->seed, FAULT_BLACKOUT, "most homes");
         for (uint32_t i = 0; i < world->home_count; i++) {
             if (world->homes[i].up && seed_chance(&world->seed, 800)) {
                 home_crash(&world->homes[i], true);
@@ -97,17 +79,15 @@ static void heal(struct world *world)
     seed_trace(&world->seed, "all heals");
     world->healed = true;
     world->plot_stage = 0;
-    world->delay_max_ns = MS;
-    memset(world->cut, 0, sizeof(world->cut));
+    world->lanes.delay_max_ns = MS;
+    memset(world->lanes.cut, 0, sizeof(world->lanes.cut));
     for (uint32_t i = 0; i < world->home_count; i++) {
         struct home *home = &world->homes[i];
         home->paused_until = 0;
         home->up_at = home->up ? 0 : world->now_ns;
         home_faults(home, false);
-        for (uint32_t other = 0; other < i; other++) {
-            lanes_join(world, i, other);
-        }
     }
+    js_lanes_join_all(&world->lanes);
 }
 
 /* ---------------------------------------------------------------- the end */
@@ -144,7 +124,7 @@ static void run_for(struct world *world, uint64_t ms, bool broken, bool busy)
     for (uint64_t i = 0; i < ms && !world->seed.failed; i++) {
         bool plot = plot_goes_on(world);
         if (broken && !plot && seed_chance(&world->seed, world->trouble)) {
-            break_lanes(world);
+            js_lanes_hurt(&world->lanes, &lane_faults, world);
             break_homes(world);
         }
         if (broken && !plot && seed_chance(&world->seed, 30)) {
@@ -161,7 +141,7 @@ static void begin(struct world *world)
 {
     world->home_count = seed_chance(&world->seed, 700) ? 3 : 5;
     world->group_count = 1 + seed_below(&world->seed, SEED_GROUPS_MAX);
-    world->delay_max_ns = seed_chance(&world->seed, 200) ? 30 * MS : MS;
+    world->lanes.delay_max_ns = seed_chance(&world->seed, 200) ? 30 * MS : MS;
     world->busy = 5 + seed_below(&world->seed, seed_chance(&world->seed, 200) ? 200 : 40);
     world->trouble = seed_chance(&world->seed, 500) ? 1000 : 200;
     world->large = seed_chance(&world->seed, 50);

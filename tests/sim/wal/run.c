@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "disks.h"
 #include "log_rig.h"
 #include "model.h"
 #include "ringbus/check.h"
@@ -27,9 +28,8 @@ struct pending { /* a write in flight */
     uint64_t number; /* of its op among those accepted since the last opening, from 1 */
 };
 
-SWEEP_TOTALS(sessions, writes, acknowledged, cuts, kills, closes, stopped_logs, stuck,
-             refusals_for_space, damages, flips, lost_files, torn_batches, opens_failed, exhausted,
-             wipes);
+SWEEP_TOTALS(sessions, writes, acknowledged, stopped_logs, stuck, refusals_for_space, damages,
+             torn_batches, opens_failed, exhausted, wipes);
 
 struct run {
     struct rig rig;
@@ -463,11 +463,10 @@ static void compare(struct run *r)
 
 static void cut(struct run *r)
 {
-    bool power = seed_chance(&r->seed, 600);
-    seed_trace(&r->seed, "%s: %llu accepted, %llu acknowledged", power ? "power cut" : "kill",
-               (unsigned long long)r->op_count, (unsigned long long)r->acknowledged);
-    rig_cut(&r->rig, power);
-    *(power ? &r->totals->cuts : &r->totals->kills) += 1;
+    const enum sim_fault fault = sim_fault_draw_crash(&r->seed);
+    sim_fault_note(&r->seed, fault, "%llu accepted, %llu acknowledged",
+                   (unsigned long long)r->op_count, (unsigned long long)r->acknowledged);
+    rig_cut(&r->rig, fault == FAULT_POWER_LOSS);
     memset(r->pending, 0, sizeof(r->pending));
     r->pending_count = 0;
     r->clean = false;
@@ -619,26 +618,20 @@ static void work(struct run *r)
 /* Flips bits in one of the files, where something was written. */
 static void flip(struct run *r)
 {
-    uint32_t files = 0;
-    while (rb_sim_disk_name(r->rig.disk, files) != NULL) {
-        files++;
-    }
     for (uint32_t n = 1 + seed_below(&r->seed, 3); n > 0; n--) {
-        const char *name = rb_sim_disk_name(r->rig.disk, seed_below(&r->seed, files));
-        uint64_t size = 0;
-        if (name == NULL || rb_sim_disk_bytes(r->rig.disk, name, &size) == NULL || size == 0) {
+        uint64_t size;
+        const char *name = sim_disk_draw_file(&r->seed, r->rig.disk, &size);
+        if (name == NULL) {
             continue;
         }
         if (seed_chance(&r->seed, 50) && strstr(name, ".wal") != NULL) {
-            seed_trace(&r->seed, "%s is cut off", name);
+            sim_fault_note(&r->seed, FAULT_DAMAGE, "%s is cut off", name);
             rb_sim_disk_chop(r->rig.disk, name, seed_below(&r->seed, (uint32_t)size));
         } else {
             uint64_t at = seed_below(&r->seed, (uint32_t)size);
-            seed_trace(&r->seed, "a bit of %s at %llu flips", name, (unsigned long long)at);
-            rb_sim_disk_flip(r->rig.disk, name, at, (uint8_t)(1 << seed_below(&r->seed, 8)));
+            sim_disk_flip(&r->seed, r->rig.disk, name, at, seed_below(&r->seed, 8));
         }
         r->flipped = r->looks_torn = true;
-        r->totals->flips++;
     }
 }
 
@@ -646,16 +639,13 @@ static void flip(struct run *r)
 static void lose_files(struct run *r)
 {
     const uint32_t most = 1 + seed_below(&r->seed, 6);
-    uint32_t at = 0;
-    while (rb_sim_disk_name(r->rig.disk, at) != NULL) {
-        at++;
-    }
+    uint32_t at = sim_disk_name_count(r->rig.disk);
     for (uint32_t seen = 0; at-- > 0 && seen < most;) {
         char name[RB_DISK_NAME_MAX + 1];
         snprintf(name, sizeof(name), "%s", rb_sim_disk_name(r->rig.disk, at));
         if (strstr(name, ".wal") != NULL && (++seen == most || seed_chance(&r->seed, 500))) {
-            seed_trace(&r->seed, "%s is lost", name);
-            r->totals->lost_files += rb_sim_disk_unlink(r->rig.disk, name);
+            sim_fault_note(&r->seed, FAULT_LOST_FILE, "%s", name);
+            (void)rb_sim_disk_unlink(r->rig.disk, name);
             r->flipped = true;
         }
     }
@@ -667,9 +657,8 @@ static void end_session(struct run *r)
     if (how < 300 && !r->rig.stopped && r->disk.stuck_permille == 0) {
         faults(r, false);
         rig_close(&r->rig);
-        seed_trace(&r->seed, "closed: %llu accepted, %llu acknowledged",
-                   (unsigned long long)r->op_count, (unsigned long long)r->acknowledged);
-        r->totals->closes++;
+        sim_fault_note(&r->seed, FAULT_STOP, "%llu accepted, %llu acknowledged",
+                       (unsigned long long)r->op_count, (unsigned long long)r->acknowledged);
         r->clean = true;
         if (r->acknowledged != r->op_count && !r->rig.stopped) {
             seed_fail(&r->seed, "closed with writes that have no event");

@@ -46,7 +46,7 @@ static struct world *make_groups(uint32_t home_count, uint32_t group_count, bool
     world->totals = &totals;
     world->home_count = home_count;
     world->group_count = group_count;
-    world->delay_max_ns = 100000;
+    world->lanes.delay_max_ns = 100000;
     world->body_max = 200;
     world->large = large;
     seed_begin(&world->seed, 5, false, failure, &world->now_ns);
@@ -151,7 +151,7 @@ TEST(a_removed_command_is_told)
     struct group *old = leader_of(world);
     uint32_t cut = (uint32_t)old->home->node - 1;
     for (uint32_t i = 0; i < 3; i++) {
-        world->cut[cut][i] = world->cut[i][cut] = true;
+        world->lanes.cut[cut][i] = world->lanes.cut[i][cut] = true;
     }
     group_propose(old);
     run_for(world, 1500);
@@ -161,7 +161,7 @@ TEST(a_removed_command_is_told)
     group_propose(next);
     run_for(world, 100);
     assert_int_equal(totals.acknowledged, 1);
-    memset(world->cut, 0, sizeof(world->cut));
+    memset(world->lanes.cut, 0, sizeof(world->lanes.cut));
     run_for(world, 1000);
     assert_int_equal(totals.refused, 1);
     assert_int_equal(old->group.applied, next->group.applied);
