@@ -27,13 +27,8 @@ static void add_wish(struct wishes *wishes, struct rb_slice account, struct rb_s
     if (weight == 0 || rb_queue_kind(queue) == RB_QUEUE_LOCAL) {
         return;
     }
-    if (wishes->count == wishes->cap) {
-        wishes->cap = wishes->cap == 0 ? 256 : 2 * wishes->cap;
-        wishes->items = realloc(wishes->items, wishes->cap * sizeof(*wishes->items));
-        if (wishes->items == NULL) {
-            abort();
-        }
-    }
+    wishes->items =
+        sim_grow(wishes->items, &wishes->cap, wishes->count + 1, sizeof(*wishes->items));
     bool plain = queue.len == 0 || queue.ptr[0] == ' ';
     struct wish *wish = &wishes->items[wishes->count++];
     memset(wish, 0, sizeof(*wish));

@@ -340,87 +340,19 @@ static void check_session(struct sim_world *w, struct acct_session *s)
 
 /* ---- interest ---- */
 
-struct interest {
-    char subject[ACCT_TEXT], queue[24];
-    uint32_t shard, local;
-    uint32_t remote[RB_SHARDS_MAX];
-};
-
-static enum rb_queue_kind kind_of(const struct interest *item)
-{
-    return rb_queue_kind(rb_slice_of(item->queue, strlen(item->queue)));
-}
-
-struct interests {
-    struct sim_world *w;
-    uint32_t shard, count, cap;
-    struct interest *items;
-};
-
-static void add_interest(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
-                         const uint32_t *remote)
-{
-    struct interests *all = ctx;
-    all->items = sim_grow(all->items, &all->cap, all->count + 1, sizeof(*all->items));
-    struct interest *item = &all->items[all->count++];
-    snprintf(item->subject, ACCT_TEXT, "%.*s", RB_S_ARG(subject));
-    snprintf(item->queue, sizeof(item->queue), "%.*s", RB_S_ARG(queue));
-    item->shard = all->shard;
-    item->local = local;
-    memcpy(item->remote, remote, all->w->plan.shard_count * sizeof(*remote));
-}
-
-static void collect_interest(struct interests *all, uint32_t id)
-{
-    for (all->shard = 0; all->shard < all->w->plan.shard_count; all->shard++) {
-        sim_each_interest(all->w, all->shard, id, add_interest, all);
-    }
-}
-
-static const struct interest *find_interest(const struct interests *all, const struct interest *of,
-                                            uint32_t shard)
-{
-    for (uint32_t i = 0; i < all->count; i++) {
-        const struct interest *item = &all->items[i];
-        if (item->shard == shard && strcmp(item->subject, of->subject) == 0 &&
-            strcmp(item->queue, of->queue) == 0) {
-            return item;
-        }
-    }
-    return NULL;
-}
-
 /** Returns the subscriptions of clients and shadows on all shards; *ret_own: the server's own, as they are counted. */
 static uint32_t check_interest(struct sim_world *w, const char *account, uint32_t id,
                                uint32_t *ret_own)
 {
-    struct interests all = { .w = w };
+    struct sim_interests all = sim_list_interests(w, id);
     uint32_t local = 0;
-    collect_interest(&all, id);
+    sim_check_agreement(w, account, &all);
     for (uint32_t i = 0; i < all.count && !w->seed.failed; i++) {
-        const struct interest *item = &all.items[i];
-        bool own = kind_of(item) == RB_QUEUE_LOCAL; /* every shard has one; it counts once */
+        const struct sim_interest *item = &all.items[i];
+        bool own = item->kind == RB_QUEUE_LOCAL; /* every shard has one; it counts once */
         bool service = strncmp(item->subject, "$SYS.", 5) == 0;
         *ret_own += own ? (item->shard == 0 ? item->local : 0) : service ? item->local : 0;
         local += own || service || strncmp(item->subject, "_R_.", 4) == 0 ? 0 : item->local;
-        for (uint32_t other = 0; other < w->plan.shard_count; other++) {
-            const struct interest *theirs = find_interest(&all, item, other);
-            uint32_t truth = theirs == NULL || own ? 0 : theirs->local;
-            bool plain = item->queue[0] == '\0' || kind_of(item) == RB_QUEUE_IMPORT;
-            truth = plain && truth > 0 ? 1 : truth;
-            if (other != item->shard && item->remote[other] != truth) {
-                sim_fail(w, "%s: shard %u thinks shard %u wants '%s' '%s' %u times, not %u",
-                         account, item->shard, other, item->subject, item->queue,
-                         item->remote[other], truth);
-            }
-        }
-        /* and nobody is left out */
-        for (uint32_t other = 0; other < w->plan.shard_count && item->local > 0 && !own; other++) {
-            if (other != item->shard && find_interest(&all, item, other) == NULL) {
-                sim_fail(w, "%s: shard %u does not know that shard %u wants '%s' '%s'", account,
-                         other, item->shard, item->subject, item->queue);
-            }
-        }
     }
     free(all.items);
     return local;
@@ -548,11 +480,10 @@ void acct_check_quiet(struct sim_world *w)
 void acct_check_empty(struct sim_world *w)
 {
     for (uint32_t id = 0; id < w->node.accounts.slot_count; id++) {
-        struct interests all = { .w = w };
-        collect_interest(&all, id);
+        struct sim_interests all = sim_list_interests(w, id);
         for (uint32_t i = 0; i < all.count && !w->seed.failed; i++) {
-            const struct interest *item = &all.items[i];
-            if (kind_of(item) != RB_QUEUE_LOCAL && strncmp(item->subject, "_R_.", 4) != 0 &&
+            const struct sim_interest *item = &all.items[i];
+            if (item->kind != RB_QUEUE_LOCAL && strncmp(item->subject, "_R_.", 4) != 0 &&
                 strncmp(item->subject, "$SYS.", 5) != 0) {
                 sim_fail(w, "%.*s: shard %u still lists '%s' '%s' when all are gone",
                          RB_S_ARG(w->node.accounts.blocks[0][id].name), item->shard, item->subject,
@@ -569,14 +500,5 @@ void acct_check_empty(struct sim_world *w)
                      (long long)atomic_load(&shared->conns), (long long)atomic_load(&shared->subs));
         }
     }
-    for (uint32_t i = 0; i < w->plan.shard_count; i++) {
-        uint32_t conns = rb_sim_transport_conn_count(w->node.transports[i]);
-        if (conns != 0) {
-            sim_fail(w, "shard %u: %u connections left in the transport", i, conns);
-        }
-    }
-    if (atomic_load(&w->node.shared.conn_count) != 0) {
-        sim_fail(w, "conn_count %lld when all are gone",
-                 (long long)atomic_load(&w->node.shared.conn_count));
-    }
+    sim_check_no_conns(w);
 }

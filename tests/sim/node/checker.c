@@ -181,56 +181,6 @@ static void check_complete(struct sim_world *w)
 
 /* ---- interest ---- */
 
-struct interest {
-    char subject[SIM_TEXT_MAX], queue[SIM_TEXT_MAX];
-    uint32_t shard, local;
-    uint32_t remote[RB_SHARDS_MAX];
-};
-
-struct interests {
-    struct sim_world *w;
-    struct interest *items;
-    uint32_t count, cap, shard;
-};
-
-static void copy_text(char out[SIM_TEXT_MAX], struct rb_slice text)
-{
-    size_t len = text.len < SIM_TEXT_MAX - 1 ? text.len : SIM_TEXT_MAX - 1;
-    if (len > 0) {
-        memcpy(out, text.ptr, len);
-    }
-    out[len] = '\0';
-}
-
-static void collect_interest(void *ctx, struct rb_slice subject, struct rb_slice queue,
-                             uint32_t local, const uint32_t *remote_weight)
-{
-    struct interests *all = ctx;
-    if (rb_queue_kind(queue) == RB_QUEUE_LOCAL) {
-        return; /* the server's own */
-    }
-    all->items = sim_grow(all->items, &all->cap, all->count + 1, sizeof(*all->items));
-    struct interest *item = &all->items[all->count++];
-    copy_text(item->subject, subject);
-    copy_text(item->queue, queue);
-    item->shard = all->shard;
-    item->local = local;
-    memcpy(item->remote, remote_weight, all->w->plan.shard_count * sizeof(*remote_weight));
-}
-
-static int compare_key(const struct interest *a, const struct interest *b)
-{
-    int order = strcmp(a->subject, b->subject);
-    return order != 0 ? order : strcmp(a->queue, b->queue);
-}
-
-static int compare_interest(const void *left, const void *right)
-{
-    const struct interest *a = left, *b = right;
-    int order = compare_key(a, b);
-    return order != 0 ? order : (int)a->shard - (int)b->shard;
-}
-
 /** Subscriptions the clients believe to have. */
 static uint32_t count_believed(const struct sim_world *w, const char *subject, const char *queue)
 {
@@ -248,53 +198,23 @@ static uint32_t count_believed(const struct sim_world *w, const char *subject, c
     return count;
 }
 
-/** All shards' entries for one subject and queue. */
-static void check_interest(struct sim_world *w, const struct interest *items, uint32_t count)
-{
-    const struct interest *at[RB_SHARDS_MAX] = { NULL };
-    uint32_t local = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (at[items[i].shard] != NULL) {
-            sim_fail(w, "shard %u lists %s %s twice", items[i].shard, items->subject, items->queue);
-        }
-        at[items[i].shard] = &items[i];
-        local += items[i].local;
-    }
-    for (uint32_t self = 0; self < w->plan.shard_count; self++) {
-        for (uint32_t other = 0; other < w->plan.shard_count; other++) {
-            uint32_t truth = at[other] == NULL ? 0 : at[other]->local;
-            uint32_t known = at[self] == NULL ? 0 : at[self]->remote[other];
-            truth = items->queue[0] == '\0' && truth > 0 ? 1 : truth;
-            if (self != other && truth != known) {
-                sim_fail(w, "shard %u thinks shard %u wants '%s' '%s' %u times, not %u", self,
-                         other, items->subject, items->queue, known, truth);
-            }
-        }
-    }
-    uint32_t believed = count_believed(w, items->subject, items->queue);
-    if (believed != local) {
-        sim_fail(w, "'%s' '%s': %u subscriptions in the shards, %u in the clients", items->subject,
-                 items->queue, local, believed);
-    }
-}
-
 /** Returns the subscriptions of all shards. */
 static uint64_t check_interests(struct sim_world *w)
 {
-    struct interests all = { .w = w };
+    struct sim_interests all = sim_list_interests(w, 0);
     uint64_t local = 0;
-    for (; all.shard < w->plan.shard_count; all.shard++) {
-        sim_each_interest(w, all.shard, 0, collect_interest, &all);
-    }
-    if (all.count > 0) {
-        qsort(all.items, all.count, sizeof(*all.items), compare_interest);
-    }
-    for (uint32_t begin = 0, end; begin < all.count && !w->seed.failed; begin = end) {
-        for (end = begin; end < all.count && compare_key(&all.items[begin], &all.items[end]) == 0;
-             end++) {
-            local += all.items[end].local;
+    sim_check_agreement(w, "$G", &all);
+    for (uint32_t i = 0; i < all.count; i++) {
+        const struct sim_interest *item = &all.items[i];
+        if (!item->first || item->kind == RB_QUEUE_LOCAL) {
+            continue;
         }
-        check_interest(w, &all.items[begin], end - begin);
+        const uint32_t believed = count_believed(w, item->subject, item->queue);
+        if (believed != item->total) {
+            sim_fail(w, "'%s' '%s': %u subscriptions in the shards, %u in the clients",
+                     item->subject, item->queue, item->total, believed);
+        }
+        local += item->total;
     }
     free(all.items);
     return local;
@@ -382,21 +302,13 @@ void sim_check_quiet(struct sim_world *w)
 
 void sim_check_empty(struct sim_world *w)
 {
-    struct interests all = { .w = w };
-    for (; all.shard < w->plan.shard_count; all.shard++) {
-        sim_each_interest(w, all.shard, 0, collect_interest, &all);
-        uint32_t conns = rb_sim_transport_conn_count(w->node.transports[all.shard]);
-        if (conns != 0) {
-            sim_fail(w, "shard %u: %u connections left in the transport", all.shard, conns);
+    struct sim_interests all = sim_list_interests(w, 0);
+    for (uint32_t i = 0; i < all.count; i++) {
+        if (all.items[i].kind != RB_QUEUE_LOCAL) {
+            sim_fail(w, "shard %u still lists '%s' when all are gone", all.items[i].shard,
+                     all.items[i].subject);
         }
     }
-    if (all.count != 0) {
-        sim_fail(w, "%u subjects left when all are gone, first '%s' on shard %u", all.count,
-                 all.items[0].subject, all.items[0].shard);
-    }
-    if (atomic_load(&w->node.shared.conn_count) != 0) {
-        sim_fail(w, "conn_count %lld when all are gone",
-                 (long long)atomic_load(&w->node.shared.conn_count));
-    }
     free(all.items);
+    sim_check_no_conns(w);
 }

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "client.h"
+#include "core/account/sub.h"
 #include "node.h"
 #include "sweep.h"
 
@@ -180,9 +181,25 @@ void sim_check_end(struct sim_session *s);
 /** After a drain; begins the next epoch. */
 void sim_check_quiet(struct sim_world *w);
 void sim_check_empty(struct sim_world *w);
-/** Visits each subject and queue that a shard knows in an account. */
-void sim_each_interest(struct sim_world *w, uint32_t shard, uint32_t account,
-                       rb_sublist_visit visit, void *ctx);
+
+/* interest.c */
+/** What one shard knows of a subject and queue. */
+struct sim_interest {
+    char subject[SIM_TEXT_MAX], queue[SIM_TEXT_MAX];
+    enum rb_queue_kind kind;
+    uint32_t shard, local, remote[RB_SHARDS_MAX];
+    bool first;     /* of its subject and queue, after sim_check_agreement() */
+    uint32_t total; /* in the first: the sum of `local` of all shards */
+};
+struct sim_interests {
+    struct sim_interest *items; /* the caller frees them */
+    uint32_t count, cap;
+};
+struct sim_interests sim_list_interests(struct sim_world *w, uint32_t account);
+/** Each shard knows exactly what each other one wants. */
+void sim_check_agreement(struct sim_world *w, const char *account, struct sim_interests *all);
+/** Neither the node nor a transport has a connection. */
+void sim_check_no_conns(struct sim_world *w);
 
 /* workload.c */
 void sim_plan_draw(struct sim_world *w);
