@@ -1,6 +1,4 @@
 /* pool.c - the routes between two simulated nodes: their configuration, and whether all are there. */
-#include <stdio.h>
-
 #include "cluster/members/members.h"
 #include "world.h"
 
@@ -9,24 +7,21 @@ static bool dials(const struct plan *plan, uint32_t from, uint32_t to)
     return from != to && (plan->star ? to == 0 : plan->both_ways || to < from);
 }
 
-size_t node_write_cluster(const struct node *node, uint32_t first, uint32_t count, char *out,
-                          size_t cap)
+void node_write_cluster(const struct node *node, uint32_t first, uint32_t count, char *config)
 {
     const struct plan *plan = &node->world->plan;
     const struct terms *terms = &node->world->terms[node->index];
-    size_t len = (size_t)snprintf(
-        out, cap,
-        "cluster { name: c%u, port: %u, pool_size: %d, ping_interval: "
-        "%llums, connect_retries: 1000, compression: %s, accounts: [%s], routes [",
-        first, ROUTE_PORT, terms->pool_size, (unsigned long long)(plan->ping_ns / MS),
-        terms->compression, terms->pinned ? "A1" : "");
+    SIM_APPEND(config,
+               "cluster { name: c%u, port: %u, pool_size: %d, ping_interval: "
+               "%llums, connect_retries: 1000, compression: %s, accounts: [%s], routes [",
+               first, ROUTE_PORT, terms->pool_size, (unsigned long long)(plan->ping_ns / MS),
+               terms->compression, terms->pinned ? "A1" : "");
     for (uint32_t i = 0; i < count; i++) {
         if (dials(plan, node->index - first, i)) {
-            len += (size_t)snprintf(out + len, cap - len, " \"nats-route://10.0.0.%u:%u\",",
-                                    first + i + 1, ROUTE_PORT);
+            SIM_APPEND(config, " \"nats-route://10.0.0.%u:%u\",", first + i + 1, ROUTE_PORT);
         }
     }
-    return len + (size_t)snprintf(out + len, cap - len, " ] }\n");
+    SIM_APPEND(config, " ] }\n");
 }
 
 static struct rb_members *members_of(const struct node *node, const struct node *other,

@@ -17,9 +17,9 @@ bool topology_may_reorder(const struct world *w, uint32_t from, uint32_t to)
     return false;
 }
 
-void node_write_config(const struct node *node, char *out, size_t cap)
+void node_write_config(const struct node *node, char *config)
 {
-    (void)node_write_cluster(node, 0, node->world->plan.node_count, out, cap);
+    node_write_cluster(node, 0, node->world->plan.node_count, config);
 }
 
 void node_trace_links(const struct node *node)

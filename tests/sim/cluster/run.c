@@ -8,9 +8,7 @@
  * Each epoch ends when all is healed, the cluster is whole and stays so, and nothing moves
  * (check.c).
  */
-#include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "world.h"
 
@@ -64,23 +62,21 @@ static void draw_plan(struct world *w)
     };
 }
 
-static void write_config(const struct node *node, char out[CONFIG_BYTES])
+static void write_config(const struct node *node, char config[CONFIG_BYTES])
 {
-    size_t len = (size_t)snprintf(out, CONFIG_BYTES, "server_name: n%u\naccounts {", node->index);
+    SIM_APPEND(config, "server_name: n%u\naccounts {", node->index);
     for (uint32_t i = 0; i < ACCOUNTS; i++) {
-        len += (size_t)snprintf(out + len, CONFIG_BYTES - len,
-                                " A%u { users [{ user: u%u, password: secret }] },", i, i);
+        SIM_APPEND(config, " A%u { users [{ user: u%u, password: secret }] },", i, i);
     }
-    len += (size_t)snprintf(out + len, CONFIG_BYTES - len, "%s }\n",
-                            node->world->plan.gateway_count > 1 ? " SYS {}" : "");
-    node_write_config(node, out + len, CONFIG_BYTES - len);
+    SIM_APPEND(config, "%s }\n", node->world->plan.gateway_count > 1 ? " SYS {}" : "");
+    node_write_config(node, config);
 }
 
 /* ---- time ---- */
 
 static bool start_node(struct world *w, struct node *node)
 {
-    char config[CONFIG_BYTES];
+    char config[CONFIG_BYTES] = "";
     write_config(node, config);
     node->shard_count = 1 + seed_below(&w->seed, SHARDS_MAX);
     if (!node_start(node, config)) {
@@ -318,7 +314,7 @@ static void end_node(struct world *w, struct node *node)
 /* Most reloads change one thing. */
 static void reload(struct world *w, struct node *node)
 {
-    char config[CONFIG_BYTES];
+    char config[CONFIG_BYTES] = "";
     struct terms terms = w->terms[node->index], drawn = draw_terms(w);
     uint32_t draw = seed_below(&w->seed, 4);
     if (draw == 0) {

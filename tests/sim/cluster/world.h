@@ -144,17 +144,16 @@ bool topology_is_hurt(const struct world *w, uint32_t from, uint32_t to);
 bool topology_may_reorder(const struct world *w, uint32_t from, uint32_t to);
 /** At a quiet point: all nodes agree about interest, and no connection is left over. */
 void topology_check(struct world *w);
-/** Writes the blocks of its links. */
-void node_write_config(const struct node *node, char *out, size_t cap);
+/** Appends the blocks of its links. */
+void node_write_config(const struct node *node, char *config);
 /** It has all its links to the other nodes that are up. */
 bool node_whole(const struct node *node);
 /** Traces what it has of them. */
 void node_trace_links(const struct node *node);
 
 /* pool.c */
-/** Writes the block `cluster` of a node whose cluster has the `count` nodes from `first`. */
-size_t node_write_cluster(const struct node *node, uint32_t first, uint32_t count, char *out,
-                          size_t cap);
+/** Appends the block `cluster` of a node whose cluster has the `count` nodes from `first`. */
+void node_write_cluster(const struct node *node, uint32_t first, uint32_t count, char *config);
 /** It has all routes to another node of its cluster. */
 bool node_is_joined(const struct node *node, const struct node *other);
 /** Number of those routes. */

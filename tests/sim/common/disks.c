@@ -8,7 +8,7 @@
 void sim_disk_fault(struct seed *seed, struct rb_disk *disk, struct rb_sim_disk_options *options,
                     enum sim_fault fault, uint64_t amount)
 {
-    sim_fault_note(seed, fault, "disk, %" PRIu64, amount);
+    sim_fault_note(seed, fault, "the disk");
     switch (fault) {
     case FAULT_SLOW_DISK:
         options->delay_max_ns =

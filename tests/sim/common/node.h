@@ -1,4 +1,4 @@
-/* node.h - a simulated server: real shards over simulated transports and disks.  */
+/* node.h - a simulated server: real shards over simulated transports and disks. */
 #pragma once
 
 #include <stdbool.h>

@@ -10,11 +10,9 @@
 #include "js/stream/stream.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "inside.h"
-#include "ringbus/check.h"
 
 #define TURN_STEPS_MAX 1000 /* far less than a stream of a seed may hold */
 

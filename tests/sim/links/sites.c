@@ -82,74 +82,64 @@ bool topology_may_reorder(const struct world *w, uint32_t from, uint32_t to)
 
 /* ---- configuration ---- */
 
-struct text {
-    char *at, *end;
-};
-#define SAY(text, ...)                                                                             \
-    ((text)->at += snprintf((text)->at, (size_t)((text)->end - (text)->at), __VA_ARGS__))
-
 /* In a star a node is told of one other node only, and hears of the rest. */
-static void write_urls(struct text *text, const struct plan *plan, const struct site *site,
+static void write_urls(char *config, const struct plan *plan, const struct site *site,
                        const char *login, uint32_t port)
 {
-    SAY(text, "urls [");
-    for (uint32_t i = 0; i < (plan->star ? 1 : site->count); i++) {
-        SAY(text, " \"nats://%s10.0.0.%u:%u\",", login, site->first + i + 1, port);
-    }
-    SAY(text, " ]");
+    SIM_APPEND(config, "urls ");
+    sim_append_urls(config, site->first, plan->star ? 1 : site->count, login, port);
 }
 
-static void write_gateway(struct text *text, const struct node *node, const struct site *site)
+static void write_gateway(char *config, const struct node *node, const struct site *site)
 {
     const struct plan *plan = &node->world->plan;
-    SAY(text, "system_account: SYS\n");
-    SAY(text, "gateway { name: c%u, listen: \"10.0.0.%u:%u\", connect_retries: 1000, gateways [",
-        site->first, node->index + 1, GATEWAY_PORT);
+    SIM_APPEND(config, "system_account: SYS\n");
+    SIM_APPEND(config,
+               "gateway { name: c%u, listen: \"10.0.0.%u:%u\", connect_retries: 1000, gateways [",
+               site->first, node->index + 1, GATEWAY_PORT);
     for (uint32_t i = 0; i < (plan->star ? 1 : plan->gateway_count); i++) {
-        SAY(text, " { name: c%u, ", plan->sites[i].first);
-        write_urls(text, plan, &plan->sites[i], "", GATEWAY_PORT);
-        SAY(text, " },");
+        SIM_APPEND(config, " { name: c%u, ", plan->sites[i].first);
+        write_urls(config, plan, &plan->sites[i], "", GATEWAY_PORT);
+        SIM_APPEND(config, " },");
     }
-    SAY(text, " ] }\n");
+    SIM_APPEND(config, " ] }\n");
 }
 
-static void write_remotes(struct text *text, const struct node *node, const struct site *site,
-                          bool hub)
+static void write_remotes(char *config, const struct node *node, const struct site *site, bool hub)
 {
     for (uint32_t i = 0; i < ACCOUNTS; i++) {
         char login[32];
         (void)snprintf(login, sizeof(login), "u%u:secret@", i);
-        SAY(text, " { account: A%u, hub: %s, compression: %s, ", i, hub ? "true" : "false",
-            node->world->terms[node->index].compression);
-        write_urls(text, &node->world->plan, site, login, LEAF_PORT);
-        SAY(text, " },");
+        SIM_APPEND(config, " { account: A%u, hub: %s, compression: %s, ", i, hub ? "true" : "false",
+                   node->world->terms[node->index].compression);
+        write_urls(config, &node->world->plan, site, login, LEAF_PORT);
+        SIM_APPEND(config, " },");
     }
 }
 
-void node_write_config(const struct node *node, char *out, size_t cap)
+void node_write_config(const struct node *node, char *config)
 {
     const struct plan *plan = &node->world->plan;
     uint32_t own = site_of(plan, node->index);
     const struct site *site = &plan->sites[own];
-    struct text text = { out, out + cap };
     if (site->clustered) {
-        text.at += node_write_cluster(node, site->first, site->count, out, cap);
+        node_write_cluster(node, site->first, site->count, config);
     }
-    SAY(&text, "ping_interval: %llums\n", (unsigned long long)(plan->ping_ns / MS));
+    SIM_APPEND(config, "ping_interval: %llums\n", (unsigned long long)(plan->ping_ns / MS));
     if (own < plan->gateway_count && plan->gateway_count > 1) {
-        write_gateway(&text, node, site);
+        write_gateway(config, node, site);
     }
-    SAY(&text, "leafnodes { listen: \"10.0.0.%u:%u\", compression: %s, remotes [", node->index + 1,
-        LEAF_PORT, node->world->terms[node->index].compression);
+    SIM_APPEND(config, "leafnodes { listen: \"10.0.0.%u:%u\", compression: %s, remotes [",
+               node->index + 1, LEAF_PORT, node->world->terms[node->index].compression);
     if (site->hub != own && !site->dialled) {
-        write_remotes(&text, node, &plan->sites[site->hub], false);
+        write_remotes(config, node, &plan->sites[site->hub], false);
     }
     for (uint32_t i = 0; i < plan->site_count; i++) {
         if (plan->sites[i].hub == own && plan->sites[i].dialled) {
-            write_remotes(&text, node, &plan->sites[i], true);
+            write_remotes(config, node, &plan->sites[i], true);
         }
     }
-    SAY(&text, " ] }\n");
+    SIM_APPEND(config, " ] }\n");
 }
 
 /* ---- links ---- */

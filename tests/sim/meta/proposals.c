@@ -1,6 +1,5 @@
 /* proposals.c - proposes to make, change and delete streams, on whichever server leads. */
 #include <stdio.h>
-#include <string.h>
 
 #include "ringbus/check.h"
 #include "world.h"

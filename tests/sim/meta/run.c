@@ -5,7 +5,6 @@
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
 #include "log_pages.h"
-#include "ringbus/check.h"
 #include "storage/disk/sim.h"
 #include "world.h"
 

@@ -6,7 +6,6 @@
 
 #include "js/replica/replica.h"
 #include "js/stream/stream.h"
-#include "ringbus/check.h"
 #include "world.h"
 
 #define AGAIN_MS 3000 /* a request without an answer is sent again */

@@ -6,7 +6,6 @@
  *    must know ("_R_"), and never when each shard has its own (service imports).
  * 3. Counters of accounts are those of their members.
  */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

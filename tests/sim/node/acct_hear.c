@@ -6,7 +6,6 @@
  *    goes back, and nowhere else.
  */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "acct.h"

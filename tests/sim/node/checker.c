@@ -8,7 +8,6 @@
  * 3. Every shard knows the interest of every other one exactly.
  * 4. The server ends a connection only for a reason the model can confirm.
  */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,6 +1,4 @@
 /* run.c - ringbus_sim. A seed is of the plain simulation; with an "a" in front ("a17") of the simulation of accounts (acct.h). */
-#include <stdlib.h>
-
 #include "acct.h"
 
 static void run_seed(struct sim_world *w)

@@ -1,5 +1,4 @@
 /* turns.c - the node and its clients, turned in random order. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

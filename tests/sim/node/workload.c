@@ -1,6 +1,5 @@
 /* workload.c - what a seed does: a plan, then actions of clients between turns of shards. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "ringbus/bounds.h"

@@ -1,7 +1,5 @@
 /* run.c - a seed: some seconds of faults, then everything heals and the group must agree and go
  * quiet. */
-#include <stdlib.h>
-
 #include "world.h"
 
 #define FAULTS_MS 3000

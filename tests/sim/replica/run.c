@@ -3,9 +3,6 @@
  *   a stream on two replicas -> clients, time, changes of the lead, restarts, checkpoints -> the rest is delivered -> all is equal
  */
 
-#include <stdlib.h>
-
-#include "ringbus/check.h"
 #include "world.h"
 
 #define TURN_STEPS_MAX 1000

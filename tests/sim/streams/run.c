@@ -1,10 +1,6 @@
 /* run.c - a seed: some seconds of faults, then everything heals, and all replicas become equal. */
-#include <stdlib.h>
-#include <string.h>
-
 #include "homes.h"
 #include "js/snapshot/snapshots.h"
-#include "ringbus/check.h"
 
 #define FAULTS_MS 4000u
 #define HEAL_MS 3000u

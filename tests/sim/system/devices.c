@@ -2,7 +2,6 @@
 #include "devices.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #define PATIENCE_NS (2 * SECOND)

@@ -4,7 +4,6 @@
  * begins at a quiet point, so the others have everything.
  */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "js/stream/stream.h"

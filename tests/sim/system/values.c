@@ -5,7 +5,6 @@
  * 2. A message that was acknowledged is found, and one whose deletion was acknowledged is not.
  */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "world.h"

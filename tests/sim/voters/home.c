@@ -1,7 +1,4 @@
 /* home.c - a home: its log on a simulated disk, its turn, its end and its next start. */
-#include <stdlib.h>
-#include <string.h>
-
 #include "ringbus/check.h"
 #include "homes.h"
 

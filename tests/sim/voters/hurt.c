@@ -2,7 +2,6 @@
  * bits; and changes of members. Only one home at a time, and only when all groups have all their
  * members: acknowledged commands must survive, and each replica must become a voter again. */
 #include <stdlib.h>
-#include <string.h>
 
 #include "ringbus/check.h"
 #include "disk_copy.h"

@@ -1,9 +1,7 @@
 /* run.c - a seed: some seconds of faults, then everything heals: each group takes commands again in
  * bounded time, its members become equal, and it goes quiet. */
-#include <stdlib.h>
 #include <string.h>
 
-#include "ringbus/check.h"
 #include "homes.h"
 
 #define FAULTS_MS 6000u

@@ -5,7 +5,6 @@
  * 2. Each stream is in its cluster, and has exactly the acknowledged messages; a client of another site sees that.
  */
 #include <stdio.h>
-#include <string.h>
 
 #include "js/meta/meta.h"
 #include "ringbus/check.h"

@@ -1,7 +1,6 @@
 /* workload.c - the client of each site. It places its site's stream, and publishes to that of the site
  * before it, one message at a time, until each has its PubAck. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "world.h"
