@@ -11,5 +11,5 @@ executable('bench_js_consumer', 'bench_js_consumer.c', '../../tests/support/cons
 executable('bench_index', 'bench_index.c', dependencies: lib_storage, build_by_default: false)
 executable('bench_wal', 'bench_wal.c', dependencies: lib_storage, build_by_default: false)
 executable('bench_msgstore', 'bench_msgstore.c', dependencies: lib_storage, build_by_default: false)
-executable('bench_js_publish', 'bench_js_publish.c', dependencies: lib_js_rig_real, build_by_default: false)
-executable('bench_js_interest', 'bench_js_interest.c', dependencies: lib_js_rig_real, build_by_default: false)
+executable('bench_js_publish', 'bench_js_publish.c', dependencies: js_rigs, build_by_default: false)
+executable('bench_js_interest', 'bench_js_interest.c', dependencies: js_rigs, build_by_default: false)

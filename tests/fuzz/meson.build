@@ -32,7 +32,7 @@ fuzz_targets = {
   'archive': lib_js,
   'natsstore': [lib_js, dep_jansson],
   'js_doc': lib_js,
-  'js_api': lib_js_rig_real,
+  'js_api': js_rigs,
   'peers': voters_world,
   'wal': lib_storage,
   'segment': lib_storage,

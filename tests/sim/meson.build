@@ -1,9 +1,8 @@
 # Whole nodes in virtual time: a seed is a test case (docs/testing.md).
-system_libraries = [sim_common, rig['disk_copy'], lib_server, lib_transport, lib_core, lib_base]
 ringbus_sim = executable('ringbus_sim',
   'node/run.c', 'node/turns.c', 'node/session.c', 'node/session_hear.c', 'node/workload.c', 'node/checker.c', 'node/interest.c',
   'node/acct_model.c', 'node/acct_policy.c', 'node/acct_session.c', 'node/acct_hear.c', 'node/acct_answer.c', 'node/acct_check.c',
-  'node/acct_plan.c', 'node/acct_run.c', dependencies: system_libraries)
+  'node/acct_plan.c', 'node/acct_run.c', dependencies: simulated_nodes)
 
 subdir('wal')
 subdir('store')

@@ -45,10 +45,6 @@ consumer_wraps = declare_dependency(link_args: '-Wl,--wrap=' + ',--wrap='.join([
   'rb_js_stream_release', 'rb_js_stream_has_other_replicas', 'rb_js_advise', 'rb_js_advise_consumer', 'rb_service_wanted',
   'rb_account_has', 'rb_account_watch', 'rb_account_unwatch', 'rb_account_wanted', 'rb_js_listen', 'rb_account_unlisten']))
 
-# What the simulators link by name.
-rig = {'disk_copy': optimised_rigs, 'log_rig': optimised_rigs, 'raft_owner': optimised_rigs, 'store_rig': optimised_rigs}
-
 # JetStream of one shard by hand, or of several servers in one thread; whole servers.
-lib_js_rig_real = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_js])
-servers_rig = lib_js_rig_real
+js_rigs = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_js])
 simulated_nodes = declare_dependency(dependencies: [sim_common, optimised_rigs, lib_server])

@@ -72,7 +72,7 @@ unit_programs = {
   'cluster': simulated_nodes,
   'transport': [transport_suites, dpdk_sender, lib_transport],
   'storage': lib_storage,
-  'js': [simulated_nodes, servers_rig, voters_world, consumer_wraps, declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock')],
+  'js': [simulated_nodes, voters_world, consumer_wraps, declare_dependency(link_args: '-Wl,--wrap=pthread_mutex_lock')],
   'server': [simulated_nodes, declare_dependency(link_args: '-Wl,--wrap=getifaddrs')],
 }
 

@@ -1,6 +1,6 @@
 /* faults.h - the faults of all simulators: their names, their counts, and how they are drawn.
  *
- * disks.h does them to disks, hosts.h to whole servers and their network, homes.h and js_lanes.h
+ * disks.h does them to disks, hosts.h to whole servers and their network, js_hosts.h and js_lanes.h
  * to JetStreams without a network. A simulator only picks which, when and where. */
 #pragma once
 

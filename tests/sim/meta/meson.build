@@ -1,3 +1,3 @@
 # Servers that found a cluster and agree on its streams (docs/testing.md).
 ringbus_sim_meta = executable('ringbus_sim_meta', 'run.c', 'proposals.c', 'check.c', 'user.c', 'lister.c', 'returns.c',
-  dependencies: [sim_common, rig['disk_copy'], servers_rig])
+  dependencies: js_rigs)

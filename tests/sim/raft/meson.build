@@ -1,6 +1,6 @@
 # Consensus alone (docs/internals/raft.md).
 ringbus_sim_raft = executable('ringbus_sim_raft', 'run.c', 'node.c', 'net.c', 'check.c',
-  dependencies: [sim_common, rig['raft_owner'], lib_raft])
+  dependencies: [sim_common, optimised_rigs, lib_raft])
 
 # Schedules for etcd's raft (tests/interop/etcd-raft). Time for elections never passes in them.
 executable('ringbus_raft_schedule', 'schedule.c', '../../support/raft_owner.c', '../../support/raft_rig.c',

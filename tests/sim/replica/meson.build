@@ -1,3 +1,3 @@
 # Two replicas of a stream, fed one log (docs/testing.md).
 ringbus_sim_replica = executable('ringbus_sim_replica', 'run.c', 'replica.c', 'digest.c', 'ask.c', 'hear.c',
-  dependencies: servers_rig)
+  dependencies: js_rigs)

@@ -1,3 +1,3 @@
 # The log alone, on the simulated disk (docs/testing.md).
 ringbus_sim_wal = executable('ringbus_sim_wal', 'run.c', 'model.c',
-  dependencies: [sim_common, rig['log_rig'], lib_storage])
+  dependencies: [sim_common, optimised_rigs, lib_storage])
