@@ -120,7 +120,7 @@ if get_option('static_program')
     pie: false, c_args: '-fPIE', link_args: '-static-pie')
 endif
 if installed
-  test('manual', find_program('tests/docs.py'), args: [meson.project_source_root(), exe_ringbus], suite: 'unit', timeout: 0)
+  test('manual', find_program('tests/docs.py'), args: [meson.project_source_root(), exe_ringbus], suite: 'quick', timeout: 0)
 endif
 if get_option('sanitizers') == 'none' and not get_option('fuzz')
   lib_ringbus = both_libraries('ringbus', link_whole: all_objects, dependencies: all_deps,
@@ -131,10 +131,10 @@ if get_option('sanitizers') == 'none' and not get_option('fuzz')
     include_directories: inc_public, dependencies: all_deps))
   if installed
     alias_target('shipped', exe_ringbus, lib_ringbus.get_shared_lib(), lib_ringbus.get_static_lib())
-    test('exported', find_program('tests/unit/exported.py'), suite: 'unit',
+    test('exported', find_program('tests/unit/exported.py'), suite: 'quick',
       args: [lib_ringbus.get_shared_lib(), lib_ringbus.get_static_lib(), files('include/ringbus/ringbus.h', 'include/ringbus/auth.h')])
     if get_option('hardening')
-      test('hardened', find_program('tests/deploy/hardened.sh'), suite: 'unit', args: [exe_ringbus, lib_ringbus.get_shared_lib()])
+      test('hardened', find_program('tests/deploy/hardened.sh'), suite: 'quick', args: [exe_ringbus, lib_ringbus.get_shared_lib()])
     endif
     install_headers('include/ringbus/ringbus.h', 'include/ringbus/auth.h', subdir: 'ringbus')
     # As Requires.private, the libraries' own development packages would be needed even to link the shared one.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Which test runs in which suite (docs/testing.md). ./dev calls this after its set-up, in the top folder.
 
-  run.py gate|system|sweep|coverage [PART...]
+  run.py quick|full|system|sweep|coverage [PART...]
 
 RINGBUS_SEED: the first seed of a sweep (default: the time). RINGBUS_SECONDS: how long it runs each simulator and fuzz target (30).
 """
@@ -23,19 +23,36 @@ from support.jobs import Job
 ROOT = pathlib.Path.cwd()
 CORES = len(os.sched_getaffinity(0))
 TOOLS = str(ROOT / "build-tools" / "bin")
-ASAN, RELEASE, CHECKS = (str(ROOT / name / "ringbus") for name in ("build-asan", "build", "build-checks"))
+ASAN, TSAN, RELEASE, CHECKS = (str(ROOT / name / "ringbus") for name in ("build-asan", "build-tsan", "build", "build-checks"))
 TIMED, ALL = {"RINGBUS_CHECKS": "timed"}, {"RINGBUS_CHECKS": "all"}
 LIVE = {**ALL, "NATS_SERVER": TOOLS + "/nats-server"}
 SEED = os.environ.get("RINGBUS_SEED") or str(int(time.time()))
 SECONDS = os.environ.get("RINGBUS_SECONDS") or "30"
 
+RELEASES = ("e4f690b", "967e7b5", "6f508f9")  # 0.4.0, 0.3.0 and 0.2.0, from which a cluster is upgraded
+
+# The two suites of the gate, with the seconds of CPU time that each part may take on a 2 GHz Xeon, from a fresh clone.
+BUDGETS = {
+    "quick": {"build": 300, "features": 70, "smoke": 5, "stores": 20, "embed": 10, "sim": 10, "unit": 65},
+    "full": {"build": 700, "rolling": 40, "lint": 400, "compat": 110, "kept": 110, "tsan": 50, "smoke": 5, "interop": 520, "sim": 190,
+             "unit": 370, "corpus": 5},
+}
 GATE_SCRATCH_BYTES = 4 << 30
+
+# What the quick suite takes of the part "interop": above all the rooms that have no unit tests.
+QUICK_FEATURES = """protocol/test_exchange.py auth/test_logins.py auth/test_callout.py operator_mode/test_resolvers.py routes/test_routes.py
+leafnodes/test_leaf_handshake.py gateways/test_gateways.py mqtt/test_mqtt311.py jetstream/test_js_publish.py jetstream/test_js_pull.py
+takeover/test_takeover.py::test_recorded_store[2.15-plain-term]""".split()
+# Unit tests and features in which several shards write the tables that they share.
+TABLE_TESTS = ("budget", "work", "interest", "churn", "settle")
+TABLE_FEATURES = """jetstream/test_js_shards.py auth/test_cluster_accounts.py leafnodes/test_leaf_extension.py::test_single_edge
+monitoring/test_link_monitor.py""".split()
 
 # The values of the mark "part" in tests/features. A suite below runs each, and tests/conftest.py refuses others.
 PYTEST_PARTS = "interop smoke embed clients migration crash deploy dpdk cards systemd long faults takeover observers".split()
 
-# The gate may skip only what a machine can lack: Go, Node.js, or io_uring under a container's seccomp profile.
-GATE_SKIPS = re.compile(r": needs (Go|Node)|io_uring")
+# The gate may skip only what a machine can lack: Go, Node.js, the history of a shallow clone, or io_uring under a seccomp profile.
+GATE_SKIPS = re.compile(r": needs (Go|Node|the commit)|io_uring")
 
 # name: folder below tests/sim, seeds in the gate, further fixed seeds in the sweep
 SIMULATORS = {
@@ -148,13 +165,14 @@ def simulations(build):
     yield Job("etcd_raft", ["sh", "-c", schedules], summary=True, skip=lacks("etcdraft"))
 
 
-def tsan():
+def tsan(features, unit_tests=None):
     """TSan's shadow memory needs an address layout that newer kernels leave only without randomisation. It does not see the atomics
     of libraries that are built without it, so what OpenSSL does to its own objects is left out."""
-    options = "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"
-    return [*meson_tests("build-tsan", "threads", {"TSAN_OPTIONS": options}, ["setarch", "-R"]),
-            pytest("takeover", "interop", str(ROOT / "build-tsan/ringbus"), "features/takeover", env={"TSAN_OPTIONS": options}, workers=4,
-                   wrapper=["setarch", "-R"])]
+    env = {"TSAN_OPTIONS": "halt_on_error=1 allocator_may_return_null=1 second_deadlock_stack=1 ignore_noninstrumented_modules=1"}
+    fixed = ["setarch", "-R"]
+    found = {job.name: job for job in meson_tests("build-tsan", "threads", env, fixed)}
+    return [pytest("features", "interop", TSAN, *("features/" + path for path in features), env=env, workers=2, wrapper=fixed),
+            *(found[name] for name in unit_tests or found)]
 
 
 def epoll():
@@ -201,11 +219,32 @@ def live():
     return [Job("live", [], skip=lacks("nats-server"))] if lacks("nats-server") else found
 
 
+def old_stores():
+    """Each release's store after a kill."""
+    return [Job(path.name.split(".")[0], ["python3", "-B", "tests/compat/check_store.py", RELEASE, str(path)])
+            for path in sorted(pathlib.Path("tests/compat").glob("store-*-kill.tar.gz"))]
+
+
+def has_commit(release):
+    return subprocess.run(["sh", "-c", "git cat-file -e " + release], capture_output=True, check=False).returncode == 0
+
+
+def old_server(release):
+    return str(ROOT / "build-releases" / release / "build/ringbus")
+
+
+def upgrade(release):
+    return Job("from_" + release, ["python3", "tests/compat/check_rolling.py", old_server(release), RELEASE], ALL,
+               skip="" if has_commit(release) else "needs the commit of that release: git fetch --unshallow")
+
+
 def rolling():
-    return [Job("from_" + old.name, ["python3", "tests/compat/check_rolling.py", str(old / "build/ringbus"), RELEASE], ALL)
-            for old in sorted(pathlib.Path("build-releases").iterdir())] + [
-        pytest("mqtt", "migration", RELEASE, "features/mqtt/test_mqtt_old_leader.py", workers=2,
-               env=ALL | {"OLD_SERVER": os.path.abspath("build-releases/967e7b5/build/ringbus")})]
+    return [*map(upgrade, RELEASES), pytest("mqtt", "migration", RELEASE, "features/mqtt/test_mqtt_old_leader.py", workers=2,
+                                            env=ALL | {"OLD_SERVER": old_server("967e7b5")})]
+
+
+def smoke(server):
+    return [pytest("smoke", "smoke", server, "features/crash/test_smoke.py")]
 
 
 def stalls():
@@ -229,12 +268,21 @@ def untimed_parts(variant):
 
 # suite: {part: (the variants of "./dev build" that it needs, a function that returns its jobs)}
 SUITES = {
-    "gate": {
+    "quick": {
+        "features": (["quick"], lambda: [pytest("features", "interop", RELEASE, *("features/" + path for path in QUICK_FEATURES), workers=4)]),
+        "smoke": (["quick"], lambda: smoke(RELEASE)),
+        "stores": (["quick"], old_stores),
+        "embed": (["quick"], lambda: [pytest("embed", "embed", RELEASE, "features/embedding")]),
+        "sim": (["quick"], lambda: [simulator("system", "system", "--seeds", SIMULATORS["system"][1], build="build")]),
+        "unit": (["quick"], lambda: meson_tests("build", "quick")),
+    },
+    "full": {
+        "rolling": (["shipped", *("release-" + commit for commit in RELEASES[:1] if has_commit(commit))], lambda: [upgrade(RELEASES[0])]),
         "lint": ([], lambda: [Job("lint", ["./dev", "lint", "--no-analyzer"])]),
         "compat": (["shipped"], compat),
         "kept": (["simulators"], lambda: kept_seeds(LONG_LISTS, "build")),
-        "smoke": (["asan"], lambda: [pytest("smoke", "smoke", ASAN, "features/crash/test_smoke.py")]),
-        "embed": (["shipped"], lambda: [pytest("embed", "embed", RELEASE)]),
+        "tsan": (["tsan-tables"], lambda: tsan(TABLE_FEATURES, TABLE_TESTS)),
+        "smoke": (["asan"], lambda: smoke(ASAN)),
         **untimed_parts("asan"),
     },
     "coverage": {
@@ -256,14 +304,14 @@ SUITES = {
         "deploy": (["release"], lambda: [*meson_tests("build", "deploy", ALL), pytest("manuals", "deploy", RELEASE, env=ALL)]),
         "embed": (["shipped"], lambda: [pytest("embed", "embed", RELEASE, env=with_nats_server())]),
         "epoll": (["release"], epoll),
-        "tsan": (["tsan"], tsan),
+        "tsan": (["tsan"], lambda: tsan(["takeover"])),
         "dpdk": (["dpdk-tests"], dpdk),
-        "clang": (["clang"], lambda: [pytest("smoke", "smoke", str(ROOT / "build-clang/ringbus"), "features/crash/test_smoke.py")]),
+        "clang": (["clang"], lambda: smoke(str(ROOT / "build-clang/ringbus"))),
         "analyzer": ([], lambda: [Job("lint", ["./dev", "lint"]), Job("workflow", ["actionlint"], skip=lacks("actionlint"))]),
     },
     "sweep": {
         "live": (["checks", "release"], live),
-        "rolling": (["shipped", "releases"], rolling),
+        "rolling": (["shipped", *("release-" + commit for commit in RELEASES)], rolling),
         "seeds": (["asan"], new_seeds),
         "fuzz": (["fuzz"], fuzz),
         "faults": (["release"], lambda: [wal_kill("--rounds", "100", "--seed", SEED),
@@ -314,20 +362,23 @@ def main():
         os.environ.pop(name, None)
     os.environ["PATH"] = TOOLS + os.pathsep + os.environ["PATH"]
     logs, began, built, results, together = pathlib.Path("build-logs", suite), time.monotonic(), {}, [], []
-    for name in chosen or parts:
-        variants, make_jobs = parts[name]
-        if build(variants, built, results, logs):
-            found = [(name, job) for job in make_jobs()]
-            if suite in ("gate", "coverage"):
-                together += found
-            else:
-                results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)
-    with scratch_folder() as os.environ["TMPDIR"]:
-        if together:
-            subprocess.run(["sh", "tests/support/certs.sh", certs := os.environ["TMPDIR"] + "/certs"], check=True)
-            os.environ["RINGBUS_CERTS"] = certs
+    shares_machine = suite in (*BUDGETS, "coverage")
+    with scratch_folder() as scratch:
+        if shares_machine:
+            os.environ["TMPDIR"] = scratch
+            subprocess.run(["sh", "tests/support/certs.sh", scratch + "/certs"], check=True)
+            os.environ["RINGBUS_CERTS"] = scratch + "/certs"
+        for name in chosen or parts:
+            variants, make_jobs = parts[name]
+            if build(variants, built, results, logs):
+                found = [(name, job) for job in make_jobs()]
+                if shares_machine and name != "rolling":  # its clients have timeouts
+                    together += found
+                else:
+                    results += jobs.run(found, CORES if name in ONE_THREAD_EACH else 1, logs)
         results += jobs.run(together, 2 * CORES, logs)  # programs with real processes mostly wait
-    return 0 if jobs.summarize(results, time.monotonic() - began, GATE_SKIPS if suite == "gate" else re.compile("")) else 1
+    skips = GATE_SKIPS if suite in BUDGETS else re.compile("")
+    return 0 if jobs.summarize(results, time.monotonic() - began, skips, BUDGETS.get(suite)) else 1
 
 
 if __name__ == "__main__":

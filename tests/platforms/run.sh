@@ -64,7 +64,7 @@ as_a_user() {
     debian "$1"
     inside ./dev build
     inside python3 tests/platforms/serves.py ./dev run
-    inside ./dev test
+    inside .ci/run
 }
 
 # conda NAME PACKAGE...: compiler and libraries are conda-forge's, and so is the C library with which the server runs.

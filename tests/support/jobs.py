@@ -158,16 +158,18 @@ def run(jobs: Sequence[tuple[str, Job]], at_once: int, logs: pathlib.Path) -> li
         return list(pool.map(lambda item: run_one(item[0], item[1], logs), jobs))
 
 
-def summarize(results: Sequence[Result], seconds: float, allowed_skips: re.Pattern[str]) -> bool:
-    """Prints failures, the counts of each part, every skip and the totals. True: nothing failed, and something passed."""
+def summarize(results: Sequence[Result], seconds: float, allowed_skips: re.Pattern[str], budgets: Mapping[str, int] | None = None) -> bool:
+    """Prints failures, the counts and time of each part, every skip and the totals. True: nothing failed, and something passed.
+    A part over its budget does not fail, since the machine may be slow."""
     print()
     for result in results:
         print(result.report, end="")
     for part in dict.fromkeys(result.part for result in results):
         own = [result for result in results if result.part == part]
-        print("  %-9s %6d passed %4d failed %4d skipped %6.0f s of CPU" % (
-            part, sum(one.passed for one in own), sum(one.failed for one in own), sum(len(one.skips) for one in own),
-            sum(one.cpu_seconds for one in own)))
+        spent = sum(one.cpu_seconds for one in own)
+        budget = ", budget %4d s%s" % (budgets[part], " EXCEEDED" * (spent > budgets[part])) if budgets else ""
+        print("  %-9s %6d passed %4d failed %4d skipped %6.0f s of CPU%s" % (
+            part, sum(one.passed for one in own), sum(one.failed for one in own), sum(len(one.skips) for one in own), spent, budget))
     print("  %d min %02d s, set-up aside" % divmod(seconds, 60))
     skips = [skip for result in results for skip in result.skips]
     forbidden = [skip for skip in skips if not allowed_skips.search(skip)]

@@ -78,8 +78,11 @@ unit_programs = {
 
 # Tests in these folders and in server/ have threads or use the kernel's I/O: they also run under TSan, and without io_uring.
 with_threads = ['base', 'storage', 'auth', 'cluster', 'core', 'transport']
-# Those that take longest begin first, so that none is left alone on one core at the end.
-long_tests = ['js_damage', 'js_power_cuts', 'js_stream', 'msgstore_mark']
+# Each takes seconds, so "./dev test" leaves them out. Other suites begin with them, so that none is left alone on one core at the end.
+long_tests = ['convert', 'deliver', 'index', 'index_edges', 'index_images', 'js_checkpoint', 'js_damage', 'js_meta', 'js_move',
+  'js_outdated', 'js_power_cuts', 'js_recover', 'js_replicas', 'js_rescue', 'js_servers', 'js_staging', 'msgstore_clear', 'msgstore_index',
+  'msgstore_index_cache', 'msgstore_mark', 'raft_search', 'replication', 's2_pack', 'tls', 'tls_data', 'transport_epoll', 'transport_pipe',
+  'transport_sim', 'transport_uring', 'uring_bulk']
 # Optimising these saves more time in their run than it costs.
 optimised_tests = ['map']
 
@@ -104,7 +107,8 @@ foreach library, needs : unit_programs
   optimised = optimised_sources.length() == 0 ? [] : static_library('optimised_' + library, optimised_sources, dependencies: rig_headers)
   exe = executable('test_' + library, sources, link_whole: optimised, dependencies: [test_main, needs], kwargs: quick_to_compile)
   foreach name, threaded : has_threads
-    test(name, exe, args: name, suite: ['unit', library] + (threaded ? ['threads'] : []), timeout: 0, priority: name in long_tests ? 1 : 0)
+    suites = ['unit', library] + (threaded ? ['threads'] : []) + (name in long_tests ? [] : ['quick'])
+    test(name, exe, args: name, suite: suites, timeout: 0, priority: name in long_tests ? 1 : 0)
   endforeach
   unit_tests += exe
   threaded_tests += library in with_threads + ['server'] ? [exe] : []
@@ -115,7 +119,7 @@ sources = []
 foreach name : dpdk_files
   sources += 'transport/test_' + name + '.c'
 endforeach
-test('listed', find_program('listed.py'), args: listed_files + sources, suite: 'unit')
+test('listed', find_program('listed.py'), args: listed_files + sources, suite: 'quick')
 if dep_dpdk.found()
   exe = executable('test_dpdk', sources, '../support/veth.c', kwargs: quick_to_compile,
     link_args: '-Wl,--wrap=rte_eth_dev_start,--wrap=rte_eth_dev_reset,--wrap=rte_eth_dev_callback_register',
