@@ -44,10 +44,12 @@ static void make_consumers(struct js_rig *rig, const char *what, const char *mor
             snprintf(text, sizeof(text),
                      "{\"name\":\"%s\",\"durable_name\":\"%s\",\"ack_policy\":\"explicit\"%s}",
                      name, name, more);
-        struct rb_command command = { .type = RB_COMMAND_CONSUMER,
-                                      .name = rb_slice_text(name),
-                                      .time_ns = 1,
-                                      .text = rb_slice_of(text, (size_t)len) };
+        struct rb_command command = {
+            .type = RB_COMMAND_CONSUMER,
+            .consumer = { .name = rb_slice_text(name),
+                          .created_ns = 1,
+                          .json = rb_slice_of(text, (size_t)len) },
+        };
         if (rb_js_stream_propose(stream, &command, &waiter) != RB_OK) {
             printf("refused\n");
             exit(1);

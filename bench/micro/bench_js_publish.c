@@ -33,11 +33,13 @@ static void apply(struct js_rig *rig, const char *what, const char *stream_name,
     for (uint32_t i = 0; i < count; i++) {
         int subject_len = snprintf(subject, sizeof(subject), "%s.%u", stream_name, i % subjects);
         int header_len = headers == NULL ? 0 : snprintf(text, sizeof(text), headers, i);
-        struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                      .time_ns = rig->now_ns + i,
-                                      .subject = rb_slice_of(subject, (size_t)subject_len),
-                                      .text = rb_slice_of(text, (size_t)header_len + 128),
-                                      .header_len = (uint32_t)header_len };
+        struct rb_command command = {
+            .type = RB_COMMAND_PUBLISH,
+            .publish = { .time_ns = rig->now_ns + i,
+                         .subject = rb_slice_of(subject, (size_t)subject_len),
+                         .payload = rb_slice_of(text, (size_t)header_len + 128),
+                         .header_len = (uint32_t)header_len },
+        };
         rb_js_stream_apply(stream, &command, i + 1, &outcome);
         if (((const struct rb_js_outcome *)outcome)->error.code != 0) {
             printf("%s\n", ((const struct rb_js_outcome *)outcome)->error.text);

@@ -34,3 +34,16 @@ static inline void rb_put_le64(uint8_t *out, uint64_t value)
     const uint64_t little = htole64(value);
     memcpy(out, &little, sizeof(little));
 }
+
+static inline uint32_t rb_get_le32(const uint8_t *bytes)
+{
+    uint32_t little;
+    memcpy(&little, bytes, sizeof(little));
+    return le32toh(little);
+}
+
+static inline void rb_put_le32(uint8_t *out, uint32_t value)
+{
+    const uint32_t little = htole32(value);
+    memcpy(out, &little, sizeof(little));
+}

@@ -97,13 +97,14 @@ static void write_store(const char *directory, struct rb_reader input)
 }
 
 /* Stored messages come in order, and each can be stored. */
-static bool take(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+static bool take(void *ctx, const struct rb_natsstore_item *item)
 {
     uint64_t *last_seq = ctx;
-    rb_assert(command->header_len <= command->text.len);
-    if (step == RB_NATSSTORE_STORED) {
-        rb_assert(command->seq > *last_seq && command->subject.len > 0);
-        *last_seq = command->seq;
+    rb_assert(!rb_natsstore_is_message(item) ||
+              item->message.header_len <= item->message.payload.len);
+    if (item->step == RB_NATSSTORE_STORED) {
+        rb_assert(item->message.seq > *last_seq && item->message.subject.len > 0);
+        *last_seq = item->message.seq;
     }
     return true;
 }

@@ -405,9 +405,10 @@ static void finish_messages(struct rb_js_restore *restore)
     }
     restore->step = RB_JS_RESTORE_TAIL;
     if (restore->state_last_seq > restore->last_seq) {
-        const struct rb_command command = { .type = RB_COMMAND_SKIP,
-                                            .time_ns = restore->state_last_ns,
-                                            .seq = restore->state_last_seq };
+        const struct rb_command command = {
+            .type = RB_COMMAND_SKIP,
+            .skip = { .time_ns = restore->state_last_ns, .seq = restore->state_last_seq },
+        };
         restore->waiter.done = tail_done;
         restore->pending++;
         enum rb_err err =

@@ -199,17 +199,16 @@ static bool put_message(struct rb_js_restore *restore, const struct rb_archive_e
     }
     restore->last_seq = entry->seq;
     /* The payload directly follows the header in the archive. */
-    const struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH,
+    const struct rb_command_publish command = {
         .flags =
-            RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED | rb_js_header_flags(restore->transfer.stream),
-        .time_ns = (uint64_t)entry->time_ns,
+            RB_PUBLISH_KEEP_SEQ | RB_PUBLISH_SOURCED | rb_js_header_flags(restore->transfer.stream),
+        .time_ns = entry->time_ns == 0 ? restore->js->wall_ns : (uint64_t)entry->time_ns,
         .seq = entry->seq,
         .subject = entry->name,
-        .text = rb_slice_of(entry->header.ptr, entry->header.len + entry->payload.len),
+        .payload = rb_slice_of(entry->header.ptr, entry->header.len + entry->payload.len),
         .header_len = (uint32_t)entry->header.len,
     };
-    rb_js_stream_publish(restore->transfer.stream, &command, &message->change);
+    rb_js_propose_change(restore->transfer.stream, RB_COMMAND_OF(&command), &message->change);
     return restore->step == RB_JS_RESTORE_CHUNKS;
 }
 

@@ -269,7 +269,7 @@ static bool update(struct rb_js_consumer *consumer, struct rb_js_coming *coming)
 }
 
 /* Ends the creation of a consumer, whose start is known: clients may use it. */
-static void created(struct rb_js_consumer *consumer, const struct rb_command *command,
+static void created(struct rb_js_consumer *consumer, const struct rb_command_consumer *command,
                     struct rb_js_outcome *outcome)
 {
     struct rb_js_stream *stream = consumer->stream;
@@ -277,15 +277,15 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
     rb_msgstore_state(stream->store, &state);
     consumer->inside->replay_until =
         consumer->config->replay_policy == RB_JS_REPLAY_ORIGINAL ? state.last_seq : 0;
-    if (command->subject.len > 0) {
+    if (command->state.len > 0) {
         consumer->inside->seeks = false;
     }
-    if (command->subject.len > 0 && !rb_js_consumer_take_state(consumer, command->subject)) {
+    if (command->state.len > 0 && !rb_js_consumer_take_state(consumer, command->state)) {
         rb_js_consumer_free(consumer);
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    if (consumer->inside->order != NULL && command->subject.len > 0) {
+    if (consumer->inside->order != NULL && command->state.len > 0) {
         rb_js_held_doubt(consumer); /* an archive has no counts */
         count_later(consumer);
     }
@@ -312,7 +312,7 @@ static void created(struct rb_js_consumer *consumer, const struct rb_command *co
 static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
                           struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.name);
+    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.consumer.name);
     struct rb_msgstore_state state;
     bool failed;
     if (!listed(consumer, steps, &failed)) {
@@ -325,53 +325,53 @@ static bool create_listed(struct rb_js_stream *stream, struct rb_js_work *work,
     rb_msgstore_state(stream->store, &state);
     uint64_t first = rb_js_starts_next(&consumer->inside->starts);
     start_at(consumer, first != 0 ? first : state.last_seq > 0 ? state.last_seq : 1);
-    created(consumer, &work->command, outcome);
+    created(consumer, &work->command.consumer, outcome);
     return false;
 }
 
 static void create_consumer(struct rb_js_stream *stream, const struct rb_command *command,
                             struct rb_js_outcome *outcome)
 {
-    struct rb_js_consumer *consumer = rb_js_consumer_make(stream, command->name, stream->coming);
+    struct rb_js_consumer *consumer =
+        rb_js_consumer_make(stream, command->consumer.name, stream->coming);
     if (consumer == NULL) {
         rb_js_stream_go_offline(stream, "memory was refused for a consumer");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
     consumer->id = ++stream->next_consumer_id;
-    consumer->created_ns = command->time_ns;
+    consumer->created_ns = command->consumer.created_ns;
     consumer->inside->restored = rb_js_stream_recovers(stream);
     if (starts_with_lasts(consumer)) {
         begin_listing(consumer, command, 0, create_listed);
     } else {
         find_start(consumer);
-        created(consumer, command, outcome);
+        created(consumer, &command->consumer, outcome);
     }
 }
 
 /* Compares the filters, unless that was done before the proposal. False: again with the next
  * slice. */
-static bool compare(struct rb_js_coming *coming, const struct rb_command *command,
+static bool compare(struct rb_js_coming *coming, const struct rb_command_consumer *command,
                     const struct rb_js_consumer *existing, uint32_t *steps)
 {
     struct rb_js_filters *filters = &coming->filters;
     bool alone = filters->stream->config->retention == RB_JS_WORKQUEUE && !coming->config->direct;
-    filters->sharer = (command->flags & RB_COMMAND_SHARES) != 0 ? coming->config : NULL;
-    return ((command->flags & RB_COMMAND_MANY_FILTERS) == 0 ||
-            rb_js_filters_compare(filters, steps)) &&
+    filters->sharer = command->shares ? coming->config : NULL;
+    return (!command->many_filters || rb_js_filters_compare(filters, steps)) &&
            (!alone || rb_js_filters_compare_others(filters, existing, steps));
 }
 
 /* Decides about a CONSUMER command. True: create or change the consumer. */
-static bool decide(struct rb_js_coming *coming, const struct rb_command *command,
+static bool decide(struct rb_js_coming *coming, const struct rb_command_consumer *command,
                    struct rb_js_consumer *existing, struct rb_js_outcome *outcome)
 {
-    enum rb_js_consumer_action action = (enum rb_js_consumer_action)command->value;
+    enum rb_js_consumer_action action = (enum rb_js_consumer_action)command->action;
     if (coming->filters.repeat) {
         return rb_js_error_set(&outcome->error, RB_JS_E_FILTER_OVERLAP, NULL);
     }
     if (!rb_js_consumer_may_create(coming->filters.stream, coming->config, &coming->filters,
-                                   existing, action, command->seq, &outcome->error)) {
+                                   existing, action, command->consumers_max, &outcome->error)) {
         return false;
     }
     outcome->consumer = existing;
@@ -382,12 +382,12 @@ static bool apply_some(struct rb_js_stream *stream, struct rb_js_work *work,
                        struct rb_js_outcome *outcome, uint32_t steps)
 {
     struct rb_js_coming *coming = stream->coming;
-    struct rb_js_consumer *existing = rb_js_consumer_find(stream, work->command.name);
+    struct rb_js_consumer *existing = rb_js_consumer_find(stream, work->command.consumer.name);
     if (!coming->allowed) {
-        if (!compare(coming, &work->command, existing, &steps)) {
+        if (!compare(coming, &work->command.consumer, existing, &steps)) {
             return true;
         }
-        coming->allowed = decide(coming, &work->command, existing, outcome);
+        coming->allowed = decide(coming, &work->command.consumer, existing, outcome);
     }
     if (coming->allowed && !rb_js_filters_add(&coming->filters, &steps)) {
         return true;
@@ -405,12 +405,13 @@ static bool apply_some(struct rb_js_stream *stream, struct rb_js_work *work,
 static void apply_consumer(struct rb_js_stream *stream, const struct rb_command *command,
                            struct rb_js_outcome *outcome)
 {
-    if (!rb_js_coming_begin(stream, command->text)) {
+    rb_assert(command->type == RB_COMMAND_CONSUMER);
+    if (!rb_js_coming_begin(stream, command->consumer.json)) {
         rb_js_stream_go_offline(stream, "the configuration of a consumer cannot be read");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
         return;
     }
-    const struct rb_js_consumer *existing = rb_js_consumer_find(stream, command->name);
+    const struct rb_js_consumer *existing = rb_js_consumer_find(stream, command->consumer.name);
     /* only PAUSE changes this field, even if proposed after this command was checked */
     if (existing != NULL) {
         rb_js_consumer_set_pause(stream->coming->config, existing->config->pause_until);
@@ -460,7 +461,7 @@ static void reset_done(struct rb_js_consumer *consumer)
 static bool reset_listed(struct rb_js_stream *stream, struct rb_js_work *work,
                          struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.name);
+    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.to_consumer.name);
     bool failed;
     if (!listed(consumer, steps, &failed)) {
         return true;
@@ -476,10 +477,11 @@ static bool reset_listed(struct rb_js_stream *stream, struct rb_js_work *work,
 static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command *command,
                         struct rb_js_outcome *outcome)
 {
+    rb_assert(command->type == RB_COMMAND_RESET && command->to_consumer.id == consumer->id);
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
     uint64_t floor = in->applied.ack_floor.stream_seq;
-    uint64_t seq = command->seq == 0 ? floor + 1 : command->seq;
+    uint64_t seq = command->to_consumer.reset_seq == 0 ? floor + 1 : command->to_consumer.reset_seq;
     outcome->seq = seq;
     rb_js_outbox_flush(consumer, UINT64_MAX); /* their DELIVERED would be ignored */
     in->epoch++;
@@ -514,12 +516,13 @@ static void apply_reset(struct rb_js_consumer *consumer, const struct rb_command
 void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *command,
                           struct rb_js_outcome *outcome)
 {
+    rb_assert(stream->store != NULL && !rb_js_group_suspended(&stream->group));
     if (command->type == RB_COMMAND_CONSUMER) {
         apply_consumer(stream, command, outcome);
         return;
     }
-    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, command->name);
-    if (consumer == NULL || command->value >> 32 != consumer->id) {
+    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, command->to_consumer.name);
+    if (consumer == NULL || command->to_consumer.id != consumer->id) {
         rb_js_error_set(&outcome->error, RB_JS_E_NO_CONSUMER, NULL); /* deleted meanwhile */
         return;
     }
@@ -537,12 +540,12 @@ void rb_js_consumer_apply(struct rb_js_stream *stream, const struct rb_command *
         rb_js_consumer_apply_acked(consumer, command);
         break;
     case RB_COMMAND_DEAD:
-        if ((uint32_t)command->value == consumer->inside->epoch) {
-            rb_js_dead_apply(consumer, command);
+        if (command->to_consumer.epoch == consumer->inside->epoch) {
+            rb_js_dead_apply(consumer, &command->to_consumer);
         }
         break;
     case RB_COMMAND_PAUSE:
-        apply_pause(consumer, command->time_ns);
+        apply_pause(consumer, command->to_consumer.pause_until_ns);
         break;
     case RB_COMMAND_RESET:
         apply_reset(consumer, command, outcome);

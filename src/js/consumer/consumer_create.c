@@ -40,7 +40,7 @@ static void propose_change(struct rb_js_stream *stream, const struct rb_command 
     }
 }
 
-/* RB_COMMAND_SHARES: of the command whose `filters` are given, or of one that is proposed now. An old replica
+/* The member `shares` of the command whose `filters` are given, or of one that is proposed now. An old replica
  * would remove a message at its first acknowledgement, also after a snapshot. */
 static bool shares(const struct rb_js_stream *stream, const struct rb_js_filters *filters)
 {
@@ -376,16 +376,17 @@ static void plan_create(struct rb_js_stream *stream, const struct rb_js_consumer
     struct rb_out json;
     rb_out_init(&json, js->budget);
     rb_doc_write(&json, &rb_js_consumer_config_type, &plan->config);
-    bool many = rb_js_filters_are_many(&plan->config);
-    struct rb_command command = { .type = RB_COMMAND_CONSUMER,
-                                  .flags = (many ? RB_COMMAND_MANY_FILTERS : 0) |
-                                           (shares(stream, NULL) ? RB_COMMAND_SHARES : 0),
-                                  .name = plan->name,
-                                  .time_ns = js->wall_ns,
-                                  .seq = server_consumers_max(stream, &plan->config),
-                                  .value = (uint64_t)action,
-                                  .subject = state,
-                                  .text = rb_out_slice(&json) };
+    const struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .created_ns = js->wall_ns,
+                      .name = plan->name,
+                      .json = rb_out_slice(&json),
+                      .state = state,
+                      .consumers_max = server_consumers_max(stream, &plan->config),
+                      .action = (uint8_t)action,
+                      .many_filters = rb_js_filters_are_many(&plan->config),
+                      .shares = shares(stream, NULL) },
+    };
     if (json.failed) {
         (void)refuse_plan(plan, RB_JS_E_RESOURCES, NULL);
         end_plan(plan);
@@ -436,7 +437,8 @@ void rb_js_consumer_pause(struct rb_js_consumer *consumer, int64_t until_ns,
                           struct rb_js_change *change)
 {
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_PAUSE);
-    command.time_ns = until_ns == RB_DOC_NO_TIME || until_ns < 0 ? 0 : (uint64_t)until_ns;
+    command.to_consumer.pause_until_ns =
+        until_ns == RB_DOC_NO_TIME || until_ns < 0 ? 0 : (uint64_t)until_ns;
     propose_change(consumer->stream, &command, change);
 }
 
@@ -480,10 +482,10 @@ void rb_js_consumer_reset(struct rb_js_consumer *consumer, uint64_t seq,
         return;
     }
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_RESET);
-    command.seq = seq;
+    command.to_consumer.reset_seq = seq;
     if (seq == 0 && consumer->inside->order != NULL) { /* the log's ack floor may be behind */
         rb_js_order_begin(consumer);
-        command.seq = consumer->ack_floor.stream_seq + 1;
+        command.to_consumer.reset_seq = consumer->ack_floor.stream_seq + 1;
     }
     propose_change(consumer->stream, &command, change);
 }

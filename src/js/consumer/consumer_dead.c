@@ -37,20 +37,20 @@ struct rb_js_letters *rb_js_dead_need(struct rb_js_consumer *consumer)
 
 /* Makes a PROPOSED letter. NULL: memory refused. */
 static struct rb_js_letter *make(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
-                                 const struct rb_command *command)
+                                 const struct rb_command_dead *command)
 {
     struct rb_budget *budget = rb_js_consumer_js(consumer)->budget;
     struct rb_js_letters *letters = rb_js_dead_need(consumer);
-    size_t bytes = sizeof(struct rb_js_letter) + command->text.len;
+    size_t bytes = sizeof(struct rb_js_letter) + command->reason.len;
     struct rb_js_letter *letter = letters == NULL ? NULL : rb_alloc(budget, bytes);
     if (letter == NULL) {
         return NULL;
     }
     letter->seq = entry->seq;
-    letter->terminated = (command->flags & RB_COMMAND_TERMINATED) != 0;
-    letter->reason_len = (uint32_t)command->text.len;
-    if (command->text.len > 0) {
-        memcpy(letter->reason, command->text.ptr, command->text.len);
+    letter->terminated = command->terminated;
+    letter->reason_len = (uint32_t)command->reason.len;
+    if (command->reason.len > 0) {
+        memcpy(letter->reason, command->reason.ptr, command->reason.len);
     }
     rb_out_init(&letter->replies, budget);
     if (rb_map_insert(&letters->map, letter_hash(letter), letter) != RB_OK) {
@@ -102,14 +102,16 @@ bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_en
 {
     uint8_t line[LETTER_REASON_MAX];
     struct rb_command command = rb_js_consumer_command(consumer, RB_COMMAND_DEAD);
-    command.seq = entry->seq;
-    command.flags = terminated ? RB_COMMAND_TERMINATED : 0;
-    command.text = rb_slice_of(line, rb_format_line(line, sizeof(line), reason));
+    command.to_consumer.dead = (struct rb_command_dead){
+        .seq = entry->seq,
+        .terminated = terminated,
+        .reason = rb_slice_of(line, rb_format_line(line, sizeof(line), reason)),
+    };
     if (!rb_js_metadata_usable(rb_js_consumer_js(consumer)) ||
         !rb_js_consumer_log_state(consumer) || !rb_js_consumer_log_deliveries(consumer)) {
         return false; /* the log has each delivery before its end */
     }
-    struct rb_js_letter *letter = make(consumer, entry, &command);
+    struct rb_js_letter *letter = make(consumer, entry, &command.to_consumer.dead);
     if (letter == NULL) {
         return false;
     }
@@ -122,7 +124,7 @@ bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_en
 }
 
 bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
-                    const struct rb_command *command, uint64_t number)
+                    const struct rb_command_dead *command, uint64_t number)
 {
     struct rb_js_letter *letter = (entry->flags & RB_JS_PENDING_DEAD) != 0
                                       ? rb_js_dead_find(consumer, entry->seq)
@@ -135,15 +137,16 @@ bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry 
     return letter != NULL;
 }
 
-void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command *command)
+void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command_to_consumer *command)
 {
+    rb_assert(command->id == consumer->id && command->epoch == consumer->inside->epoch);
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, command->seq);
+    struct rb_js_pending_entry *entry = rb_js_pending_find(&in->acks, command->dead.seq);
     uint64_t least = (in->letters == NULL ? 0 : in->letters->last_number) + 1;
     if (entry == NULL || rb_js_pending_logged(entry) == 0 || rb_js_pending_removed(entry)) {
         return; /* removed meanwhile */
     }
-    if (!rb_js_dead_add(consumer, entry, command,
+    if (!rb_js_dead_add(consumer, entry, &command->dead,
                         command->time_ns > least ? command->time_ns : least)) {
         rb_js_consumer_give_up(consumer);
     } else if (in->opened) {

@@ -19,7 +19,8 @@
 #include "core/deliver/request.h"
 #include "js/consumer/consumer_pending.h"
 
-struct rb_command;
+struct rb_command_dead;
+struct rb_command_to_consumer;
 struct rb_js_consumer;
 
 struct rb_js_letter {
@@ -51,10 +52,11 @@ struct rb_js_letters {
 /** Makes an unacked message a letter. False: refused for now. */
 bool rb_js_dead_propose(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
                         bool terminated, struct rb_slice reason);
-void rb_js_dead_apply(struct rb_js_consumer *consumer, const struct rb_command *command);
+void rb_js_dead_apply(struct rb_js_consumer *consumer,
+                      const struct rb_command_to_consumer *command);
 /** Adds the newest WAITING letter, or finds the PROPOSED one. False: memory refused. */
 bool rb_js_dead_add(struct rb_js_consumer *consumer, struct rb_js_pending_entry *entry,
-                    const struct rb_command *command, uint64_t number);
+                    const struct rb_command_dead *command, uint64_t number);
 /** The letter of an entry with RB_JS_PENDING_DEAD. */
 struct rb_js_letter *rb_js_dead_find(const struct rb_js_consumer *consumer, uint64_t seq);
 /** consumer->inside->letters, made if there is none. NULL: memory refused. */

@@ -203,7 +203,7 @@ static void put_headers(struct rb_out *out, const struct rb_js_consumer *consume
 }
 
 /* The same on each replica, and another one for a later consumer with the same name. */
-static void write_sender(const struct rb_js_consumer *consumer, uint8_t out[RB_JS_SENDER_BYTES])
+static uint64_t sender_of(const struct rb_js_consumer *consumer)
 {
     uint8_t bytes[2 * RB_JS_NAME_MAX + 16];
     struct rb_writer writer = rb_writer_over(bytes, sizeof(bytes));
@@ -212,9 +212,7 @@ static void write_sender(const struct rb_js_consumer *consumer, uint8_t out[RB_J
     rb_write_slice(&writer, consumer->stream->name);
     rb_write_u8(&writer, '.');
     rb_write_slice(&writer, consumer->name);
-    uint64_t id = rb_slice_hash(rb_slice_of(bytes, rb_writer_len(&writer)));
-    writer = rb_writer_over(out, RB_JS_SENDER_BYTES);
-    rb_write_u64(&writer, id);
+    return rb_slice_hash(rb_slice_of(bytes, rb_writer_len(&writer)));
 }
 
 /* Writes the body of the request. `before`: the number of the letter that is still unanswered, or 0. */
@@ -222,21 +220,21 @@ static void put_request(struct rb_out *out, const struct rb_js_consumer *consume
                         const struct rb_js_letter *letter, const struct rb_message *message,
                         uint64_t before)
 {
-    uint8_t sender[RB_JS_SENDER_BYTES];
-    write_sender(consumer, sender);
-    struct rb_command command = { .type = RB_COMMAND_LETTER,
-                                  .name = rb_slice_of(sender, sizeof(sender)),
-                                  .subject = message->subject,
-                                  .seq = letter->number,
-                                  .value = before };
+    struct rb_command command = {
+        .type = RB_COMMAND_LETTER,
+        .letter = { .message.subject = message->subject,
+                    .sender = sender_of(consumer),
+                    .number = letter->number,
+                    .previous = before },
+    };
     const size_t text_at = rb_command_bytes(&command);
     out->len = rb_out_reserve(out, text_at) ? text_at : 0;
     put_headers(out, consumer, letter, message);
-    command.header_len = (uint32_t)(out->len - text_at);
+    command.letter.message.header_len = (uint32_t)(out->len - text_at);
     rb_out_put(out, rb_slice_of(message->payload.ptr + message->header_len,
                                 message->payload.len - message->header_len));
     if (!out->failed) {
-        command.text = rb_slice_of(out->bytes + text_at, out->len - text_at);
+        command.letter.message.payload = rb_slice_of(out->bytes + text_at, out->len - text_at);
         (void)rb_command_encode_head(&command, out->bytes);
     }
 }

@@ -14,8 +14,7 @@
  *            deliveries so far, time (consumer_times.c)
  * DELIVERED_BY_KEY  u8 1; numbers: next_seq before it, stream sequence of the leader's ack floor; then as
  *            kind 0, with HELD in the record
- * ACKED      u8 1, number: time; record of ONE, ALL (everything up to it), SPENT command.value is
- * id << 32 | epoch (consumer_inside.h, 3).
+ * ACKED      u8 1, number: time; record of ONE, ALL (everything up to it), SPENT
  */
 #include <string.h>
 
@@ -136,10 +135,13 @@ bool rb_js_record_next(struct rb_js_record_reader *at, struct rb_js_record_run *
 struct rb_command rb_js_consumer_command(const struct rb_js_consumer *consumer, uint8_t type)
 {
     struct rb_js *js = rb_js_consumer_js(consumer);
-    return (struct rb_command){ .type = type,
-                                .name = consumer->name,
-                                .time_ns = js->wall_ns,
-                                .value = (uint64_t)consumer->id << 32 | consumer->inside->epoch };
+    return (struct rb_command){
+        .type = type,
+        .to_consumer = { .time_ns = js->wall_ns,
+                         .name = consumer->name,
+                         .id = consumer->id,
+                         .epoch = consumer->inside->epoch },
+    };
 }
 
 /* `consumer_seq`: of this delivery, or of the next one. */
@@ -200,7 +202,7 @@ static enum rb_err propose_progress(struct rb_js_consumer *consumer, uint8_t typ
         at += body.len;
     }
     struct rb_command command = rb_js_consumer_command(consumer, type);
-    command.text = rb_slice_of(text, (size_t)(at - text));
+    command.to_consumer.progress = rb_slice_of(text, (size_t)(at - text));
     const bool is_runs = type != RB_COMMAND_DELIVERED || kind == KIND_RUNS;
     command.may_wait = waiter == NULL && is_runs && !awaits_acks(consumer);
     enum rb_err err = rb_js_stream_propose(consumer->stream, &command, waiter);
@@ -294,7 +296,7 @@ enum rb_err rb_js_consumer_log_acks(struct rb_js_consumer *consumer, struct rb_j
 
 static bool is_current(const struct rb_js_consumer *consumer, const struct rb_command *command)
 {
-    return command->value == ((uint64_t)consumer->id << 32 | consumer->inside->epoch);
+    return command->to_consumer.epoch == consumer->inside->epoch;
 }
 
 /* Does nothing, in two slices: a replica that catches up applies a thousand commands in a turn. */
@@ -307,8 +309,11 @@ static bool end_turn(struct rb_js_stream *stream, struct rb_js_work *work,
 void rb_js_consumer_apply_delivered(struct rb_js_consumer *consumer,
                                     const struct rb_command *command)
 {
+    rb_assert(command->type == RB_COMMAND_DELIVERED ||
+              command->type == RB_COMMAND_DELIVERED_BY_KEY);
+    rb_assert(command->to_consumer.id == consumer->id);
     struct rb_js_order *order = consumer->inside->order;
-    struct rb_reader reader = rb_reader_over(command->text);
+    struct rb_reader reader = rb_reader_over(command->to_consumer.progress);
     bool by_key = command->type == RB_COMMAND_DELIVERED_BY_KEY;
     uint8_t version = rb_read_u8(&reader), kind = by_key ? KIND_RUNS : rb_read_u8(&reader);
     if (!is_current(consumer, command) || version != VERSION) {
@@ -360,19 +365,20 @@ static bool settle_runs(struct rb_js_consumer *consumer, struct rb_slice text, u
 static bool settle_more(struct rb_js_stream *stream, struct rb_js_work *work,
                         struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.name);
-    return !settle_runs(consumer, work->command.text, &work->at, steps);
+    struct rb_js_consumer *consumer = rb_js_consumer_find(stream, work->command.to_consumer.name);
+    return !settle_runs(consumer, work->command.to_consumer.progress, &work->at, steps);
 }
 
 void rb_js_consumer_apply_acked(struct rb_js_consumer *consumer, const struct rb_command *command)
 {
-    struct rb_reader reader = rb_reader_over(command->text);
+    rb_assert(command->type == RB_COMMAND_ACKED && command->to_consumer.id == consumer->id);
+    struct rb_reader reader = rb_reader_over(command->to_consumer.progress);
     uint64_t done = 0;
     if (consumer->inside->outbox.again_count > 0) { /* none may follow its ack's confirmation */
         rb_js_outbox_flush(consumer, consumer->inside->applied.delivered.consumer_seq);
     }
     if (rb_read_u8(&reader) == VERSION && is_current(consumer, command) &&
-        !settle_runs(consumer, command->text, &done, SETTLED_AT_ONCE)) {
+        !settle_runs(consumer, command->to_consumer.progress, &done, SETTLED_AT_ONCE)) {
         /* Applying a run twice has no further effect. */
         rb_js_stream_go_on(consumer->stream, command, "acknowledging messages", settle_more);
     }

@@ -66,22 +66,24 @@ static enum rb_err restore(struct rb_js_stream *stream, struct rb_slice line)
     struct rb_js_consumer_config config;
     struct rb_arena *arena;
     char error[RB_DOC_ERROR_MAX];
-    struct rb_command command = { .type = RB_COMMAND_CONSUMER,
-                                  .seq = INT64_MAX,
-                                  .value = RB_JS_CONSUMER_CREATE };
+    struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .consumers_max = INT64_MAX, .action = RB_JS_CONSUMER_CREATE },
+    };
     const uint8_t *blank = memchr(line.ptr, ' ', line.len);
     size_t digits = blank == NULL ? 0 : (size_t)(blank - line.ptr);
-    if (!rb_slice_decimal(rb_slice_of(line.ptr, digits), 19, &command.time_ns)) {
+    if (!rb_slice_decimal(rb_slice_of(line.ptr, digits), 19, &command.consumer.created_ns)) {
         return RB_OK;
     }
     enum rb_err err = rb_arena_create(ARENA_BYTES, &arena);
     if (err != RB_OK) {
         return err;
     }
-    command.text = rb_slice_of(blank + 1, line.len - digits - 1);
-    if (rb_doc_read(arena, &rb_js_consumer_config_type, command.text, true, &config, error) &&
+    command.consumer.json = rb_slice_of(blank + 1, line.len - digits - 1);
+    if (rb_doc_read(arena, &rb_js_consumer_config_type, command.consumer.json, true, &config,
+                    error) &&
         rb_js_name_valid(config.name)) {
-        command.name = config.name;
+        command.consumer.name = config.name;
         err = rb_js_stream_propose(stream, &command, NULL);
     }
     rb_arena_destroy(arena);

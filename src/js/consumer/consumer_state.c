@@ -122,7 +122,7 @@ static void put_letters(struct rb_out *out, const struct rb_js_letters *letters)
         RB_LIST_EACH (const struct rb_js_letter, letter, &letters->waiting, link) {
             put_number(out, letter->seq);
             put_number(out, letter->number);
-            put_number(out, letter->terminated ? RB_COMMAND_TERMINATED : 0);
+            put_number(out, letter->terminated);
             put_number(out, letter->reason_len);
             rb_out_put(out, rb_slice_of(letter->reason, letter->reason_len));
         }
@@ -310,8 +310,8 @@ static enum rb_err get_letters(struct rb_reader *reader, struct rb_js_consumer *
         struct rb_js_pending_entry *entry =
             rb_js_pending_find(&consumer->inside->acks, rb_read_varint(reader));
         uint64_t number = rb_read_varint(reader);
-        struct rb_command dead = { .flags = (uint8_t)rb_read_varint(reader) };
-        dead.text = rb_read_slice(reader, get_count(reader));
+        struct rb_command_dead dead = { .terminated = (rb_read_varint(reader) & 1) != 0 };
+        dead.reason = rb_read_slice(reader, get_count(reader));
         if (!rb_reader_ok(reader) || entry == NULL || number == 0 || number > last_number) {
             return RB_ERR_CORRUPT;
         }

@@ -1,8 +1,8 @@
-/* command.c - commands as bytes.
+/* command.c - commands as bytes. All types share one layout of slots; map_slots() says which member has which.
  *
  *   offset, bytes
  *   0   1  flags                     8   8  time_ns
- *   1   1  1: as_memory              16   8  seq
+ *   1   1  1: as_memory             16   8  seq
  *   2   1  bytes of `name`          24   8  value
  *   3   1  reserved, 0              32   4  bytes of `text`
  *   4   4  header bytes of `text`   36      name, subject, text
@@ -13,68 +13,243 @@
 
 #include <string.h>
 
+#include "base/number.h"
 #include "ringbus/check.h"
+
+#define SENDER_BYTES 8u /* of a letter's name; its stamp may follow */
+#define STAMPED_BYTES 16u
+
+struct slots {
+    uint8_t flags;
+    uint32_t header_len;
+    uint64_t time_ns, seq, value;
+    struct rb_slice name, subject, text;
+};
+
+/* Each copies from the member to its slot in `s` if `encodes`, and otherwise back. So both directions agree. */
+#define SLOT(slot, member) (encodes ? (void)(s->slot = (member)) : (void)((member) = s->slot))
+#define FLAG(bit, member)                                                                          \
+    (encodes ? (void)(s->flags |= (member) ? (bit) : 0)                                            \
+             : (void)((member) = (s->flags & (bit)) != 0))
+#define HALVES(slot, high, low)                                                                    \
+    (encodes ? (void)(s->slot = (uint64_t)(high) << 32 | (low))                                    \
+             : (void)((high) = (uint32_t)(s->slot >> 32), (low) = (uint32_t)s->slot))
+
+static inline void map_message(struct rb_command_publish *message, struct slots *s, bool encodes)
+{
+    SLOT(flags, message->flags);
+    SLOT(time_ns, message->time_ns);
+    SLOT(subject, message->subject);
+    SLOT(text, message->payload);
+    SLOT(header_len, message->header_len);
+}
+
+static inline void map_publish(struct rb_command_publish *message, struct slots *s, bool encodes)
+{
+    map_message(message, s, encodes);
+    if ((s->flags & RB_PUBLISH_KEEP_SEQ) != 0) {
+        SLOT(seq, message->seq);
+    } else {
+        HALVES(seq, message->total_bytes_max, message->chained);
+    }
+    SLOT(value, message->expected_seq); /* or another member of its union */
+    SLOT(name, message->origin);
+}
+
+static void map_consumer(struct rb_command_consumer *c, struct slots *s, bool encodes)
+{
+    FLAG(1, c->many_filters);
+    FLAG(2, c->shares);
+    SLOT(time_ns, c->created_ns);
+    SLOT(seq, c->consumers_max);
+    SLOT(value, c->action);
+    SLOT(name, c->name);
+    SLOT(subject, c->state);
+    SLOT(text, c->json);
+}
+
+static void map_to_consumer(uint8_t type, struct rb_command_to_consumer *c, struct slots *s,
+                            bool encodes)
+{
+    SLOT(name, c->name);
+    HALVES(value, c->id, c->epoch);
+    SLOT(time_ns, *(type == RB_COMMAND_PAUSE ? &c->pause_until_ns : &c->time_ns));
+    if (type == RB_COMMAND_DELIVERED || type == RB_COMMAND_DELIVERED_BY_KEY ||
+        type == RB_COMMAND_ACKED) {
+        SLOT(text, c->progress);
+    } else if (type == RB_COMMAND_RESET) {
+        SLOT(seq, c->reset_seq);
+    } else if (type == RB_COMMAND_DEAD) {
+        FLAG(1, c->dead.terminated);
+        SLOT(seq, c->dead.seq);
+        SLOT(text, c->dead.reason);
+    }
+}
+
+/* Inlined, so that each caller has the code of one direction. */
+static inline __attribute__((always_inline)) void map_slots(struct rb_command *c, struct slots *s,
+                                                            bool encodes)
+{
+    switch ((enum rb_command_type)c->type) {
+    case RB_COMMAND_PUBLISH:
+        map_publish(&c->publish, s, encodes);
+        break;
+    case RB_COMMAND_LETTER: /* the callers map sender and stamp */
+        map_message(&c->letter.message, s, encodes);
+        SLOT(seq, c->letter.number);
+        SLOT(value, c->letter.previous);
+        break;
+    case RB_COMMAND_BATCH:
+        SLOT(time_ns, c->batch.time_ns);
+        SLOT(text, c->batch.messages);
+        break;
+    case RB_COMMAND_BATCH_PART:
+        SLOT(time_ns, c->batch_part.time_ns);
+        SLOT(seq, c->batch_part.parts_before);
+        SLOT(value, c->batch_part.last);
+        SLOT(text, c->batch_part.bytes);
+        break;
+    case RB_COMMAND_DELETE:
+        FLAG(1, c->deletion.erase);
+        SLOT(time_ns, c->deletion.time_ns);
+        SLOT(seq, c->deletion.seq);
+        SLOT(value, c->deletion.previous_seq);
+        SLOT(subject, c->deletion.previous_sources);
+        SLOT(text, c->deletion.previous_total);
+        break;
+    case RB_COMMAND_PURGE:
+        SLOT(time_ns, c->purge.time_ns);
+        SLOT(seq, c->purge.below_seq);
+        SLOT(value, c->purge.keep_count);
+        SLOT(text, c->purge.filter);
+        break;
+    case RB_COMMAND_CONFIG:
+        FLAG(1, c->config.limits_as_discard);
+        FLAG(2, c->config.starts_ttl);
+        SLOT(time_ns, c->config.time_ns);
+        SLOT(text, c->config.json);
+        break;
+    case RB_COMMAND_EXPIRE:
+        FLAG(1, c->expire.forgets_ids);
+        SLOT(time_ns, c->expire.time_ns);
+        SLOT(value, c->expire.count_max);
+        break;
+    case RB_COMMAND_SKIP:
+        SLOT(time_ns, c->skip.time_ns);
+        SLOT(seq, c->skip.seq);
+        SLOT(value, c->skip.epoch);
+        break;
+    case RB_COMMAND_CONSUMER:
+        map_consumer(&c->consumer, s, encodes);
+        break;
+    case RB_COMMAND_CONSUMER_DELETE:
+    case RB_COMMAND_DELIVERED:
+    case RB_COMMAND_DELIVERED_BY_KEY:
+    case RB_COMMAND_ACKED:
+    case RB_COMMAND_PAUSE:
+    case RB_COMMAND_RESET:
+    case RB_COMMAND_DEAD:
+        map_to_consumer(c->type, &c->to_consumer, s, encodes);
+        break;
+    }
+}
+
+#undef SLOT
+#undef FLAG
+#undef HALVES
+
+/* ---- encoding ---- */
+
+/* The slots of a letter borrow `name`. */
+static struct slots slots_of(const struct rb_command *command, uint8_t name[STAMPED_BYTES])
+{
+    struct slots slots = { 0 };
+    map_slots((struct rb_command *)command, &slots, true); /* this direction only reads it */
+    if (command->type == RB_COMMAND_LETTER) {
+        rb_put_le64(name, command->letter.sender);
+        rb_put_le64(name + SENDER_BYTES, command->letter.stamp);
+        slots.name = rb_slice_of(name, command->letter.stamp != 0 ? STAMPED_BYTES : SENDER_BYTES);
+    }
+    return slots;
+}
 
 size_t rb_command_bytes(const struct rb_command *command)
 {
-    return RB_COMMAND_HEAD_BYTES + command->name.len + command->subject.len + command->text.len;
+    uint8_t name[STAMPED_BYTES];
+    const struct slots s = slots_of(command, name);
+    return RB_COMMAND_HEAD_BYTES + s.name.len + s.subject.len + s.text.len;
+}
+
+/* Writes all but the bytes of the text, and returns where they belong. */
+static uint8_t *write_head(const struct rb_command *command, uint8_t *out,
+                           struct rb_slice *ret_text)
+{
+    uint8_t name[STAMPED_BYTES];
+    const struct slots s = slots_of(command, name);
+    rb_assert(s.name.len <= UINT8_MAX && s.text.len <= UINT32_MAX && s.header_len <= s.text.len);
+    out[0] = s.flags;
+    out[RB_COMMAND_AS_MEMORY_AT] = command->as_memory;
+    out[2] = (uint8_t)s.name.len;
+    out[3] = 0;
+    rb_put_le32(out + 4, s.header_len);
+    rb_put_le64(out + 8, s.time_ns);
+    rb_put_le64(out + 16, s.seq);
+    rb_put_le64(out + 24, s.value);
+    rb_put_le32(out + 32, (uint32_t)s.text.len);
+    struct rb_writer writer =
+        rb_writer_over(out + RB_COMMAND_HEAD_BYTES, s.name.len + s.subject.len);
+    rb_write_slice(&writer, s.name);
+    rb_write_slice(&writer, s.subject);
+    *ret_text = s.text;
+    return writer.at;
 }
 
 uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out)
 {
-    rb_assert(command->name.len <= UINT8_MAX && command->text.len <= UINT32_MAX &&
-              command->header_len <= command->text.len);
-    struct rb_writer writer = rb_writer_over(out, rb_command_bytes(command));
-    rb_write_u8(&writer, command->flags);
-    rb_write_u8(&writer, command->as_memory);
-    rb_write_u8(&writer, (uint8_t)command->name.len);
-    rb_write_u8(&writer, 0);
-    rb_write_u32(&writer, command->header_len);
-    rb_write_u64(&writer, command->time_ns);
-    rb_write_u64(&writer, command->seq);
-    rb_write_u64(&writer, command->value);
-    rb_write_u32(&writer, (uint32_t)command->text.len);
-    rb_write_slice(&writer, command->name);
-    rb_write_slice(&writer, command->subject);
-    rb_assert(writer.ok && writer.at + command->text.len == writer.end);
-    return writer.at;
+    struct rb_slice payload;
+    rb_assert(command->type == RB_COMMAND_PUBLISH || command->type == RB_COMMAND_LETTER);
+    return write_head(command, out, &payload);
 }
 
 void rb_command_encode(const struct rb_command *command, uint8_t *out)
 {
-    uint8_t *text = rb_command_encode_head(command, out);
-    if (command->text.len > 0) {
-        memcpy(text, command->text.ptr, command->text.len);
+    struct rb_slice text;
+    uint8_t *const at = write_head(command, out, &text);
+    if (text.len > 0) {
+        memcpy(at, text.ptr, text.len);
     }
 }
+
+/* ---- decoding ---- */
 
 enum rb_err rb_command_decode(uint8_t type, struct rb_slice body, struct rb_command *ret_command)
 {
     if (type < RB_COMMAND_PUBLISH || type > RB_COMMAND_LETTER || body.len < RB_COMMAND_HEAD_BYTES) {
         return RB_ERR_CORRUPT;
     }
-    struct rb_command command = { .type = type };
-    struct rb_reader reader = rb_reader_over(body);
-    command.flags = rb_read_u8(&reader);
-    uint8_t reserved = rb_read_u8(&reader);
-    command.as_memory = (reserved & 1) != 0;
-    reserved >>= 1;
-    size_t name_len = rb_read_u8(&reader);
-    reserved |= rb_read_u8(&reader);
-    command.header_len = rb_read_u32(&reader);
-    command.time_ns = rb_read_u64(&reader);
-    command.seq = rb_read_u64(&reader);
-    command.value = rb_read_u64(&reader);
-    size_t text_len = rb_read_u32(&reader);
-    size_t left = body.len - RB_COMMAND_HEAD_BYTES;
-    if (reserved != 0 || name_len > left || text_len > left - name_len ||
-        command.header_len > text_len) {
+    const uint8_t *const head = body.ptr, *const rest = head + RB_COMMAND_HEAD_BYTES;
+    const size_t left = body.len - RB_COMMAND_HEAD_BYTES, name_len = head[2];
+    const uint32_t header_len = rb_get_le32(head + 4), text_len = rb_get_le32(head + 32);
+    if (head[RB_COMMAND_AS_MEMORY_AT] > 1 || head[3] != 0 || name_len > left ||
+        text_len > left - name_len || header_len > text_len ||
+        (type == RB_COMMAND_LETTER && name_len != SENDER_BYTES && name_len != STAMPED_BYTES)) {
         return RB_ERR_CORRUPT;
     }
-    command.name = rb_read_slice(&reader, name_len);
-    command.subject = rb_read_slice(&reader, left - name_len - text_len);
-    command.text = rb_read_slice(&reader, text_len);
-    rb_assert(rb_reader_ok(&reader));
-    *ret_command = command;
+    struct slots slots = { .flags = head[0],
+                           .header_len = header_len,
+                           .time_ns = rb_get_le64(head + 8),
+                           .seq = rb_get_le64(head + 16),
+                           .value = rb_get_le64(head + 24),
+                           .name = rb_slice_of(rest, name_len),
+                           .subject = rb_slice_of(rest + name_len, left - name_len - text_len),
+                           .text = rb_slice_of(rest + left - text_len, text_len) };
+    *ret_command =
+        (struct rb_command){ .type = type, .as_memory = head[RB_COMMAND_AS_MEMORY_AT] != 0 };
+    map_slots(ret_command, &slots, false);
+    if (type == RB_COMMAND_LETTER) {
+        ret_command->letter.sender = rb_get_le64(rest);
+        ret_command->letter.stamp =
+            name_len == STAMPED_BYTES ? rb_get_le64(rest + SENDER_BYTES) : 0;
+    }
     return RB_OK;
 }

@@ -1,9 +1,9 @@
 /* command.h - the commands in a stream's raft group. Every change of a stream is a command, and is
  * decided when the command is applied.
  *
- * Little-endian, packed by rb_command_encode, version in the entry's type range; docs/internals/ondisk.md has
+ * Each type has a struct. Only command.c knows where a member stands in the log; docs/internals/ondisk.md has
  * every byte. An unknown command takes the stream offline and is named in the log; it is never
- * skipped.
+ * skipped. A `time_ns` is the proposer's wall clock, unless its comment says otherwise.
  */
 #pragma once
 
@@ -15,75 +15,24 @@
 
 /** Record type of the log's entries. Never renumbered. */
 enum rb_command_type {
-    /* a message: time_ns, subject, payload with header_len, flags; of a counter: seq >>
-     * PAYLOAD_SHIFT is the longest message allowed */
     RB_COMMAND_PUBLISH = 1,
-    /* seq, flags: ERASE; of a counter also the message before it on its subject: value: sequence,
-     * text: total, subject: sources */
     RB_COMMAND_DELETE = 2,
-    RB_COMMAND_PURGE = 3, /* text: filter; seq: below; value: keep */
-    RB_COMMAND_CONFIG =
-        4, /* text: the whole new StreamConfig as JSON; flags: LIMITS_AS_DISCARD, STARTS_TTL */
-    /* time_ns: removes what is due by then, at most `value` messages (0: 4,096); flags:
-     * FORGET_IDS */
+    RB_COMMAND_PURGE = 3,
+    RB_COMMAND_CONFIG = 4,
     RB_COMMAND_EXPIRE = 5,
-    /* name; time_ns: created; text: ConsumerConfig as JSON: created or updated; subject: its state
-     * (restore); seq: consumers that the server allows a stream */
     RB_COMMAND_CONSUMER = 6,
-    RB_COMMAND_CONSUMER_DELETE = 7, /* name */
-    RB_COMMAND_DELIVERED = 8,       /* name; text: as consumer_log.c encodes it */
-    RB_COMMAND_ACKED = 9,           /* name; text: as consumer_log.c encodes it */
-    RB_COMMAND_PAUSE = 10,          /* name; time_ns: until, 0 resumes */
-    RB_COMMAND_RESET = 11,          /* name; seq */
-    /* text: PUBLISH commands, each with its length before it; all take effect or none */
+    RB_COMMAND_CONSUMER_DELETE = 7,
+    RB_COMMAND_DELIVERED = 8,
+    RB_COMMAND_ACKED = 9,
+    RB_COMMAND_PAUSE = 10,
+    RB_COMMAND_RESET = 11,
     RB_COMMAND_BATCH = 12,
-    /* seq: used up without a message (mirrors, restore); or value: the id of an epoch that begins */
     RB_COMMAND_SKIP = 13,
-    /* text: the next bytes of a BATCH that no record of the log holds; seq: parts before it; value:
-     * 1 in the last one, which applies the batch, if nothing else stands between them */
     RB_COMMAND_BATCH_PART = 14,
     RB_COMMAND_DELIVERED_BY_KEY = 15, /* DELIVERED of a consumer with order per key */
-    /* name; seq: the message becomes a dead letter; time_ns; flags: TERMINATED; text: the client's reason */
     RB_COMMAND_DEAD = 16,
-    /* a dead letter of another stream, as PUBLISH; name: its sender; seq: its number; value: that of the letter
-     * which must be here before, or 0 (leader/letters.h) */
     RB_COMMAND_LETTER = 17,
 };
-enum rb_command_flags {
-    RB_COMMAND_ERASE = 1,
-    /**
-     * Of CONFIG. Set: a stream with `discard: new` keeps messages beyond
-     * lowered limits, and this command removes messages that a shorter max_age expires. Not set
-     * (release 0.1.0): the stream loses its oldest messages to the limits.
-     */
-    RB_COMMAND_LIMITS_AS_DISCARD = 1,
-    /** Of CONFIG: it turns allow_msg_ttl on, and removes the messages whose lifetime is over. */
-    RB_COMMAND_STARTS_TTL = 2,
-    /**
-     * Of PUBLISH; release 0.3.0 lacks it. A rollup takes effect also if no consumer wants its message, and
-     * a lifetime is noted also while the stream allows none.
-     */
-    RB_COMMAND_ALL_HEADERS = 1,
-    /** Of CONSUMER: its filters have not been checked for one that contains another. */
-    RB_COMMAND_MANY_FILTERS = 1,
-    /** Of CONSUMER: those of mirrors and sources are no workers, and count against no limit. Release 0.3.0 lacks it. */
-    RB_COMMAND_SHARES = 2,
-    /** Of DEAD. Not set: the message has used up max_deliver. */
-    RB_COMMAND_TERMINATED = 1,
-    /** Of EXPIRE: also forgets message ids older than the duplicate window. */
-    RB_COMMAND_FORGET_IDS = 1,
-    RB_COMMAND_KEEP_SEQ = 2, /* a message that keeps `seq` and `time_ns` (mirror, restore) */
-    /* copied from another stream: expectations and rules for clients' headers do not apply */
-    RB_COMMAND_SOURCED = 4,
-    RB_COMMAND_MARKER = 8, /* a delete marker or a message that a schedule produced */
-    /* the server had no space when this was proposed: refused after all other checks */
-    RB_COMMAND_NO_ROOM = 16,
-    RB_COMMAND_NO_ZONE = 64, /* the time zone of a schedule was not known when it was proposed */
-    RB_COMMAND_OVER_ACCOUNT = 32, /* the same for the account's storage limit */
-    /* of a fast batch. seq 1: refused if command `value` was (an index, 0: none); 0: independent */
-    RB_COMMAND_FAST = 128,
-};
-#define RB_COMMAND_PAYLOAD_SHIFT 32
 
 #define RB_COMMAND_HEAD_BYTES 36u
 #define RB_COMMAND_AS_MEMORY_AT 1u /* offset of that field, a byte */
@@ -101,20 +50,175 @@ enum rb_js_own_entry {
     RB_JS_ENTRY_TERM = 254,    /* empty: the first record of a leader's term */
     RB_JS_ENTRY_MEMBERS = 255, /* rb_raft_members_decode */
 };
+
+/* ---- messages ---- */
+
+enum rb_publish_flags {
+    /* A rollup takes effect also if no consumer wants its message, and a lifetime is recorded also while the stream
+     * allows none. Release 0.3.0 lacks it. */
+    RB_PUBLISH_ALL_HEADERS = 1,
+    RB_PUBLISH_KEEP_SEQ = 2, /* the message keeps `seq` and `time_ns` (mirror, restore) */
+    /* copied from another stream: expectations and rules for clients' headers do not apply */
+    RB_PUBLISH_SOURCED = 4,
+    RB_PUBLISH_MARKER = 8, /* a delete marker or a message that a schedule produced */
+    /* the server had no space when this was proposed: refused after all other checks */
+    RB_PUBLISH_NO_SPACE = 16,
+    RB_PUBLISH_OVER_ACCOUNT = 32, /* the same for the account's storage limit */
+    RB_PUBLISH_NO_ZONE = 64, /* the time zone of a schedule was not known when it was proposed */
+    RB_PUBLISH_FAST = 128,   /* of a fast batch */
+};
+
+struct rb_command_publish {
+    uint64_t time_ns;
+    struct rb_slice subject, payload;
+    uint32_t header_len;      /* of the payload's first part */
+    uint32_t total_bytes_max; /* a counter's message with its total; 0: the server's max_payload */
+    uint8_t flags;
+    bool chained; /* FAST: the message is refused if the command at `previous_index` was */
+    uint64_t seq; /* KEEP_SEQ */
+    union {
+        uint64_t previous_index; /* FAST; 0: the batch's first message */
+        /* KEEP_SEQ: the stream's last sequence, 0: any. Otherwise SOURCED: the source's position. */
+        uint64_t expected_seq;
+        uint64_t schedule_seq; /* MARKER: the schedule that produced the message */
+    };
+    /* SOURCED: the origin's identity or times, and its epochs (source/source_message.c). Release 0.3.0 has none. */
+    struct rb_slice origin;
+};
+
+static inline struct rb_slice rb_publish_headers(const struct rb_command_publish *message)
+{
+    return rb_slice_of(message->payload.ptr, message->header_len);
+}
+
+/** A message that is stored once for each sender and number: a dead letter (leader/letters.h), or a write of MQTT. */
+struct rb_command_letter {
+    struct rb_command_publish message; /* only time, subject, payload and flags */
+    uint64_t sender;
+    uint64_t number;   /* 0: no message; the sender ends at `stamp` */
+    uint64_t previous; /* the number that must be stored before; 0: none */
+    uint64_t stamp;    /* of MQTT's senders (state/senders.h); 0: none */
+};
+
+/** Messages of which all take effect or none. */
+struct rb_command_batch {
+    uint64_t time_ns;
+    struct rb_slice messages; /* encoded PUBLISH commands, each with its length before it */
+};
+
+/** The next bytes of a batch's `messages` that no record of the log holds. */
+struct rb_command_batch_part {
+    uint64_t time_ns;
+    uint64_t parts_before;
+    bool last; /* it applies the batch, if nothing else stands between the parts */
+    struct rb_slice bytes;
+};
+
+/* ---- the stream ---- */
+
+struct rb_command_delete {
+    uint64_t time_ns, seq;
+    bool erase;
+    /* Of a counter: the message before this one on its subject. */
+    uint64_t previous_seq;
+    struct rb_slice previous_total, previous_sources;
+};
+
+struct rb_command_purge {
+    uint64_t time_ns;
+    struct rb_slice filter; /* empty: all subjects */
+    uint64_t below_seq;     /* 0: no bound */
+    uint64_t keep_count;
+};
+
+struct rb_command_config {
+    uint64_t time_ns;
+    struct rb_slice json; /* the whole new StreamConfig */
+    /* True: a stream with `discard: new` keeps messages beyond lowered limits, and this command removes messages that a
+     * shorter max_age expires. False (release 0.1.0): the stream loses its oldest messages to the limits. */
+    bool limits_as_discard;
+    bool starts_ttl; /* it turns allow_msg_ttl on, and removes messages whose lifetime is over */
+};
+
+/** Removes the messages that are due by `time_ns`. */
+struct rb_command_expire {
+    uint64_t time_ns;
+    uint64_t count_max; /* 0: 4,096 */
+    bool forgets_ids;   /* also the message ids that are older than the duplicate window */
+};
+
+/** Uses up the sequences through `seq` without messages (mirror, restore), or begins an epoch. */
+struct rb_command_skip {
+    uint64_t time_ns; /* of that sequence; 0: not known */
+    uint64_t seq;
+    uint32_t epoch; /* not 0: this epoch begins, and nothing is skipped */
+};
+
+/* ---- consumers ---- */
+
+/** Creates or updates a consumer. */
+struct rb_command_consumer {
+    uint64_t created_ns;
+    struct rb_slice name, json; /* ConsumerConfig */
+    struct rb_slice state;      /* from an archive; empty: none */
+    uint64_t consumers_max;     /* that the server allows the stream */
+    uint8_t action;             /* enum rb_js_consumer_action */
+    bool many_filters;          /* they have not been checked for one that contains another */
+    /* Consumers of mirrors and sources are no workers, and count against no limit. Release 0.3.0 lacks it. */
+    bool shares;
+};
+
+/** Message `seq` becomes a dead letter. */
+struct rb_command_dead {
+    uint64_t seq;
+    bool terminated;        /* false: the message has used up max_deliver */
+    struct rb_slice reason; /* the client's */
+};
+
+/** A command to a consumer that exists. CONSUMER_DELETE has no member in the union. */
+struct rb_command_to_consumer {
+    uint64_t time_ns; /* not in PAUSE */
+    struct rb_slice name;
+    uint32_t id, epoch; /* as the proposer knew them (consumer/consumer_inside.h, 3) */
+    union {
+        struct rb_slice progress; /* DELIVERED, DELIVERED_BY_KEY, ACKED (consumer_log.c) */
+        uint64_t pause_until_ns;  /* PAUSE; 0 resumes */
+        uint64_t reset_seq;       /* RESET; 0: the one after the ack floor */
+        struct rb_command_dead dead;
+    };
+};
+
+/* ---- any of them ---- */
+
 struct rb_command {
-    uint8_t type, flags;
+    uint8_t type;
     /* Its messages count as in a store in memory, also in files. The group sets it; release 0.3.0 refuses it. */
     bool as_memory;
     bool may_wait; /* no client waits for it to be applied; not encoded */
-    uint64_t time_ns, seq, value;
-    struct rb_slice name, subject, text;
-    uint32_t header_len; /* of text when type is PUBLISH */
+    union {
+        struct rb_command_letter letter; /* the largest comes first, so that { 0 } clears all */
+        struct rb_command_publish publish;
+        struct rb_command_batch batch;
+        struct rb_command_batch_part batch_part;
+        struct rb_command_delete deletion;
+        struct rb_command_purge purge;
+        struct rb_command_config config;
+        struct rb_command_expire expire;
+        struct rb_command_skip skip;
+        struct rb_command_consumer consumer;
+        struct rb_command_to_consumer to_consumer;
+    };
 };
+
+/** The PUBLISH command of a `struct rb_command_publish *`; it lasts until the end of the block. */
+#define RB_COMMAND_OF(message)                                                                     \
+    (&(const struct rb_command){ .type = RB_COMMAND_PUBLISH, .publish = *(message) })
+
 /** Bytes that rb_command_encode() writes. */
 size_t rb_command_bytes(const struct rb_command *command);
 /** Writes the command into out[rb_command_bytes()]. */
 void rb_command_encode(const struct rb_command *command, uint8_t *out);
-/** The same without the bytes of `text`; returns where they belong. */
+/** The same for a PUBLISH or LETTER, without the bytes of its payload; returns where they belong. */
 uint8_t *rb_command_encode_head(const struct rb_command *command, uint8_t *out);
 /** Slices of the command point into `body`. RB_ERR_CORRUPT: malformed. */
 RB_MUST_CHECK enum rb_err rb_command_decode(uint8_t type, struct rb_slice body,

@@ -39,14 +39,14 @@ static bool stage_entry(struct rb_js_group *group, struct rb_js_entry *entry)
                (entry->type != RB_COMMAND_BATCH && entry->type != RB_COMMAND_BATCH_PART &&
                 entry->type != RB_COMMAND_SKIP && entry->type != RB_COMMAND_LETTER);
     }
-    struct rb_command command = command_of(entry);
+    const struct rb_command_publish command = command_of(entry).publish;
     struct rb_message message = {
         .time_ns = command.time_ns > *stage->clock_ns ? command.time_ns : *stage->clock_ns,
         .subject = command.subject,
-        .payload = command.text,
+        .payload = command.payload,
         .header_len = command.header_len,
     };
-    uint8_t unforeseen = RB_COMMAND_KEEP_SEQ | RB_COMMAND_NO_ROOM | RB_COMMAND_OVER_ACCOUNT;
+    uint8_t unforeseen = RB_PUBLISH_KEEP_SEQ | RB_PUBLISH_NO_SPACE | RB_PUBLISH_OVER_ACCOUNT;
     return (command.flags & unforeseen) == 0 &&
            rb_msgstage_put(stage->store, &message, &entry->staged) == RB_OK;
 }
@@ -125,7 +125,7 @@ enum rb_err rb_js_stage_encode(const struct rb_js_group *group, const struct rb_
     struct rb_command command = command_of(entry);
     enum rb_msgstage_state state = rb_msgstage_state(entry->staged);
     if (state == RB_MSGSTAGE_FAILED || entry->body_bytes < group->stage->message_bytes ||
-        command.header_len > RB_JS_STAGE_HEADERS_MAX) {
+        command.publish.header_len > RB_JS_STAGE_HEADERS_MAX) {
         return RB_ERR_MISSING;
     }
     if (state == RB_MSGSTAGE_WRITING) {
@@ -137,7 +137,7 @@ enum rb_err rb_js_stage_encode(const struct rb_js_group *group, const struct rb_
     rb_write_u64(&writer, place.checksum);
     rb_write_u32(&writer, place.offset);
     rb_write_u32(&writer, place.payload_bytes);
-    command.text.len = command.header_len;
+    command.publish.payload.len = command.publish.header_len;
     rb_command_encode(&command, out + PLACE_BYTES);
     *ret_body = rb_slice_of(out, PLACE_BYTES + rb_command_bytes(&command));
     return RB_OK;
@@ -169,11 +169,13 @@ static enum rb_err decode(struct rb_slice body, struct rb_msgstage_place *ret_pl
     if (!rb_reader_ok(&reader) ||
         rb_command_decode(RB_COMMAND_PUBLISH, rb_read_slice(&reader, body.len - PLACE_BYTES),
                           &command) != RB_OK ||
-        command.subject.len > RB_MSGSTORE_SUBJECT_MAX || command.text.len != command.header_len ||
-        command.header_len > place.payload_bytes || place.payload_bytes > RB_MSGSTORE_BYTES_MAX) {
+        command.publish.subject.len > RB_MSGSTORE_SUBJECT_MAX ||
+        command.publish.payload.len != command.publish.header_len ||
+        command.publish.header_len > place.payload_bytes ||
+        place.payload_bytes > RB_MSGSTORE_BYTES_MAX) {
         return RB_ERR_CORRUPT;
     }
-    place.subject_bytes = (uint32_t)command.subject.len;
+    place.subject_bytes = (uint32_t)command.publish.subject.len;
     *ret_place = place;
     *ret_command = command;
     return RB_OK;
@@ -185,7 +187,7 @@ size_t rb_js_stage_decode(const struct rb_wal_record *record, struct rb_msgstage
     if (decode(record->body, ret_place, &command) != RB_OK) {
         return 0;
     }
-    command.text.len = ret_place->payload_bytes;
+    command.publish.payload.len = ret_place->payload_bytes;
     return rb_command_bytes(&command);
 }
 
@@ -196,8 +198,8 @@ void rb_js_stage_assemble(const struct rb_wal_record *record, const uint8_t *pay
     enum rb_err err = decode(record->body, &place, &command);
     rb_assert(err == RB_OK);
     struct rb_slice known =
-        payload == NULL ? command.text : rb_slice_of(payload, place.payload_bytes);
-    command.text.len = place.payload_bytes;
+        payload == NULL ? command.publish.payload : rb_slice_of(payload, place.payload_bytes);
+    command.publish.payload.len = place.payload_bytes;
     uint8_t *text = rb_command_encode_head(&command, out);
     memcpy(text, known.ptr, known.len);
     memset(text + known.len, 0, place.payload_bytes - known.len);

@@ -355,7 +355,8 @@ static bool names_sequences(const struct rb_wal_record *record)
     case RB_COMMAND_RESET:
         return true;
     case RB_COMMAND_PURGE:
-        return rb_command_decode(record->type, record->body, &command) == RB_OK && command.seq > 0;
+        return rb_command_decode(record->type, record->body, &command) == RB_OK &&
+               command.purge.below_seq > 0;
     default:
         return false;
     }

@@ -79,17 +79,19 @@ void rb_js_salvage_begin(struct rb_js_recovery *job)
 }
 
 /* Invariant 1. */
-static bool is_stored(struct rb_js_recovery *job, const struct rb_command *command)
+static bool is_stored(struct rb_js_recovery *job, const struct rb_command *command,
+                      uint64_t time_ns)
 {
     struct rb_msgstore_state state;
     rb_msgstore_state(job->stream->store, &state);
-    if (command->type == RB_COMMAND_PUBLISH && (command->flags & RB_COMMAND_KEEP_SEQ) != 0) {
-        return command->seq <= state.last_seq;
+    if (command->type == RB_COMMAND_PUBLISH &&
+        (command->publish.flags & RB_PUBLISH_KEEP_SEQ) != 0) {
+        return command->publish.seq <= state.last_seq;
     }
-    if (command->time_ns < job->salvaged_ns) {
+    if (time_ns < job->salvaged_ns) {
         return true;
     }
-    if (command->time_ns > job->salvaged_ns || job->salvaged_count == 0) {
+    if (time_ns > job->salvaged_ns || job->salvaged_count == 0) {
         job->salvaged_ns = job->salvaged_count = 0;
         return false;
     }
@@ -105,15 +107,18 @@ bool rb_js_salvage_passes(struct rb_js_recovery *job, const struct rb_wal_record
     }
     switch (command.type) {
     case RB_COMMAND_PUBLISH:
+        return is_stored(job, &command, command.publish.time_ns);
     case RB_COMMAND_BATCH:
+        return is_stored(job, &command, command.batch.time_ns);
     case RB_COMMAND_BATCH_PART:
+        return is_stored(job, &command, command.batch_part.time_ns);
     case RB_COMMAND_LETTER:
-        return is_stored(job, &command);
+        return is_stored(job, &command, command.letter.message.time_ns);
     case RB_COMMAND_DELETE:
     case RB_COMMAND_SKIP:
         return false;
     case RB_COMMAND_CONFIG:
-        configure(job->stream, command.text);
+        configure(job->stream, command.config.json);
         return true;
     default:
         return true;

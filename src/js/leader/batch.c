@@ -131,10 +131,10 @@ static struct rb_js_batch *make_batch(struct rb_js_stream *stream, struct rb_sli
 }
 
 /* False: memory refused, or too many bytes for one command. */
-static bool stage(struct rb_js_batch *batch, const struct rb_command *command)
+static bool stage(struct rb_js_batch *batch, const struct rb_command_publish *command)
 {
     struct rb_js_pools *pools = &batch->stream->account->js->pools;
-    size_t bytes = rb_command_bytes(command);
+    size_t bytes = rb_command_bytes(RB_COMMAND_OF(command));
     if (batch->parts_bytes + batch->commands.len + bytes + 4 > BYTES_MAX) {
         return false;
     }
@@ -144,7 +144,7 @@ static bool stage(struct rb_js_batch *batch, const struct rb_command *command)
     }
     struct rb_writer writer = rb_writer_over(copy, 4);
     rb_write_u32(&writer, (uint32_t)bytes);
-    rb_command_encode(command, copy + 4);
+    rb_command_encode(RB_COMMAND_OF(command), copy + 4);
     batch->last = batch->commands.len;
     rb_out_put(&batch->commands, rb_slice_of(copy, bytes + 4));
     rb_js_pools_give(pools, copy, bytes + 4);
@@ -174,11 +174,13 @@ static bool make_parts(struct rb_js_batch *batch, size_t end, bool ends)
     each = each < PART_BYTES ? each : PART_BYTES;
     while (ends ? at < end : at + each <= end) {
         size_t len = end - at < each ? end - at : each;
-        const struct rb_command part = { .type = RB_COMMAND_BATCH_PART,
-                                         .time_ns = batch->stream->account->js->wall_ns,
-                                         .seq = batch->part_count++,
-                                         .value = ends && at + len == end,
-                                         .text = rb_slice_of(commands->bytes + at, len) };
+        const struct rb_command part = {
+            .type = RB_COMMAND_BATCH_PART,
+            .batch_part = { .time_ns = batch->stream->account->js->wall_ns,
+                            .parts_before = batch->part_count++,
+                            .last = ends && at + len == end,
+                            .bytes = rb_slice_of(commands->bytes + at, len) },
+        };
         if (rb_js_group_prepare(&batch->stream->group, &part, &batch->parts) != RB_OK) {
             return false;
         }
@@ -197,28 +199,28 @@ static bool make_parts(struct rb_js_batch *batch, size_t end, bool ends)
 static bool mark_last(struct rb_js_batch *batch)
 {
     struct rb_js_pools *pools = &batch->stream->account->js->pools;
-    struct rb_command command;
+    struct rb_command last;
     struct rb_slice body =
         rb_slice_of(batch->commands.bytes + batch->last + 4, batch->commands.len - batch->last - 4);
-    if (rb_command_decode(RB_COMMAND_PUBLISH, body, &command) != RB_OK) {
+    if (rb_command_decode(RB_COMMAND_PUBLISH, body, &last) != RB_OK) {
         return false;
     }
+    struct rb_command_publish command = last.publish;
     size_t cap = body.len + 64;
     uint8_t *copy = rb_js_pools_take(pools, cap);
     if (copy == NULL) {
         return false;
     }
-    size_t len = rb_header_set(copy, command.text.len + 64,
-                               rb_slice_of(command.text.ptr, command.header_len),
+    size_t len = rb_header_set(copy, command.payload.len + 64, rb_publish_headers(&command),
                                RB_S("Nats-Batch-Commit"), RB_S("1"));
     bool marked = len > 0;
     if (marked) {
-        size_t rest = command.text.len - command.header_len;
-        memcpy(copy + len, command.text.ptr + command.header_len, rest);
+        size_t rest = command.payload.len - command.header_len;
+        memcpy(copy + len, command.payload.ptr + command.header_len, rest);
         uint8_t subject[RB_MSGSTORE_SUBJECT_MAX];
         memcpy(subject, command.subject.ptr, command.subject.len);
         command.subject = rb_slice_of(subject, command.subject.len);
-        command.text = rb_slice_of(copy, len + rest);
+        command.payload = rb_slice_of(copy, len + rest);
         command.header_len = (uint32_t)len;
         batch->commands.len = batch->last;
         marked = stage(batch, &command);
@@ -245,9 +247,10 @@ static enum rb_err propose_text(struct rb_js_batch *batch, struct rb_js_waiter *
 {
     struct rb_js_stream *stream = batch->stream;
     if (!needs_parts(batch)) {
-        const struct rb_command command = { .type = RB_COMMAND_BATCH,
-                                            .time_ns = stream->account->js->wall_ns,
-                                            .text = rb_out_slice(&batch->commands) };
+        const struct rb_command command = {
+            .type = RB_COMMAND_BATCH,
+            .batch = { stream->account->js->wall_ns, rb_out_slice(&batch->commands) },
+        };
         return rb_js_stream_propose(stream, &command, waiter);
     }
     return make_parts(batch, batch->commands.len, true)
@@ -288,8 +291,8 @@ static void commit(struct rb_js_batch *batch, struct rb_slice reply, bool marker
     if (flags != 0) {
         drop_batch(batch);
         rb_js_stream_reject(stream, reply,
-                            (flags & RB_COMMAND_NO_ROOM) != 0 ? RB_JS_E_RESOURCES
-                                                              : RB_JS_E_ACCOUNT_RESOURCES,
+                            (flags & RB_PUBLISH_NO_SPACE) != 0 ? RB_JS_E_RESOURCES
+                                                               : RB_JS_E_ACCOUNT_RESOURCES,
                             NULL);
         return;
     }
@@ -385,11 +388,11 @@ static bool goes_on(struct rb_js_batch *batch, struct rb_slice reply, uint64_t s
 }
 
 /* Removes the required API level, which was checked and is not stored. */
-static bool stage_message(struct rb_js_batch *batch, struct rb_command *command,
+static bool stage_message(struct rb_js_batch *batch, struct rb_command_publish *command,
                           const struct rb_js_headers *headers)
 {
     struct rb_js_stream *stream = batch->stream;
-    size_t bytes = command->text.len;
+    size_t bytes = command->payload.len;
     rb_js_stream_stamp(stream, command);
     if (!rb_js_headers_has(headers, RB_JS_H_API_LEVEL)) {
         return stage(batch, command);
@@ -402,8 +405,8 @@ static bool stage_message(struct rb_js_batch *batch, struct rb_command *command,
     return staged;
 }
 
-void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
-                     const struct rb_js_headers *headers)
+void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *command,
+                     struct rb_slice reply, const struct rb_js_headers *headers)
 {
     struct rb_js *js = stream->account->js;
     struct rb_slice id = headers->value[RB_JS_H_BATCH_ID];
@@ -427,8 +430,8 @@ void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, st
         commit(batch, reply, true);
         return;
     }
-    uint64_t bytes =
-        rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
+    uint64_t bytes = rb_js_message_bytes(stream, command->subject.len, command->payload.len,
+                                         command->header_len);
     if (!stage_message(batch, command, headers) ||
         (needs_parts(batch) && !make_parts(batch, batch->last, false))) {
         abandon(batch, "large");

@@ -525,16 +525,16 @@ static bool follows(struct rb_js_fast *fast, const struct ask *ask, struct rb_sl
 }
 
 static enum rb_err propose_fast(struct rb_js_fast *fast, const struct ask *ask,
-                                struct rb_slice reply, struct rb_command *command)
+                                struct rb_slice reply, struct rb_command_publish *command)
 {
     struct rb_js_group *group = &fast->stream->group;
-    command->flags |= RB_COMMAND_FAST;
-    command->seq |= ask->gap_ok ? 0 : 1;
-    command->value = fast->previous;
+    command->flags |= RB_PUBLISH_FAST;
+    command->chained = !ask->gap_ok;
+    command->previous_index = fast->previous;
     if (rb_js_group_newest(group) - group->applied >= RB_JS_FAST_WINDOW) {
         return RB_ERR_FULL;
     }
-    enum rb_err err = rb_js_group_propose_reply(group, command, stored, fast, reply);
+    enum rb_err err = rb_js_group_propose_reply(group, RB_COMMAND_OF(command), stored, fast, reply);
     if (err == RB_OK) {
         fast->previous = rb_js_group_newest(group);
         fast->pending++;
@@ -543,7 +543,7 @@ static enum rb_err propose_fast(struct rb_js_fast *fast, const struct ask *ask,
 }
 
 static void take_message(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
-                         struct rb_command *command)
+                         struct rb_command_publish *command)
 {
     struct rb_js_stream *stream = fast->stream;
     if (!follows(fast, ask, reply)) {
@@ -570,7 +570,7 @@ static void take_message(struct rb_js_fast *fast, const struct ask *ask, struct 
 }
 
 static void on_fast_message(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
-                            struct rb_command *command)
+                            struct rb_command_publish *command)
 {
     touch(fast);
     if (ask->operation == PING) {
@@ -581,15 +581,15 @@ static void on_fast_message(struct rb_js_fast *fast, const struct ask *ask, stru
 }
 
 /* Refuses messages by rules that do not concern batches. */
-static bool check_plain(struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_plain(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         struct rb_js_outcome *outcome)
 {
     if (stream->config->sealed) {
         return rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
     }
-    if (!rb_js_check_room_flags(command, RB_COMMAND_NO_ROOM, outcome) ||
-        !rb_js_check_room_flags(command, RB_COMMAND_OVER_ACCOUNT, outcome) ||
-        !rb_js_check_size(stream, command->text.len, outcome)) {
+    if (!rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
+        !rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
+        !rb_js_check_size(stream, command->payload.len, outcome)) {
         return false;
     }
     if (!stream->config->allow_batched) {
@@ -598,29 +598,29 @@ static bool check_plain(struct rb_js_stream *stream, const struct rb_command *co
     return true;
 }
 
-uint8_t *rb_js_without_level(struct rb_js_stream *stream, struct rb_command *command)
+uint8_t *rb_js_without_level(struct rb_js_stream *stream, struct rb_command_publish *command)
 {
-    uint8_t *copy = rb_js_pools_take(&stream->account->js->pools, command->text.len);
+    uint8_t *copy = rb_js_pools_take(&stream->account->js->pools, command->payload.len);
     if (copy == NULL) {
         return NULL;
     }
-    struct rb_slice text = command->text;
+    struct rb_slice text = command->payload;
     size_t body = text.len - command->header_len;
     size_t len = rb_js_headers_without(rb_slice_of(text.ptr, command->header_len),
                                        RB_S("Nats-Required-Api-Level:"), copy, command->header_len);
     memcpy(copy + len, text.ptr + command->header_len, body);
-    command->text = rb_slice_of(copy, len + body);
+    command->payload = rb_slice_of(copy, len + body);
     command->header_len = (uint32_t)len;
     return copy;
 }
 
 /* Handles a required API level: refuses the message and ends the batch, or removes the header. */
 static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb_slice reply,
-                       struct rb_command *command, struct rb_slice level)
+                       struct rb_command_publish *command, struct rb_slice level)
 {
     struct rb_js_stream *stream = fast->stream;
     uint64_t wanted = rb_js_header_number(level);
-    size_t bytes = command->text.len;
+    size_t bytes = command->payload.len;
     if (wanted > RB_JS_API_LEVEL) { /* or no number */
         rb_js_stream_reject(stream, reply, RB_JS_E_API_LEVEL, NULL);
         end(fast);
@@ -636,8 +636,8 @@ static void take_level(struct rb_js_fast *fast, const struct ask *ask, struct rb
     rb_js_pools_give(&stream->account->js->pools, copy, bytes);
 }
 
-void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
-                    const struct rb_js_headers *headers)
+void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command_publish *command,
+                    struct rb_slice reply, const struct rb_js_headers *headers)
 {
     struct ask ask;
     struct rb_js_outcome outcome;

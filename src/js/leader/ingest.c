@@ -29,27 +29,28 @@ static void published(struct rb_js_waiter *waiter, enum rb_err err, const void *
     rb_js_stream_answer(stream, replier->reply, outcome, rb_slice_of(NULL, 0), 0);
 }
 
-enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream, struct rb_command *command,
+enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream, struct rb_command_publish *command,
                                  struct rb_slice reply)
 {
-    if (rb_js_staging_pays(stream, command->text.len, stream->group.pending_bytes)) {
+    if (rb_js_staging_pays(stream, command->payload.len, stream->group.pending_bytes)) {
         stream->wants_staging = true;
         rb_js_stream_step_later(stream);
     }
     rb_js_stream_stamp(stream, command);
     return reply.len > 0 && !stream->config->no_ack
-               ? rb_js_group_propose_reply(&stream->group, command, published, stream, reply)
-               : rb_js_group_propose(&stream->group, command, NULL);
+               ? rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(command), published,
+                                           stream, reply)
+               : rb_js_group_propose(&stream->group, RB_COMMAND_OF(command), NULL);
 }
 
 /* False: the publisher was told why not, and its batch goes on without the message. */
-static bool fits_batch(struct rb_js_stream *stream, const struct rb_command *command,
+static bool fits_batch(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        struct rb_slice reply)
 {
     struct rb_js_outcome outcome = { .seq = 0 };
     if (stream->config->sealed) {
         rb_js_error_set(&outcome.error, RB_JS_E_SEALED, NULL);
-    } else if (rb_js_check_size(stream, command->text.len, &outcome) &&
+    } else if (rb_js_check_size(stream, command->payload.len, &outcome) &&
                !stream->config->allow_atomic) {
         rb_js_error_set(&outcome.error, RB_JS_E_ATOMIC_DISABLED, NULL);
     }
@@ -64,9 +65,9 @@ static void admit(struct rb_js_stream *stream, struct rb_slice subject, const st
                   struct rb_slice payload, uint32_t header_len, const struct rb_js_headers *headers)
 {
     const struct rb_slice reply = msg->reply;
-    struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH, .subject = subject, .text = payload, .header_len = header_len
-    };
+    struct rb_command_publish command = { .subject = subject,
+                                          .payload = payload,
+                                          .header_len = header_len };
     if (!rb_js_has_limits(stream->account, stream->config->num_replicas)) {
         rb_js_stream_reject(stream, reply, RB_JS_E_NO_LIMITS, NULL); /* a new JWT lacks its tier */
         return;
@@ -158,10 +159,9 @@ static bool try_traced(struct rb_js_stream *stream, struct rb_slice subject,
     struct rb_js_outcome outcome = { .seq = 0 };
     struct rb_js_trial trial = { 0 };
     struct rb_js_headers headers;
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .subject = subject,
-                                  .text = msg->payload,
-                                  .header_len = msg->header_len };
+    struct rb_command_publish command = { .subject = subject,
+                                          .payload = msg->payload,
+                                          .header_len = msg->header_len };
     rb_js_headers_scan(rb_slice_of(msg->payload.ptr, msg->header_len), &headers);
     enum rb_err err = rb_js_stream_may_store(stream);
     if (err == RB_OK) {

@@ -68,13 +68,13 @@ RB_MUST_CHECK enum rb_err rb_js_stream_may_store(struct rb_js_stream *stream);
 /**
  * Fills a PUBLISH command of a message with its time and the flags of account and server limits.
  */
-void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command);
-/** RB_COMMAND_ALL_HEADERS, if it can matter and all replicas know it. */
+void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *command);
+/** RB_PUBLISH_ALL_HEADERS, if it can matter and all replicas know it. */
 uint8_t rb_js_header_flags(const struct rb_js_stream *stream);
 /** Call before a message is proposed, and before a consumer for a mirror or source is made or reset. */
 void rb_js_epoch_begin(struct rb_js_stream *stream);
-/** Publishes a message from inside the server (sources, schedules) like one of a client. */
-void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *command,
+/** Proposes the command as it is; `change` hears of its outcome. */
+void rb_js_propose_change(struct rb_js_stream *stream, const struct rb_command *command,
                           struct rb_js_change *change);
 void rb_js_stream_delete_message(struct rb_js_stream *stream, uint64_t seq, bool erase,
                                  struct rb_js_change *change);

@@ -67,14 +67,15 @@ bool rb_js_route_flow(struct rb_account *account, void *ctx, const struct rb_msg
 bool rb_js_ingest(struct rb_js_stream *stream, const struct rb_msg *msg);
 /** Proposes a single message, whose publisher then gets the outcome. Errors as of rb_js_group_propose(). */
 RB_MUST_CHECK enum rb_err rb_js_ingest_propose(struct rb_js_stream *stream,
-                                               struct rb_command *command, struct rb_slice reply);
+                                               struct rb_command_publish *command,
+                                               struct rb_slice reply);
 
 /* uploads.c */
 /** Call after rb_js_handover_lead(). */
 void rb_js_uploads_init(struct rb_js_leader *leader);
 /** As rb_js_ingest_propose(), for an object store. It may hold an object's metadata back, and propose or refuse it later. */
 RB_MUST_CHECK enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader,
-                                                struct rb_command *command,
+                                                struct rb_command_publish *command,
                                                 const struct rb_msg *msg);
 /** Call when a proposed message has an outcome; NULL: the log has failed. */
 void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outcome *outcome);
@@ -82,7 +83,7 @@ void rb_js_uploads_applied(struct rb_js_leader *leader, const struct rb_js_outco
 void rb_js_uploads_drop(struct rb_js_leader *leader);
 
 /* propose.c */
-/** RB_COMMAND_NO_ROOM and RB_COMMAND_OVER_ACCOUNT, if so many bytes came behind those that wait. */
+/** RB_PUBLISH_NO_SPACE and RB_PUBLISH_OVER_ACCOUNT, if so many bytes came behind those that wait. */
 uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t server_bytes,
                                  uint64_t account_bytes);
 
@@ -107,7 +108,7 @@ void rb_js_republish(struct rb_js_stream *stream, const struct rb_message *messa
 /* schedules.c */
 void rb_js_schedules_stop(struct rb_js_stream *stream);
 /**
- * RB_COMMAND_NO_ZONE if the headers name a time zone that this machine does not know, else 0. Call
+ * RB_PUBLISH_NO_ZONE if the headers name a time zone that this machine does not know, else 0. Call
  * before the proposal.
  */
 uint8_t rb_js_schedule_flags(struct rb_js_stream *stream, struct rb_slice block);
@@ -116,8 +117,8 @@ void rb_js_schedules_arm_changed(struct rb_js_stream *stream);
 
 /* batch.c */
 /** Takes a message with Nats-Batch-Id; `headers` are its headers. */
-void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
-                     const struct rb_js_headers *headers);
+void rb_js_batch_add(struct rb_js_stream *stream, struct rb_command_publish *command,
+                     struct rb_slice reply, const struct rb_js_headers *headers);
 /** Drops every open batch without an answer. */
 void rb_js_batches_drop(struct rb_js_stream *stream);
 /**
@@ -130,14 +131,14 @@ uint64_t rb_js_batches_due(struct rb_js_stream *stream);
 /**
  * Takes a message with such a reply subject, which may be proposed. `headers` NULL: it has none.
  */
-void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command *command, struct rb_slice reply,
-                    const struct rb_js_headers *headers);
+void rb_js_fast_add(struct rb_js_stream *stream, struct rb_command_publish *command,
+                    struct rb_slice reply, const struct rb_js_headers *headers);
 /**
  * Removes Nats-Required-Api-Level from a message of a batch, since it is not stored.
  * The command's text is then the returned copy, which comes from the pools and is as large as the
  * text was. NULL: memory refused.
  */
-uint8_t *rb_js_without_level(struct rb_js_stream *stream, struct rb_command *command);
+uint8_t *rb_js_without_level(struct rb_js_stream *stream, struct rb_command_publish *command);
 /**
  * Ends every batch without an answer. A batch with messages on their way to the log ends when those
  * are stored.

@@ -12,9 +12,9 @@
 #define RESERVE_PARTS 16
 
 /* Streams store subjects and header lines that are not valid, so this demands only what the protocol does. */
-static bool is_valid(const struct rb_command *letter)
+static bool is_valid(const struct rb_command_publish *letter)
 {
-    const struct rb_slice block = rb_slice_of(letter->text.ptr, letter->header_len);
+    const struct rb_slice block = rb_publish_headers(letter);
     const struct rb_slice subject = letter->subject;
     struct rb_js_headers headers;
     for (size_t i = 0; i < subject.len; i++) {
@@ -23,16 +23,16 @@ static bool is_valid(const struct rb_command *letter)
         }
     }
     rb_js_headers_scan(block, &headers);
-    return letter->name.len == RB_JS_SENDER_BYTES && letter->flags == 0 && subject.len > 0 &&
-           subject.len <= RB_MSGSTORE_SUBJECT_MAX && rb_slice_starts(block, RB_S("NATS/1.0\r\n")) &&
+    return letter->flags == 0 && subject.len > 0 && subject.len <= RB_MSGSTORE_SUBJECT_MAX &&
+           rb_slice_starts(block, RB_S("NATS/1.0\r\n")) &&
            (headers.found & ~(1u << RB_JS_H_KV_OPERATION)) == 0;
 }
 
 /* True if the stream could not keep the letter even when it is empty. */
-static bool is_too_large(const struct rb_js_stream *stream, const struct rb_command *letter)
+static bool is_too_large(const struct rb_js_stream *stream, const struct rb_command_publish *letter)
 {
     const uint64_t bytes =
-        rb_js_message_bytes(stream, letter->subject.len, letter->text.len, letter->header_len);
+        rb_js_message_bytes(stream, letter->subject.len, letter->payload.len, letter->header_len);
     return bytes > RB_MSGSTORE_BYTES_MAX ||
            (stream->config->max_bytes > 0 && bytes > (uint64_t)stream->config->max_bytes);
 }
@@ -43,7 +43,9 @@ static bool has_reserve(int64_t limit, int64_t used, uint64_t pending_bytes)
     return used + (int64_t)pending_bytes - limit < limit / RESERVE_PARTS;
 }
 
-uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream)
+/* Returns the flags for lack of space that do not hold for the next letter. Its message frees its space only afterwards, so
+ * letters may exceed the limits of account and server by a sixteenth. */
+static uint8_t excused_flags(const struct rb_js_stream *stream)
 {
     const struct rb_js *js = stream->account->js;
     const bool memory = stream->config->storage == RB_JS_MEMORY;
@@ -53,24 +55,32 @@ uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream)
     if (has_reserve(rb_js_bytes_limit(stream->account, replicas, memory),
                     rb_js_bytes_used(stream->account, replicas, memory),
                     pending_bytes * (uint64_t)replicas)) {
-        flags |= RB_COMMAND_OVER_ACCOUNT;
+        flags |= RB_PUBLISH_OVER_ACCOUNT;
     }
     if ((stream->in_memory || !js->shared->out_of_space) &&
         has_reserve(memory ? js->settings->max_memory : js->settings->max_storage,
                     memory ? js->shared->memory : js->shared->storage, pending_bytes)) {
-        flags |= RB_COMMAND_NO_ROOM;
+        flags |= RB_PUBLISH_NO_SPACE;
     }
     return flags;
+}
+
+void rb_js_letter_stamp(struct rb_js_stream *stream, struct rb_command_letter *letter)
+{
+    rb_js_stream_stamp(stream, &letter->message);
+    letter->message.flags &= (uint8_t)~RB_PUBLISH_ALL_HEADERS; /* only a PUBLISH has it */
 }
 
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change)
 {
-    struct rb_command letter;
+    struct rb_command command;
+    struct rb_command_publish *const letter = &command.letter.message;
     struct rb_js_outcome outcome = { 0 };
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
     enum rb_err err = rb_js_stream_may_store(stream);
-    if (rb_command_decode(RB_COMMAND_LETTER, body, &letter) != RB_OK || !is_valid(&letter)) {
+    if (rb_command_decode(RB_COMMAND_LETTER, body, &command) != RB_OK ||
+        command.letter.stamp != 0 || !is_valid(letter)) {
         rb_js_error_set(&outcome.error, RB_JS_E_BAD_REQUEST, NULL);
     } else if (!rb_js_metadata_usable(stream->account->js) || rb_js_stream_is_restoring(stream)) {
         rb_js_error_set(&outcome.error, RB_JS_E_UNAVAILABLE, NULL);
@@ -79,9 +89,12 @@ void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
     } else if (err != RB_OK) {
         rb_js_stream_error(&outcome.error, err);
     } else {
-        letter.subject = rb_js_stream_map(stream, letter.subject, mapped);
-        if (!is_too_large(stream, &letter)) {
-            rb_js_stream_publish(stream, &letter, change);
+        letter->subject = rb_js_stream_map(stream, letter->subject, mapped);
+        if (!is_too_large(stream, letter)) {
+            const uint8_t excused = excused_flags(stream);
+            rb_js_letter_stamp(stream, &command.letter);
+            letter->flags &= (uint8_t)~excused;
+            rb_js_propose_change(stream, &command, change);
             return;
         }
         rb_js_error_set(&outcome.error, RB_JS_E_MSG_SIZE, NULL);

@@ -15,8 +15,5 @@
 /** Checks the body of a request, and proposes it. change->done() follows, maybe before return. */
 void rb_js_letter_propose(struct rb_js_stream *stream, struct rb_slice body,
                           struct rb_js_change *change);
-/**
- * Returns the flags for lack of room that do not hold for the next letter. Its message frees its room only afterwards, so
- * letters may exceed the limits of account and server by a sixteenth.
- */
-uint8_t rb_js_letter_excuses(const struct rb_js_stream *stream);
+/** As rb_js_stream_stamp. */
+void rb_js_letter_stamp(struct rb_js_stream *stream, struct rb_command_letter *letter);

@@ -15,6 +15,7 @@
 
 #include "js/consumer/consumer.h"
 #include "js/leader/leader_inside.h"
+#include "js/leader/letters.h"
 #include "js/stream/metadata.h"
 #include "js/state/publish.h"
 
@@ -86,7 +87,7 @@ static bool passes(struct rb_js_stream *stream, struct rb_slice subject,
     return true;
 }
 
-bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         struct rb_slice reply, enum rb_err *ret_err)
 {
     struct rb_mqtt_order order = rb_mqtt_read_order(reply);
@@ -102,22 +103,19 @@ bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *co
     const uint64_t last = rb_js_senders_last(senders, order.sender);
     const bool stores = order.number > last && (last != 0 || order.number > senders->forgotten ||
                                                 order.stamp > senders->forgotten);
-    uint8_t sender[RB_JS_SENDER_BYTES + sizeof(order.stamp)];
-    struct rb_writer writer = rb_writer_over(sender, sizeof(sender));
-    struct rb_command letter = *command;
-    rb_write_u64(&writer, order.sender);
-    if (order.stamp != 0 && (stores || order.number == 0)) {
-        rb_write_u64(&writer, order.stamp);
-    }
+    struct rb_command write = {
+        .type = RB_COMMAND_LETTER,
+        .letter = { .message = *command,
+                    .sender = order.sender,
+                    .number = stores ? order.number : 0,
+                    .previous = order.previous,
+                    .stamp = stores || order.number == 0 ? order.stamp : 0 },
+    };
     if (!stores) {
-        letter.text.len = letter.header_len = 0;
+        write.letter.message.payload.len = write.letter.message.header_len = 0;
     }
-    letter.type = RB_COMMAND_LETTER;
-    letter.name = rb_slice_of(sender, rb_writer_len(&writer));
-    letter.seq = stores ? order.number : 0;
-    letter.value = order.previous;
-    rb_js_stream_stamp(stream, &letter);
-    *ret_err = rb_js_group_propose_reply(&stream->group, &letter, applied, stream, reply);
+    rb_js_letter_stamp(stream, &write.letter);
+    *ret_err = rb_js_group_propose_reply(&stream->group, &write, applied, stream, reply);
     return true;
 }
 

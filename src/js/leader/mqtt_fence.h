@@ -8,7 +8,7 @@
 #include "proto/mqtt_order.h"
 
 /** Proposes a PUBLISH command that has no stamp yet. False: it is to be proposed as any other. */
-bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_mqtt_propose(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         struct rb_slice reply, enum rb_err *ret_err);
 
 /** True if a session asks, and each replica would apply rb_js_mqtt_keeps() as the leader. */

@@ -27,13 +27,13 @@ uint8_t rb_js_stream_space_flags(const struct rb_js_stream *stream, uint64_t ser
         !stream->in_memory && atomic_load_explicit(&js->shared->out_of_space, memory_order_relaxed);
     if (full || over(stream, memory ? js->settings->max_memory : js->settings->max_storage, server,
                      stream->group.pending_bytes + server_bytes)) {
-        flags |= RB_COMMAND_NO_ROOM;
+        flags |= RB_PUBLISH_NO_SPACE;
     }
     int64_t replicas = stream->config->num_replicas,
             limit = rb_js_bytes_limit(account, replicas, memory);
     if (limit >= 0 && over(stream, limit, rb_js_bytes_used(account, replicas, memory),
                            more * (uint64_t)replicas)) {
-        flags |= RB_COMMAND_OVER_ACCOUNT;
+        flags |= RB_PUBLISH_OVER_ACCOUNT;
     }
     return flags;
 }
@@ -42,7 +42,7 @@ void rb_js_epoch_begin(struct rb_js_stream *stream)
 {
     struct rb_js_leader *const leader = stream->leader;
     if (leader != NULL && leader->owes_epoch && stream->config->mirror == NULL) {
-        const struct rb_command command = { .type = RB_COMMAND_SKIP, .value = stream->epoch };
+        const struct rb_command command = { .type = RB_COMMAND_SKIP, .skip.epoch = stream->epoch };
         leader->owes_epoch = rb_js_stream_propose(stream, &command, NULL) != RB_OK;
     }
 }
@@ -60,20 +60,19 @@ uint8_t rb_js_header_flags(const struct rb_js_stream *stream)
     return ((config->retention == RB_JS_INTEREST && config->allow_rollup_hdrs) ||
             (copies && !config->allow_msg_ttl)) &&
                    rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT
-               ? RB_COMMAND_ALL_HEADERS
+               ? RB_PUBLISH_ALL_HEADERS
                : 0;
 }
 
-void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command *command)
+void rb_js_stream_stamp(struct rb_js_stream *stream, struct rb_command_publish *command)
 {
     struct rb_js *js = stream->account->js;
-    uint64_t bytes = command->subject.len + command->text.len;
+    uint64_t bytes = command->subject.len + command->payload.len;
     command->time_ns = js->wall_ns;
     rb_js_counter_stamp(stream, command);
     if (command->header_len > 0) {
-        command->flags |=
-            rb_js_schedule_flags(stream, rb_slice_of(command->text.ptr, command->header_len));
-        command->flags |= command->type == RB_COMMAND_PUBLISH ? rb_js_header_flags(stream) : 0;
+        command->flags |= rb_js_schedule_flags(stream, rb_publish_headers(command));
+        command->flags |= rb_js_header_flags(stream);
     }
     command->flags |= rb_js_stream_space_flags(stream, 0, bytes);
     if (!stream->in_memory) {
@@ -116,14 +115,11 @@ void rb_js_change_applied(struct rb_js_waiter *waiter, enum rb_err err, const vo
     change->done(change, change->stream, &failed);
 }
 
-static void propose(struct rb_js_stream *stream, struct rb_command *command,
-                    struct rb_js_change *change)
+void rb_js_propose_change(struct rb_js_stream *stream, const struct rb_command *command,
+                          struct rb_js_change *change)
 {
     change->stream = stream;
     change->waiter.done = rb_js_change_applied;
-    if (command->time_ns == 0) {
-        command->time_ns = stream->account->js->wall_ns;
-    }
     enum rb_err err = rb_js_stream_propose(stream, command, &change->waiter);
     if (err != RB_OK) {
         rb_js_change_applied(&change->waiter, err, NULL);
@@ -133,42 +129,34 @@ static void propose(struct rb_js_stream *stream, struct rb_command *command,
 void rb_js_stream_delete_message(struct rb_js_stream *stream, uint64_t seq, bool erase,
                                  struct rb_js_change *change)
 {
-    struct rb_command command = { .type = RB_COMMAND_DELETE,
-                                  .flags = erase ? RB_COMMAND_ERASE : 0,
-                                  .seq = seq };
-    propose(stream, &command, change);
+    rb_js_stream_delete_counted(stream, seq, erase, &(struct rb_js_counter_value){ 0 }, 0, change);
 }
 
 void rb_js_stream_delete_counted(struct rb_js_stream *stream, uint64_t seq, bool erase,
                                  const struct rb_js_counter_value *before, uint64_t before_seq,
                                  struct rb_js_change *change)
 {
-    struct rb_command command = { .type = RB_COMMAND_DELETE,
-                                  .flags = erase ? RB_COMMAND_ERASE : 0,
-                                  .seq = seq,
-                                  .value = before_seq,
-                                  .subject = before->sources,
-                                  .text = before->total };
-    propose(stream, &command, change);
+    const struct rb_command command = {
+        .type = RB_COMMAND_DELETE,
+        .deletion = { .time_ns = stream->account->js->wall_ns,
+                      .seq = seq,
+                      .erase = erase,
+                      .previous_seq = before_seq,
+                      .previous_total = before->total,
+                      .previous_sources = before->sources },
+    };
+    rb_js_propose_change(stream, &command, change);
 }
 
 void rb_js_stream_purge(struct rb_js_stream *stream, struct rb_slice filter, uint64_t below,
                         uint64_t keep, struct rb_js_change *change)
 {
-    struct rb_command command = {
-        .type = RB_COMMAND_PURGE, .seq = below, .value = keep, .text = filter
+    const struct rb_command command = {
+        .type = RB_COMMAND_PURGE,
+        .purge = { .time_ns = stream->account->js->wall_ns,
+                   .filter = filter,
+                   .below_seq = below,
+                   .keep_count = keep },
     };
-    propose(stream, &command, change);
-}
-
-void rb_js_stream_publish(struct rb_js_stream *stream, const struct rb_command *command,
-                          struct rb_js_change *change)
-{
-    struct rb_command copy = *command;
-    const uint8_t excused = copy.type == RB_COMMAND_LETTER ? rb_js_letter_excuses(stream) : 0;
-    if ((copy.flags & RB_COMMAND_KEEP_SEQ) == 0) {
-        rb_js_stream_stamp(stream, &copy);
-    }
-    copy.flags &= (uint8_t)~excused;
-    propose(stream, &copy, change);
+    rb_js_propose_change(stream, &command, change);
 }

@@ -127,7 +127,7 @@ uint8_t rb_js_schedule_flags(struct rb_js_stream *stream, struct rb_slice block)
     struct rb_slice zone = rb_header_get(block, RB_JS_ZONE_HEADER);
     return zone.len == 0 || rb_zone_find(&stream->account->js->zones, zone) != NULL
                ? 0
-               : RB_COMMAND_NO_ZONE;
+               : RB_PUBLISH_NO_ZONE;
 }
 
 void rb_js_schedules_arm_changed(struct rb_js_stream *stream)
@@ -239,17 +239,18 @@ static void propose_scheduled(struct rb_js_schedule *schedule, const struct rb_m
     struct rb_js_stream *stream = schedule->stream;
     struct rb_js_headers headers;
     struct rb_out out;
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH, .value = schedule->seq };
+    struct rb_command_publish command = { .schedule_seq = schedule->seq };
     rb_js_headers_scan(rb_slice_of(own->payload.ptr, own->header_len), &headers);
     rb_out_init(&out, stream->account->js->budget);
     put_message(&out, schedule, &headers, base, &command.header_len);
     command.subject = headers.value[RB_JS_H_SCHEDULE_TARGET];
-    command.text = rb_out_slice(&out);
+    command.payload = rb_out_slice(&out);
     rb_js_stream_stamp(stream, &command);
-    command.flags |= RB_COMMAND_MARKER;
+    command.flags |= RB_PUBLISH_MARKER;
     schedule->in_flight = true;
-    if (out.failed || rb_js_group_propose_reply(&stream->group, &command, produced, stream,
-                                                rb_js_schedule_subject(schedule)) != RB_OK) {
+    if (out.failed ||
+        rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command), produced, stream,
+                                  rb_js_schedule_subject(schedule)) != RB_OK) {
         arm(schedule, RB_SECOND_NS);
     }
     rb_out_deinit(&out);

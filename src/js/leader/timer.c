@@ -12,10 +12,12 @@ static uint64_t due_ns(struct rb_js_stream *stream)
 
 static struct rb_command expire_command(const struct rb_js_stream *stream, uint64_t count_max)
 {
-    return (struct rb_command){ .type = RB_COMMAND_EXPIRE,
-                                .flags = RB_COMMAND_FORGET_IDS,
-                                .time_ns = stream->account->js->wall_ns,
-                                .value = count_max };
+    return (struct rb_command){
+        .type = RB_COMMAND_EXPIRE,
+        .expire = { .time_ns = stream->account->js->wall_ns,
+                    .count_max = count_max,
+                    .forgets_ids = true },
+    };
 }
 
 bool rb_js_stream_expire_first(struct rb_js_stream *stream,
@@ -23,7 +25,7 @@ bool rb_js_stream_expire_first(struct rb_js_stream *stream,
                                             const void *outcome))
 {
     const struct rb_command command = expire_command(stream, UINT64_MAX);
-    return !stream->replicated && rb_js_state_due_ns(stream) <= command.time_ns &&
+    return !stream->replicated && rb_js_state_due_ns(stream) <= command.expire.time_ns &&
            rb_js_group_propose_reply(&stream->group, &command, done, stream, RB_S("")) == RB_OK;
 }
 

@@ -119,10 +119,9 @@ static void finish_upload(struct rb_js_upload *upload, const char *why)
 {
     struct rb_js_stream *const stream = upload->leader->stream;
     struct rb_slice reply = upload->held.reply;
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .subject = upload->held.subject,
-                                  .text = upload->held.payload,
-                                  .header_len = upload->held.header_len };
+    struct rb_command_publish command = { .subject = upload->held.subject,
+                                          .payload = upload->held.payload,
+                                          .header_len = upload->held.header_len };
     /* nats.go reports a put's last error, which must not hide a full bucket or disk. */
     const bool has_cause = stream->leader->refusal != NULL &&
                            upload->hashed_count < upload->held.chunk_count &&
@@ -332,7 +331,7 @@ static bool may_end_put(const struct rb_js_leader *leader, struct rb_slice subje
             last.time_ns + PUT_PAUSE_NS > stream->account->js->wall_ns);
 }
 
-static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *command,
+static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command_publish *command,
                                 struct rb_slice reply, const struct object_info *info)
 {
     struct rb_js_stream *const stream = leader->stream;
@@ -365,7 +364,7 @@ static enum rb_err propose_info(struct rb_js_leader *leader, struct rb_command *
     upload->held.chunk_count = info->chunks;
     upload->held.contested = stream->contested;
     if (!verify(upload) || !rb_slice_set(budget, &upload->held.subject, command->subject) ||
-        !rb_slice_set(budget, &upload->held.payload, command->text) ||
+        !rb_slice_set(budget, &upload->held.payload, command->payload) ||
         !rb_slice_set(budget, &upload->held.reply, reply)) {
         drop_upload(upload);
         doubt_all(leader);
@@ -381,7 +380,7 @@ static bool may_be_repeat(const struct rb_js_stream *stream, const struct rb_msg
            (core->beyond_cluster || atomic_load(&core->account_table->unmarked_repeats));
 }
 
-enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command *command,
+enum rb_err rb_js_uploads_propose(struct rb_js_leader *leader, struct rb_command_publish *command,
                                   const struct rb_msg *msg)
 {
     struct rb_js_stream *const stream = leader->stream;

@@ -85,7 +85,7 @@ static void configured(struct rb_js_waiter *waiter, enum rb_err err, const void 
 }
 
 static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
-                           struct rb_js_stream_config *config, struct rb_command *command,
+                           struct rb_js_stream_config *config, const struct rb_command *command,
                            struct rb_js_change *change)
 {
     struct coming_config *coming = rb_arena_take(arena, sizeof(*coming));
@@ -96,7 +96,6 @@ static void propose_config(struct rb_js_stream *stream, struct rb_arena *arena,
     }
     *coming = (struct coming_config){ { configured }, change, arena, config };
     change->stream = stream;
-    command->time_ns = stream->account->js->wall_ns;
     stream->next_config = config;
     rb_js_stream_reserve(stream);
     enum rb_err err = rb_js_stream_propose(stream, command, &coming->waiter);
@@ -117,10 +116,13 @@ void rb_js_stream_write_config(struct rb_js_stream *stream, struct rb_arena *are
     } else {
         const bool starts_ttl = config->allow_msg_ttl && !stream->next_config->allow_msg_ttl &&
                                 rb_js_stream_release(stream) == RB_JS_RELEASE_RECENT;
-        struct rb_command command = { .type = RB_COMMAND_CONFIG,
-                                      .flags = RB_COMMAND_LIMITS_AS_DISCARD |
-                                               (starts_ttl ? RB_COMMAND_STARTS_TTL : 0),
-                                      .text = rb_out_slice(&out) };
+        const struct rb_command command = {
+            .type = RB_COMMAND_CONFIG,
+            .config = { .time_ns = stream->account->js->wall_ns,
+                        .json = rb_out_slice(&out),
+                        .limits_as_discard = true,
+                        .starts_ttl = starts_ttl },
+        };
         propose_config(stream, arena, config, &command, change);
     }
     rb_out_deinit(&out);

@@ -129,7 +129,7 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
 {
     const struct rb_js_stream *stream = owner;
     struct rb_js_meta *meta = stream->account->js->meta;
-    if (command->type == RB_COMMAND_DELETE && command->seq > meta->group.posted) {
+    if (command->type == RB_COMMAND_DELETE && command->deletion.seq > meta->group.posted) {
         meta->group.anew = true;
     }
     meta->group.due_ns = 0; /* this turn has passed the meta group's part already */
@@ -360,10 +360,12 @@ static void applied(struct rb_js_waiter *waiter, enum rb_err err, const void *gi
 static bool give(struct rb_js_meta *meta, struct rb_js_stream *stream,
                  struct rb_js_proposed *proposed)
 {
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .time_ns = meta->js->wall_ns,
-                                  .subject = proposed->subject,
-                                  .text = proposed->body };
+    struct rb_command command = {
+        .type = RB_COMMAND_PUBLISH,
+        .publish = { .time_ns = meta->js->wall_ns,
+                     .subject = proposed->subject,
+                     .payload = proposed->body },
+    };
     if (proposed->moves) {
         rb_js_members_move(meta, proposed->number);
     } else if (proposed->rescues) {
@@ -438,7 +440,7 @@ static void clean(struct rb_js_meta *meta, struct rb_js_stream *stream)
         struct rb_slice name = rb_msgstore_subject_of(stream->store, seq, subject);
         if (rb_msgstore_find(stream->store, seq, &entry) &&
             entry.bytes == rb_js_message_bytes(stream, name.len, 0, 0)) {
-            struct rb_command command = { .type = RB_COMMAND_DELETE, .seq = seq };
+            struct rb_command command = { .type = RB_COMMAND_DELETE, .deletion.seq = seq };
             group->cleaner.done = cleaned;
             group->cleaning = rb_js_stream_propose(stream, &command, &group->cleaner) == RB_OK;
         }

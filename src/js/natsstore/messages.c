@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
+#include "base/number.h"
 #include "js/natsstore/natsstore_inside.h"
 
 #define ARENA_BYTES 2048
@@ -28,20 +29,19 @@ struct scan {
     struct rb_out last_headers; /* of the last message, if the stream has atomic batches */
 };
 
-bool rb_natsstore_emit(struct rb_natsstore_reading *reading, enum rb_natsstore_step step,
-                       const struct rb_command *command)
+bool rb_natsstore_emit(struct rb_natsstore_reading *reading, const struct rb_natsstore_item *item)
 {
     struct rb_natsstore_totals *totals = reading->totals;
-    const bool message = step == RB_NATSSTORE_STORED || step == RB_NATSSTORE_LOGGED;
-    if (message) {
-        totals->first_seq = totals->messages++ == 0 ? command->seq : totals->first_seq;
-        totals->bytes += RB_ARCHIVE_RECORD_MIN + command->subject.len + command->text.len +
-                         (command->header_len > 0 ? 4 : 0);
+    if (rb_natsstore_is_message(item)) {
+        const struct rb_command_publish *const message = &item->message;
+        totals->first_seq = totals->messages++ == 0 ? message->seq : totals->first_seq;
+        totals->last_seq = rb_max(totals->last_seq, message->seq);
+        totals->bytes += RB_ARCHIVE_RECORD_MIN + message->subject.len + message->payload.len +
+                         (message->header_len > 0 ? 4 : 0);
+    } else if (item->step == RB_NATSSTORE_COMMAND && item->command.type == RB_COMMAND_SKIP) {
+        totals->last_seq = rb_max(totals->last_seq, item->command.skip.seq);
     }
-    if ((message || command->type == RB_COMMAND_SKIP) && command->seq > totals->last_seq) {
-        totals->last_seq = command->seq;
-    }
-    return reading->sink->take == NULL || reading->sink->take(reading->sink->ctx, step, command);
+    return reading->sink->take == NULL || reading->sink->take(reading->sink->ctx, item);
 }
 
 /* ---- damage ---- */
@@ -198,15 +198,16 @@ static bool take_record(struct scan *scan, const struct rb_archive_record *recor
         scan->last_headers.len = 0;
         rb_out_put(&scan->last_headers, rb_slice_of(record->text.ptr, record->header_len));
     }
-    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                        .flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED,
-                                        .time_ns =
-                                            record->time_ns < 0 ? 0 : (uint64_t)record->time_ns,
-                                        .seq = record->seq,
-                                        .subject = record->subject,
-                                        .text = record->text,
-                                        .header_len = record->header_len };
-    return rb_natsstore_emit(reading, RB_NATSSTORE_STORED, &command);
+    const struct rb_natsstore_item item = {
+        RB_NATSSTORE_STORED,
+        .message = { .flags = RB_PUBLISH_KEEP_SEQ | RB_PUBLISH_SOURCED,
+                     .time_ns = record->time_ns < 0 ? 0 : (uint64_t)record->time_ns,
+                     .seq = record->seq,
+                     .subject = record->subject,
+                     .payload = record->text,
+                     .header_len = record->header_len },
+    };
+    return rb_natsstore_emit(reading, &item);
 }
 
 static bool read_blocks(struct scan *scan)
@@ -233,11 +234,12 @@ static bool read_blocks(struct scan *scan)
 
 static bool skip_to(struct rb_natsstore_reading *reading, uint64_t seq, int64_t time_ns)
 {
-    const struct rb_command command = { .type = RB_COMMAND_SKIP,
-                                        .seq = seq,
-                                        .time_ns = time_ns < 0 ? 0 : (uint64_t)time_ns };
-    return seq <= reading->totals->last_seq ||
-           rb_natsstore_emit(reading, RB_NATSSTORE_COMMAND, &command);
+    const struct rb_natsstore_item item = {
+        RB_NATSSTORE_COMMAND,
+        .command = { RB_COMMAND_SKIP,
+                     .skip = { .seq = seq, .time_ns = time_ns < 0 ? 0 : (uint64_t)time_ns } },
+    };
+    return seq <= reading->totals->last_seq || rb_natsstore_emit(reading, &item);
 }
 
 /* The sequence of a damaged last message stays in use. */
@@ -263,11 +265,12 @@ static bool remove_acked(struct rb_natsstore_reading *reading)
     RB_NATSSTORE_EACH (name, consumer, json_object_get(reading->stream, "consumers")) {
         const json_t *acked = json_object_get(json_object_get(consumer, "state"), "acked");
         for (size_t i = 0; goes_on && i < json_array_size(acked); i++) {
-            const struct rb_command command = { .type = RB_COMMAND_DELETE,
-                                                .seq = (uint64_t)json_integer_value(
-                                                    json_array_get(acked, i)) };
+            const uint64_t seq = (uint64_t)json_integer_value(json_array_get(acked, i));
+            const struct rb_natsstore_item item = {
+                RB_NATSSTORE_COMMAND, .command = { RB_COMMAND_DELETE, .deletion.seq = seq }
+            };
             reading->totals->at_most = true;
-            goes_on = rb_natsstore_emit(reading, RB_NATSSTORE_COMMAND, &command);
+            goes_on = rb_natsstore_emit(reading, &item);
         }
     }
     return goes_on;

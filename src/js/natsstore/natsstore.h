@@ -162,22 +162,42 @@ json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
 /* messages.c */
 
 enum rb_natsstore_step {
-    /** A message that the stream had stored: a PUBLISH command. */
+    /** A message that the stream had stored. */
     RB_NATSSTORE_STORED,
     /**
      * A message as it was published, which only the raft log or an atomic batch has. `seq` holds if the stream refuses
-     * none of these; `value` is 1 if it may refuse this one.
+     * none of these.
      */
     RB_NATSSTORE_LOGGED,
     /** A DELETE, PURGE or SKIP command. */
     RB_NATSSTORE_COMMAND,
-    /** The schedule on `subject`, whose message is `seq`, is not due before `time_ns`. */
     RB_NATSSTORE_SCHEDULE,
-    /** A source: `subject` names it, `seq` is its position, `text` the origin's identity. */
     RB_NATSSTORE_SOURCE,
-    /** The source with the index `value` has no position, and begins at `time_ns`. */
     RB_NATSSTORE_UNPLACED,
 };
+struct rb_natsstore_item {
+    enum rb_natsstore_step step;
+    bool may_refuse; /* LOGGED: the stream checks the message again */
+    union {
+        struct rb_command_publish message; /* STORED, LOGGED */
+        struct rb_command command;
+        struct {
+            struct rb_slice subject;
+            uint64_t seq, not_before_ns;
+        } schedule;
+        struct {
+            struct rb_slice key, origin_identity;
+            uint64_t seq;
+        } source;
+        struct { /* a source without a position */
+            uint64_t index, since_ns;
+        } unplaced;
+    };
+};
+static inline bool rb_natsstore_is_message(const struct rb_natsstore_item *item)
+{
+    return item->step == RB_NATSSTORE_STORED || item->step == RB_NATSSTORE_LOGGED;
+}
 struct rb_natsstore_totals {
     uint64_t messages, bytes, first_seq, last_seq, consumers;
     uint64_t stored_seq; /* the last one in its blocks */
@@ -188,7 +208,7 @@ struct rb_natsstore_totals {
 };
 struct rb_natsstore_sink {
     /** False ends the reading. NULL: messages are only counted. */
-    bool (*take)(void *ctx, enum rb_natsstore_step step, const struct rb_command *command);
+    bool (*take)(void *ctx, const struct rb_natsstore_item *item);
     void *ctx;
     bool wants_positions; /* of sources; the report then names those that are in doubt */
     bool aside;           /* the reading does not count as progress */

@@ -192,8 +192,7 @@ struct rb_natsstore_reading {
     struct rb_natsstore_sources sources;
 };
 /** Counts a step, and passes it to the sink. False: the reading ends. */
-bool rb_natsstore_emit(struct rb_natsstore_reading *reading, enum rb_natsstore_step step,
-                       const struct rb_command *command);
+bool rb_natsstore_emit(struct rb_natsstore_reading *reading, const struct rb_natsstore_item *item);
 
 /* replay.c */
 

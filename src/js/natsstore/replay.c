@@ -110,7 +110,8 @@ static bool look(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data
 
 static bool emit(struct stream_log *own, const struct rb_command *command)
 {
-    return rb_natsstore_emit(own->reading, RB_NATSSTORE_COMMAND, command);
+    const struct rb_natsstore_item item = { RB_NATSSTORE_COMMAND, .command = *command };
+    return rb_natsstore_emit(own->reading, &item);
 }
 
 static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice data, bool of_batch)
@@ -134,7 +135,7 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
         return true;
     }
     if (message.subject.len == 0) { /* a gap of a mirror */
-        return emit(own, &(struct rb_command){ .type = RB_COMMAND_SKIP, .seq = seq });
+        return emit(own, &(struct rb_command){ .type = RB_COMMAND_SKIP, .skip.seq = seq });
     }
     struct rb_out text = { .budget = NULL };
     rb_out_put(&text, message.headers);
@@ -142,16 +143,18 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
     /* Acks remove messages at moments that this log does not have, so other streams are not checked again. */
     const bool may_refuse = reading->checks_late && !of_batch &&
                             config->retention == RB_JS_LIMITS && config->mirror == NULL;
-    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                        .time_ns =
-                                            message.time_ns < 0 ? 0 : (uint64_t)message.time_ns,
-                                        .seq = seq,
-                                        .value = may_refuse,
-                                        .subject = message.subject,
-                                        .text = rb_out_slice(&text),
-                                        .header_len = (uint32_t)message.headers.len };
+    const struct rb_natsstore_item item = {
+        RB_NATSSTORE_LOGGED,
+        .may_refuse = may_refuse,
+        .message = { .time_ns = message.time_ns < 0 ? 0 : (uint64_t)message.time_ns,
+                     .seq = seq,
+
+                     .subject = message.subject,
+                     .payload = rb_out_slice(&text),
+                     .header_len = (uint32_t)message.headers.len },
+    };
     reading->totals->at_most = true;
-    const bool goes_on = !text.failed && rb_natsstore_emit(reading, RB_NATSSTORE_LOGGED, &command);
+    const bool goes_on = !text.failed && rb_natsstore_emit(reading, &item);
     rb_out_deinit(&text);
     return goes_on;
 }
@@ -213,29 +216,25 @@ static const struct rb_doc_type removal_type =
 static bool emit_removal(struct stream_log *own, uint32_t op, const struct removal *removal)
 {
     const struct purge *purge = &removal->request;
-    struct rb_command command = { .type = RB_COMMAND_DELETE, .seq = removal->seq };
     if (op == RB_NATSSTORE_OP_DELETE_RANGE) {
-        command.type = RB_COMMAND_SKIP;
-        command.seq = removal->count == 0 ? 0 : removal->first + removal->count - 1;
-        return emit(own, &command);
-    }
-    if (op == RB_NATSSTORE_OP_PURGE) {
-        command =
-            (struct rb_command){ .type = RB_COMMAND_PURGE,
-                                 .seq = purge->seq > 0 || purge->keep > 0 ? purge->seq
-                                                                          : removal->last_seq + 1,
-                                 .value = purge->keep,
-                                 .text = purge->filter };
-    }
-    if (op == RB_NATSSTORE_OP_DELETE && !own->in_tail && own->passed > 0 &&
-        command.seq > own->passed) {
-        return true;
-    }
-    if (purge->filter.len > 0 && command.seq > removal->last_seq + 1) {
-        command.seq = removal->last_seq + 1;
+        const uint64_t last = removal->count == 0 ? 0 : removal->first + removal->count - 1;
+        return emit(own, &(struct rb_command){ .type = RB_COMMAND_SKIP, .skip.seq = last });
     }
     own->reading->totals->at_most |= own->in_tail;
-    return (command.value > 0 && !own->in_tail) || emit(own, &command);
+    if (op == RB_NATSSTORE_OP_DELETE) {
+        const struct rb_command command = { RB_COMMAND_DELETE, .deletion.seq = removal->seq };
+        return (!own->in_tail && own->passed > 0 && removal->seq > own->passed) ||
+               emit(own, &command);
+    }
+    uint64_t below = purge->seq > 0 || purge->keep > 0 ? purge->seq : removal->last_seq + 1;
+    if (purge->filter.len > 0 && below > removal->last_seq + 1) {
+        below = removal->last_seq + 1;
+    }
+    const struct rb_command command = {
+        .type = RB_COMMAND_PURGE,
+        .purge = { .filter = purge->filter, .below_seq = below, .keep_count = purge->keep },
+    };
+    return (purge->keep > 0 && !own->in_tail) || emit(own, &command);
 }
 
 static bool take_removal(struct stream_log *own, uint32_t op, struct rb_slice data)
@@ -276,8 +275,8 @@ bool rb_natsstore_replay(struct rb_natsstore_reading *reading)
     };
     bool goes_on = rb_natsstore_log_read(reading->store, &own.log);
     if (goes_on && own.first_seq > 1) {
-        goes_on =
-            emit(&own, &(struct rb_command){ .type = RB_COMMAND_PURGE, .seq = own.first_seq });
+        goes_on = emit(&own, &(struct rb_command){ .type = RB_COMMAND_PURGE,
+                                                   .purge.below_seq = own.first_seq });
     }
     own.log.take = on_stream_entry;
     own.in_tail = !own.anchored;

@@ -34,14 +34,13 @@ bool rb_natsstore_read_schedules(struct rb_natsstore_reading *reading)
     struct side_file side = load(reading, "msgs/sched.db");
     bool goes_on = true;
     for (uint64_t i = 0; goes_on && side.entries.ok && i < side.count; i++) {
-        struct rb_command command = { .type = RB_COMMAND_PUBLISH };
+        struct rb_natsstore_item item = { RB_NATSSTORE_SCHEDULE };
         struct rb_reader len = rb_reader_over(rb_read_slice(&side.entries, 2));
-        command.subject = rb_read_slice(&side.entries, rb_read_u16(&len));
+        item.schedule.subject = rb_read_slice(&side.entries, rb_read_u16(&len));
         const int64_t next_ns = rb_read_signed_varint(&side.entries);
-        command.time_ns = (uint64_t)next_ns;
-        command.seq = rb_read_varint(&side.entries);
-        goes_on = !side.entries.ok || next_ns <= 0 ||
-                  rb_natsstore_emit(reading, RB_NATSSTORE_SCHEDULE, &command);
+        item.schedule.not_before_ns = (uint64_t)next_ns;
+        item.schedule.seq = rb_read_varint(&side.entries);
+        goes_on = !side.entries.ok || next_ns <= 0 || rb_natsstore_emit(reading, &item);
     }
     rb_out_deinit(&side.file);
     return goes_on;
@@ -67,25 +66,27 @@ static bool emit_record(struct rb_natsstore_reading *reading,
                         const struct rb_archive_record *record, bool commits)
 {
     struct rb_out text = { .budget = NULL };
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .time_ns = (uint64_t)reading->newest_ns,
-                                  .seq = reading->totals->last_seq + 1,
-                                  .subject = record->subject,
-                                  .text = record->text,
-                                  .header_len = record->header_len };
+    struct rb_natsstore_item item = {
+        RB_NATSSTORE_LOGGED,
+        .message = { .time_ns = (uint64_t)reading->newest_ns,
+                     .seq = reading->totals->last_seq + 1,
+                     .subject = record->subject,
+                     .payload = record->text,
+                     .header_len = record->header_len },
+    };
     if (commits && rb_out_reserve(&text, record->header_len + 32)) {
         text.len =
             rb_header_set(text.bytes, text.cap, rb_slice_of(record->text.ptr, record->header_len),
                           RB_S("Nats-Batch-Commit"), RB_S("1"));
-        command.header_len = (uint32_t)text.len;
+        item.message.header_len = (uint32_t)text.len;
         rb_out_put(&text, rb_slice_of(record->text.ptr + record->header_len,
                                       record->text.len - record->header_len));
-        command.text = rb_out_slice(&text);
+        item.message.payload = rb_out_slice(&text);
     }
     const bool goes_on =
         !text.failed &&
-        rb_natsstore_sources_see(reading, command.seq, reading->newest_ns, RB_S(""), true) &&
-        rb_natsstore_emit(reading, RB_NATSSTORE_LOGGED, &command);
+        rb_natsstore_sources_see(reading, item.message.seq, reading->newest_ns, RB_S(""), true) &&
+        rb_natsstore_emit(reading, &item);
     rb_out_deinit(&text);
     return goes_on;
 }

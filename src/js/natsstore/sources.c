@@ -97,12 +97,13 @@ void rb_natsstore_sources_deinit(struct rb_natsstore_sources *sources)
 static bool emit_position(struct rb_natsstore_reading *reading,
                           const struct rb_natsstore_position *position)
 {
-    const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                        .subject = rb_slice_text(position->key),
-                                        .seq = position->seq,
-                                        .text = rb_slice_of(position->identity,
-                                                            position->identity_len) };
-    return position->seq == 0 || rb_natsstore_emit(reading, RB_NATSSTORE_SOURCE, &command);
+    const struct rb_natsstore_item item = {
+        RB_NATSSTORE_SOURCE,
+        .source = { .key = rb_slice_text(position->key),
+                    .origin_identity = rb_slice_of(position->identity, position->identity_len),
+                    .seq = position->seq },
+    };
+    return position->seq == 0 || rb_natsstore_emit(reading, &item);
 }
 
 /* Of the source whose key is in `key`. `implied`: the sink gets the message that says so. */
@@ -191,7 +192,8 @@ struct doubt {
     bool ended;
 };
 
-static bool is_wanted(const struct rb_js_source_config *source, const struct rb_command *message)
+static bool is_wanted(const struct rb_js_source_config *source,
+                      const struct rb_command_publish *message)
 {
     bool matches = false;
     for (uint32_t i = 0; !matches && i < filter_count(source); i++) {
@@ -201,23 +203,23 @@ static bool is_wanted(const struct rb_js_source_config *source, const struct rb_
 }
 
 /* Invariant 2. A message that the origin has removed may be among the copied ones. */
-static bool take_of_origin(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+static bool take_of_origin(void *ctx, const struct rb_natsstore_item *item)
 {
     struct doubt *doubt = ctx;
-    if ((step != RB_NATSSTORE_STORED && step != RB_NATSSTORE_LOGGED) ||
-        command->seq <= doubt->after_seq) {
+    const struct rb_command_publish *const message = &item->message;
+    if (!rb_natsstore_is_message(item) || message->seq <= doubt->after_seq) {
         return true;
     }
-    if ((int64_t)command->time_ns > doubt->until_ns) {
+    if ((int64_t)message->time_ns > doubt->until_ns) {
         doubt->ended = true;
-    } else if (!is_wanted(doubt->source, command)) {
+    } else if (!is_wanted(doubt->source, message)) {
         doubt->unwanted_count++;
     } else {
-        if (command->seq - doubt->after_seq - doubt->unwanted_count <= doubt->count) {
-            doubt->counted_seq = command->seq;
+        if (message->seq - doubt->after_seq - doubt->unwanted_count <= doubt->count) {
+            doubt->counted_seq = message->seq;
         }
-        doubt->first_seq = doubt->first_seq == 0 ? command->seq : doubt->first_seq;
-        doubt->last_seq = command->seq;
+        doubt->first_seq = doubt->first_seq == 0 ? message->seq : doubt->first_seq;
+        doubt->last_seq = message->seq;
         doubt->ended = ++doubt->found_count == doubt->count;
     }
     return !doubt->ended;
@@ -360,10 +362,11 @@ static bool settle_without_origin(struct rb_natsstore_reading *reading, uint32_t
     if (may_skip && position->seq == 0 && reading->config->retention == RB_JS_WORKQUEUE &&
         doubt->until_ns != INT64_MAX) {
         say_doubt(reading, doubt, UINT64_MAX);
-        return rb_natsstore_emit(reading, RB_NATSSTORE_UNPLACED,
-                                 &(struct rb_command){ .type = RB_COMMAND_PUBLISH,
-                                                       .value = index,
-                                                       .time_ns = (uint64_t)doubt->until_ns });
+        const struct rb_natsstore_item item = {
+            RB_NATSSTORE_UNPLACED,
+            .unplaced = { .index = index, .since_ns = (uint64_t)doubt->until_ns },
+        };
+        return rb_natsstore_emit(reading, &item);
     }
     const bool counts =
         may_skip && position->identity_len > 0 && rb_js_has_one_input(reading->config);

@@ -102,9 +102,9 @@ static bool differs_for_old(const struct rb_js_item *item)
         rb_command_decode(item->type, item->body, &command) != RB_OK) {
         return false;
     }
-    return item->type == RB_COMMAND_CONSUMER
-               ? (command.flags & RB_COMMAND_SHARES) != 0
-               : (command.flags & RB_COMMAND_SOURCED) != 0 && command.name.len > 0;
+    return item->type == RB_COMMAND_CONSUMER ? command.consumer.shares
+                                             : (command.publish.flags & RB_PUBLISH_SOURCED) != 0 &&
+                                                   command.publish.origin.len > 0;
 }
 
 /* Only a leader that has not heard that member proposes such entries, so recent members can commit them. */

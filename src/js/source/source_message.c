@@ -188,7 +188,7 @@ static void put_origin(struct rb_writer *out, const struct rb_js_source *source,
 }
 
 /* Release 0.3.0 moves the position past a message that the stream refuses for good, so the leader tries it first. */
-static bool is_refused(struct rb_js_stream *stream, const struct rb_command *command,
+static bool is_refused(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        struct rb_js_error *ret_why)
 {
     struct rb_js_outcome outcome;
@@ -200,8 +200,8 @@ static bool is_refused(struct rb_js_stream *stream, const struct rb_command *com
 }
 
 /* See RB_JS_SOURCE_TIMES_BYTES. */
-static struct rb_slice write_name(const struct rb_js_source *source,
-                                  const struct rb_js_arrival *arrival, uint8_t out[UINT8_MAX])
+static struct rb_slice write_origin(const struct rb_js_source *source,
+                                    const struct rb_js_arrival *arrival, uint8_t out[UINT8_MAX])
 {
     _Static_assert(sizeof(source->identity) + sizeof(source->epochs.bytes) <= UINT8_MAX, "a name");
     struct rb_writer name = rb_writer_over(out, UINT8_MAX);
@@ -241,21 +241,20 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
     if (rb_writer_len(&out) > 0) {
         rb_write_slice(&out, RB_S("\r\n"));
     }
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .flags = RB_COMMAND_SOURCED,
-                                  .value = source->expected,
-                                  .subject = rb_slice_of(subject, subject_len),
-                                  .header_len = (uint32_t)rb_writer_len(&out) };
+    struct rb_command_publish command = { .flags = RB_PUBLISH_SOURCED,
+                                          .expected_seq = source->expected,
+                                          .subject = rb_slice_of(subject, subject_len),
+                                          .header_len = (uint32_t)rb_writer_len(&out) };
     rb_write_slice(&out, arrival->body);
-    command.text = rb_slice_of(bytes, rb_writer_len(&out));
+    command.payload = rb_slice_of(bytes, rb_writer_len(&out));
     rb_js_stream_stamp(stream, &command);
     uint8_t name[UINT8_MAX];
     if (timed) {
-        command.name = write_name(source, arrival, name);
+        command.origin = write_origin(source, arrival, name);
     }
     source->owes_epochs = !timed;
     if (source->role == RB_JS_MIRROR) {
-        command.flags |= RB_COMMAND_KEEP_SEQ;
+        command.flags |= RB_PUBLISH_KEEP_SEQ;
         command.seq = arrival->seq;
         command.time_ns = arrival->time_ns;
     }
@@ -270,8 +269,8 @@ static bool propose(struct rb_js_source *source, const struct rb_js_arrival *arr
                        (stream->config->storage == RB_JS_FILE &&
                         rb_msgstore_home_pressure(rb_js_source_js(source)->store_home));
     enum rb_err err = waits ? RB_ERR_FULL
-                            : rb_js_group_propose_reply(&stream->group, &command, applied, source,
-                                                        rb_slice_of(NULL, 0));
+                            : rb_js_group_propose_reply(&stream->group, RB_COMMAND_OF(&command),
+                                                        applied, source, rb_slice_of(NULL, 0));
     rb_js_pools_give(pools, bytes, cap);
     if (err != RB_OK) {
         not_proposed(source, err);

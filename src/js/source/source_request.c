@@ -350,7 +350,8 @@ static void skip(struct rb_js_source *source, const struct answer_delivered *del
         delivered->stream_seq <= source->expected) {
         return;
     }
-    const struct rb_command command = { .type = RB_COMMAND_SKIP, .seq = delivered->stream_seq };
+    const struct rb_command command = { .type = RB_COMMAND_SKIP,
+                                        .skip.seq = delivered->stream_seq };
     if (rb_js_stream_propose(source->stream, &command, NULL) == RB_OK) {
         source->expected = delivered->stream_seq; /* otherwise the first message does that */
     }

@@ -4,7 +4,7 @@
 
 /* For a counter, the newest message of a subject is deleted only if the command has the total of
  * the one that becomes the newest. */
-static void delete_message(struct rb_js_stream *stream, const struct rb_command *command,
+static void delete_message(struct rb_js_stream *stream, const struct rb_command_delete *command,
                            struct rb_js_outcome *outcome)
 {
     struct rb_msgstore_subject info;
@@ -18,18 +18,17 @@ static void delete_message(struct rb_js_stream *stream, const struct rb_command 
             before = rb_msgstore_last(stream->store, &subject, 1, command->seq - 1);
         }
     }
-    if (before != 0 && before != command->value) {
+    if (before != 0 && before != command->previous_seq) {
         rb_js_error_set(&outcome->error, RB_JS_E_MSG_DELETE,
                         "the message before it was deleted at the same time, try again");
         return;
     }
-    if (!rb_msgstore_remove(stream->store, command->seq,
-                            (command->flags & RB_COMMAND_ERASE) != 0)) {
+    if (!rb_msgstore_remove(stream->store, command->seq, command->erase)) {
         rb_js_error_format(&outcome->error, RB_JS_E_NO_SEQUENCE, "%llu",
                            (unsigned long long)command->seq);
         return;
     }
-    const struct rb_js_counter_value value = { command->text, command->subject };
+    const struct rb_js_counter_value value = { command->previous_total, command->previous_sources };
     if (before != 0 && !rb_js_counter_note(stream, subject, before, &value)) {
         rb_js_stream_go_offline(stream, "memory was refused while a message was deleted");
     }
@@ -52,11 +51,12 @@ bool rb_js_delete_reaches(const struct rb_js_stream *stream, uint64_t seq,
     return false;
 }
 
-static void apply_delete(struct rb_js_stream *stream, const struct rb_command *command,
+static void apply_delete(struct rb_js_stream *stream, const struct rb_command_delete *command,
                          struct rb_js_outcome *outcome)
 {
+    rb_assert(rb_js_may_apply(stream));
     outcome->seq = command->seq;
-    (void)rb_js_stream_clock(stream, command);
+    (void)rb_js_stream_clock(stream, command->time_ns);
     if (stream->config->sealed) {
         rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
     } else if (stream->config->deny_delete) {
@@ -66,12 +66,13 @@ static void apply_delete(struct rb_js_stream *stream, const struct rb_command *c
     }
 }
 
-static void apply_purge(struct rb_js_stream *stream, const struct rb_command *command,
+static void apply_purge(struct rb_js_stream *stream, const struct rb_command_purge *command,
                         struct rb_js_outcome *outcome)
 {
+    rb_assert(rb_js_may_apply(stream));
     struct rb_msgstore_state state;
-    struct rb_slice filter = command->text;
-    (void)rb_js_stream_clock(stream, command);
+    struct rb_slice filter = command->filter;
+    (void)rb_js_stream_clock(stream, command->time_ns);
     rb_msgstore_state(stream->store, &state);
     if (stream->config->sealed) {
         rb_js_error_set(&outcome->error, RB_JS_E_SEALED, NULL);
@@ -81,26 +82,29 @@ static void apply_purge(struct rb_js_stream *stream, const struct rb_command *co
         rb_js_error_set(&outcome->error, RB_JS_E_PURGE, "stream purge not permitted");
         return;
     }
-    struct rb_js_trim trim = { .subject = filter, .seq = command->seq, .keep = command->value };
+    struct rb_js_trim trim = { .subject = filter,
+                               .seq = command->below_seq,
+                               .keep = command->keep_count };
     if (filter.len > 0 && !rb_slice_equal(filter, RB_S(">"))) {
         trim.todo = RB_JS_TRIM_FILTER | (trim.keep > 0 ? RB_JS_TRIM_FIND_KEPT : 0);
     } else if (trim.keep > 0) {
         trim.todo = RB_JS_TRIM_OLDEST;
     } else {
         trim.todo = RB_JS_TRIM_BELOW;
-        trim.seq = command->seq > 0 ? command->seq : state.last_seq + 1;
+        trim.seq = command->below_seq > 0 ? command->below_seq : state.last_seq + 1;
     }
     rb_js_trim(stream, &trim, "purging a stream");
 }
 
-static void apply_config(struct rb_js_stream *stream, const struct rb_command *command,
+static void apply_config(struct rb_js_stream *stream, const struct rb_command_config *command,
                          struct rb_js_outcome *outcome)
 {
+    rb_assert(rb_js_may_apply(stream));
     struct rb_arena *arena;
     struct rb_js_stream_config *config;
     uint8_t retention = stream->config->retention;
     int64_t max_age = stream->config->max_age;
-    enum rb_err err = rb_js_stream_read_config(command->text, &arena, &config);
+    enum rb_err err = rb_js_stream_read_config(command->json, &arena, &config);
     if (err == RB_OK) {
         err = rb_js_stream_set_config(stream, arena, config);
         if (err != RB_OK) {
@@ -114,7 +118,7 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command *c
         rb_js_error_set(&outcome->error, RB_JS_E_STREAM_UPDATE, rb_err_text(err));
         return;
     }
-    bool as_discard = (command->flags & RB_COMMAND_LIMITS_AS_DISCARD) != 0;
+    const bool as_discard = command->limits_as_discard;
     struct rb_js_trim trim = { .todo = RB_JS_TRIM_FULL_SUBJECTS, .most = UINT64_MAX };
     if (!as_discard || config->discard == RB_JS_DISCARD_OLD) {
         trim.todo |= RB_JS_TRIM_EXCESS;
@@ -122,11 +126,11 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command *c
     if (config->max_age != max_age) {
         rb_js_expiry_again(&stream->state->expiry);
         trim.todo |= as_discard ? RB_JS_TRIM_EXPIRED : 0;
-        trim.now_ns = as_discard ? rb_js_stream_clock(stream, command) : 0;
+        trim.now_ns = as_discard ? rb_js_stream_clock(stream, command->time_ns) : 0;
     }
-    if ((command->flags & RB_COMMAND_STARTS_TTL) != 0) {
+    if (command->starts_ttl) {
         trim.todo |= RB_JS_TRIM_EXPIRED;
-        trim.now_ns = rb_js_stream_clock(stream, command);
+        trim.now_ns = rb_js_stream_clock(stream, command->time_ns);
     }
     if (config->retention != retention) {
         trim.todo |= RB_JS_TRIM_UNWANTED;
@@ -136,9 +140,22 @@ static void apply_config(struct rb_js_stream *stream, const struct rb_command *c
         RB_JS_EFFECT_CONFIGURED | (config->retention != retention ? RB_JS_EFFECT_RETENTION : 0);
 }
 
+static void apply_skip(struct rb_js_stream *stream, const struct rb_command_skip *command)
+{
+    rb_assert(rb_js_may_apply(stream));
+    if (command->epoch != 0) {
+        rb_js_epoch_apply(stream, command->epoch);
+    } else if (command->time_ns == 0) {
+        rb_msgstore_skip(stream->store, command->seq);
+    } else {
+        rb_msgstore_skip_at(stream->store, command->seq, command->time_ns);
+    }
+}
+
 void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *command,
                        uint64_t index, struct rb_js_outcome *outcome)
 {
+    rb_assert(outcome->error.code == 0);
     if (stream->state->parts.count > 0 && command->type != RB_COMMAND_BATCH_PART) {
         rb_js_parts_drop(stream);
     }
@@ -147,37 +164,31 @@ void rb_js_state_apply(struct rb_js_stream *stream, const struct rb_command *com
     }
     switch ((enum rb_command_type)command->type) {
     case RB_COMMAND_PUBLISH:
-        rb_js_publish_apply(stream, command, outcome);
+        rb_js_publish_apply(stream, &command->publish, outcome);
         break;
     case RB_COMMAND_BATCH:
-        rb_js_publish_batch(stream, command, outcome);
+        rb_js_publish_batch(stream, &command->batch, outcome);
         break;
     case RB_COMMAND_BATCH_PART:
-        rb_js_publish_part(stream, command, index, outcome);
+        rb_js_publish_part(stream, &command->batch_part, index, outcome);
         break;
     case RB_COMMAND_LETTER:
-        rb_js_letter_apply(stream, command, outcome);
+        rb_js_letter_apply(stream, &command->letter, outcome);
         break;
     case RB_COMMAND_DELETE:
-        apply_delete(stream, command, outcome);
+        apply_delete(stream, &command->deletion, outcome);
         break;
     case RB_COMMAND_PURGE:
-        apply_purge(stream, command, outcome);
+        apply_purge(stream, &command->purge, outcome);
         break;
     case RB_COMMAND_CONFIG:
-        apply_config(stream, command, outcome);
+        apply_config(stream, &command->config, outcome);
         break;
     case RB_COMMAND_EXPIRE:
-        rb_js_expire_apply(stream, command);
+        rb_js_expire_apply(stream, &command->expire);
         break;
     case RB_COMMAND_SKIP:
-        if (command->value != 0) {
-            rb_js_epoch_apply(stream, (uint32_t)command->value);
-        } else if (command->time_ns == 0) {
-            rb_msgstore_skip(stream->store, command->seq);
-        } else {
-            rb_msgstore_skip_at(stream->store, command->seq, command->time_ns);
-        }
+        apply_skip(stream, &command->skip);
         break;
     case RB_COMMAND_CONSUMER:
     case RB_COMMAND_CONSUMER_DELETE:

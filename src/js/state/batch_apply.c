@@ -29,12 +29,16 @@ struct view {
     bool alone; /* a message of a fast batch: no other depends on it */
 };
 
-static bool next_command(struct rb_reader *reader, struct rb_command *ret_command)
+static bool next_command(struct rb_reader *reader, struct rb_command_publish *ret_command)
 {
     uint32_t bytes = rb_read_u32(reader);
     struct rb_slice body = rb_read_slice(reader, bytes);
-    return rb_reader_ok(reader) &&
-           rb_command_decode(RB_COMMAND_PUBLISH, body, ret_command) == RB_OK;
+    struct rb_command decoded;
+    if (!rb_reader_ok(reader) || rb_command_decode(RB_COMMAND_PUBLISH, body, &decoded) != RB_OK) {
+        return false;
+    }
+    *ret_command = decoded.publish;
+    return true;
 }
 
 static uint64_t count_of(const uint64_t *hashes, uint32_t count, uint64_t hash)
@@ -68,8 +72,9 @@ static bool check_ids(struct rb_js_stream *stream, struct view *view,
 }
 
 static bool check_sequences(struct rb_js_stream *stream, const struct view *view,
-                            const struct rb_command *command, const struct rb_js_headers *headers,
-                            uint64_t last_seq, struct rb_js_outcome *outcome)
+                            const struct rb_command_publish *command,
+                            const struct rb_js_headers *headers, uint64_t last_seq,
+                            struct rb_js_outcome *outcome)
 {
     if (rb_js_headers_has(headers, RB_JS_H_EXPECTED_LAST_SEQ)) {
         uint64_t last = last_seq + view->count; /* together with earlier messages of the batch */
@@ -109,8 +114,8 @@ static bool check_rollup(struct rb_js_stream *stream, const struct view *view,
 }
 
 static bool check_plain(struct rb_js_stream *stream, const struct view *view,
-                        const struct rb_command *command, const struct rb_js_headers *headers,
-                        struct rb_js_outcome *outcome)
+                        const struct rb_command_publish *command,
+                        const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!view->alone && rb_js_headers_has(headers, RB_JS_H_EXPECTED_MSG_ID)) {
         return rb_js_refuse(outcome, RB_JS_E_ATOMIC_HEADER, "Nats-Expected-Last-Msg-Id");
@@ -173,8 +178,8 @@ static bool keep_total(struct view *view, const struct rb_js_counted *counted)
 
 /* For a counter, the size of the stored message counts. */
 static bool count_message(struct rb_js_stream *stream, struct view *view,
-                          const struct rb_command *command, const struct rb_js_headers *headers,
-                          struct rb_js_outcome *outcome)
+                          const struct rb_command_publish *command,
+                          const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     bool known;
     struct rb_js_counted counted;
@@ -188,7 +193,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
     if (!rb_js_counter_add(stream, command, headers, &before, &counted, outcome)) {
         return false;
     }
-    bool good = rb_js_check_size(stream, counted.command.text.len, outcome) &&
+    bool good = rb_js_check_size(stream, counted.command.payload.len, outcome) &&
                 rb_js_check_header(&counted.command, outcome);
     if (good && !keep_total(view, &counted)) {
         rb_js_stream_go_offline(stream, "memory was refused while a batch was checked");
@@ -199,14 +204,15 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
 }
 
 static bool check_message(struct rb_js_stream *stream, struct view *view,
-                          const struct rb_command *command, const struct rb_js_headers *headers,
-                          uint64_t last_seq, struct rb_js_outcome *outcome)
+                          const struct rb_command_publish *command,
+                          const struct rb_js_headers *headers, uint64_t last_seq,
+                          struct rb_js_outcome *outcome)
 {
     uint64_t hash = rb_slice_hash(command->subject);
     view->staged.of_subject = count_of(view->subjects, view->count, hash);
-    if (!rb_js_check_room_flags(command, RB_COMMAND_NO_ROOM, outcome) ||
-        !rb_js_check_room_flags(command, RB_COMMAND_OVER_ACCOUNT, outcome) ||
-        !rb_js_check_size(stream, command->text.len, outcome) ||
+    if (!rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome) ||
+        !rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) ||
+        !rb_js_check_size(stream, command->payload.len, outcome) ||
         !rb_js_check_header(command, outcome) ||
         !check_plain(stream, view, command, headers, outcome) ||
         !check_ids(stream, view, headers, outcome)) {
@@ -229,8 +235,8 @@ static bool check_message(struct rb_js_stream *stream, struct view *view,
     }
     view->subjects[view->count++] = hash;
     view->staged.messages++;
-    view->staged.bytes +=
-        rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
+    view->staged.bytes += rb_js_message_bytes(stream, command->subject.len, command->payload.len,
+                                              command->header_len);
     return true;
 }
 
@@ -239,7 +245,7 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, str
 {
     struct rb_reader reader = rb_reader_over(commands);
     struct rb_msgstore_state state;
-    struct rb_command command;
+    struct rb_command_publish command;
     struct rb_js_headers headers;
     rb_msgstore_state(stream->store, &state);
     while (reader.at < reader.end) {
@@ -247,7 +253,7 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, str
             rb_js_stream_go_offline(stream, "a batch in its log is not known to this version");
             return rb_js_refuse(outcome, RB_JS_E_STORE, "batch cannot be read");
         }
-        rb_js_headers_scan(rb_slice_of(command.text.ptr, command.header_len), &headers);
+        rb_js_headers_scan(rb_publish_headers(&command), &headers);
         if (!check_message(stream, view, &command, &headers, state.last_seq, outcome)) {
             return false;
         }
@@ -255,7 +261,7 @@ static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, str
     return true;
 }
 
-static void store_scheduled(struct rb_js_stream *stream, const struct rb_command *command,
+static void store_scheduled(struct rb_js_stream *stream, const struct rb_command_publish *command,
                             struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_scheduled scheduled;
@@ -263,13 +269,12 @@ static void store_scheduled(struct rb_js_stream *stream, const struct rb_command
         rb_js_stream_go_offline(stream, "memory was refused while a batch was stored");
         return;
     }
-    rb_js_headers_scan(rb_slice_of(scheduled.command.text.ptr, scheduled.command.header_len),
-                       headers);
+    rb_js_headers_scan(rb_publish_headers(&scheduled.command), headers);
     rb_js_store_or_skip(stream, &scheduled.command, headers, outcome);
     rb_js_schedule_end(stream, &scheduled, outcome);
 }
 
-static void store(struct rb_js_stream *stream, const struct rb_command *command,
+static void store(struct rb_js_stream *stream, const struct rb_command_publish *command,
                   struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_counter_value before;
@@ -287,7 +292,7 @@ static void store(struct rb_js_stream *stream, const struct rb_command *command,
         rb_js_stream_go_offline(stream, "memory was refused while a batch was stored");
         return;
     }
-    rb_js_headers_scan(rb_slice_of(counted.command.text.ptr, counted.command.header_len), headers);
+    rb_js_headers_scan(rb_publish_headers(&counted.command), headers);
     rb_js_store(stream, &counted.command, headers, outcome);
     rb_js_counted_stored(stream, &counted, outcome);
 }
@@ -296,16 +301,16 @@ static void store(struct rb_js_stream *stream, const struct rb_command *command,
 static bool store_some(struct rb_js_stream *stream, struct rb_js_work *work,
                        struct rb_js_outcome *outcome, uint32_t steps)
 {
-    struct rb_slice commands = work->command.text;
+    struct rb_slice commands = work->command.batch.messages;
     uint64_t *at = &work->at;
     struct rb_reader reader = rb_reader_over(rb_slice_of(commands.ptr + *at, commands.len - *at));
-    struct rb_command one;
+    struct rb_command_publish one;
     struct rb_js_headers headers;
     uint64_t end = *at + SLICE_BYTES;
     stream->state->batching = true;
     while (*at < end && reader.at < reader.end && next_command(&reader, &one) &&
            stream->phase != RB_JS_STREAM_OFFLINE) {
-        rb_js_headers_scan(rb_slice_of(one.text.ptr, one.header_len), &headers);
+        rb_js_headers_scan(rb_publish_headers(&one), &headers);
         store(stream, &one, &headers, outcome);
         rb_counter_add(&stream->account->js->stats.publishes, 1);
         *at = (uint64_t)(reader.at - commands.ptr);
@@ -327,20 +332,23 @@ static bool begin(struct rb_js_stream *stream, uint64_t now, struct rb_js_outcom
     return !stream->config->sealed || rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
 }
 
-void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command_batch *command,
                          struct rb_js_outcome *outcome)
 {
-    if (!begin(stream, rb_js_stream_clock(stream, command), outcome)) {
+    rb_assert(rb_js_may_apply(stream) && !stream->state->batching);
+    if (!begin(stream, rb_js_stream_clock(stream, command->time_ns), outcome)) {
         return;
     }
     uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
     struct view view = { .staged = { .strict = true }, .subjects = subjects, .ids = ids };
-    bool good = check_all(stream, command->text, &view, outcome);
+    bool good = check_all(stream, command->messages, &view, outcome);
     if (view.arena != NULL) {
         rb_arena_destroy(view.arena);
     }
     if (good) {
-        rb_js_stream_go_on(stream, command, "storing a batch", store_some);
+        rb_js_stream_go_on(stream,
+                           &(struct rb_command){ .type = RB_COMMAND_BATCH, .batch = *command },
+                           "storing a batch", store_some);
     }
 }
 
@@ -358,26 +366,26 @@ uint64_t rb_js_parts_open(const struct rb_js_stream *stream)
     return parts->index == stream->group.applied ? parts->count : 0;
 }
 
-void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command_batch_part *command,
                         uint64_t index, struct rb_js_outcome *outcome)
 {
+    rb_assert(rb_js_may_apply(stream) && index == stream->group.applied);
     struct rb_js_parts *parts = &stream->state->parts;
-    if (command->seq != parts->count || index != parts->index + 1) {
+    if (command->parts_before != parts->count || index != parts->index + 1) {
         rb_js_parts_drop(stream);
     }
-    if (command->seq != parts->count) { /* a damaged log has lost one */
+    if (command->parts_before != parts->count) { /* a damaged log has lost one */
         rb_js_error_set(&outcome->error, RB_JS_E_ATOMIC_INCOMPLETE, NULL);
         return;
     }
-    rb_out_put(&parts->text, command->text);
+    rb_out_put(&parts->text, command->bytes);
     parts->count++;
     parts->index = index;
     if (parts->text.failed) {
         rb_js_stream_go_offline(stream, "memory was refused for a batch");
         rb_js_error_set(&outcome->error, RB_JS_E_RESOURCES, NULL);
-    } else if (command->value == 1) {
-        struct rb_command whole = *command;
-        whole.text = rb_out_slice(&parts->text);
+    } else if (command->last) {
+        const struct rb_command_batch whole = { command->time_ns, rb_out_slice(&parts->text) };
         rb_js_publish_batch(stream, &whole, outcome);
         if (stream->work.step == NULL) { /* refused */
             rb_js_parts_drop(stream);
@@ -385,7 +393,7 @@ void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *co
     }
 }
 
-void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     uint64_t subject, id;

@@ -18,26 +18,27 @@ static bool is_want_of_room(const struct rb_js_error *error)
            error->code == RB_JS_E_ACCOUNT_RESOURCES;
 }
 
-/* Takes the epochs that follow the first `at` bytes of the command's name. A command without a name voids them. */
-static void note_epochs(struct rb_js_stream *stream, const struct rb_command *command,
+/* Takes the epochs that follow the first `at` bytes of the command's origin. A command without one voids them. */
+static void note_epochs(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         const struct rb_js_source_header *key, size_t at)
 {
-    const struct rb_slice name = command->name;
-    if (name.len > at || name.len == 0) {
+    const struct rb_slice origin = command->origin;
+    if (origin.len > at || origin.len == 0) {
         const struct rb_js_epochs epochs = rb_js_epochs_of(
-            name.len > at ? rb_slice_of(name.ptr + at + 1, name.len - at - 1) : name);
+            origin.len > at ? rb_slice_of(origin.ptr + at + 1, origin.len - at - 1) : origin);
         rb_js_place_set_epochs(&stream->state->places, key, &epochs);
     }
 }
 
-void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
+    rb_assert((command->flags & RB_PUBLISH_KEEP_SEQ) != 0);
     struct rb_msgstore_state state;
     struct rb_js_source_header source;
     rb_msgstore_state(stream->store, &state);
     if (command->seq <= state.last_seq ||
-        (command->value != 0 && command->value != state.last_seq)) {
+        (command->expected_seq != 0 && command->expected_seq != state.last_seq)) {
         rb_js_ask_again(outcome);
         return;
     }
@@ -46,8 +47,8 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *co
     rb_js_check_and_store(stream, command, headers, outcome);
     /* From here on `headers` may point into a freed copy. */
     struct rb_js_source_header mirror = RB_JS_MIRROR_KEY;
-    struct rb_slice name = command->name;
-    (void)rb_slice_next_part(&name, '\0', &mirror.identity);
+    struct rb_slice origin = command->origin;
+    (void)rb_slice_next_part(&origin, '\0', &mirror.identity);
     source.time_ns = command->time_ns;
     source.approximate = true;
     if (outcome->error.code != 0) {
@@ -60,9 +61,10 @@ void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *co
     }
 }
 
-void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
+    rb_assert((command->flags & (RB_PUBLISH_SOURCED | RB_PUBLISH_KEEP_SEQ)) == RB_PUBLISH_SOURCED);
     struct rb_js_places *places = &stream->state->places;
     struct rb_js_source_header source;
     if (!rb_js_headers_has(headers, RB_JS_H_STREAM_SOURCE) ||
@@ -71,13 +73,13 @@ void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *c
         return;
     }
     struct rb_js_source_header place = source;
-    struct rb_reader times = rb_reader_over(command->name);
-    const bool timed = command->name.len > 0;
+    struct rb_reader times = rb_reader_over(command->origin);
+    const bool timed = command->origin.len > 0;
     const uint64_t before_ns = rb_read_u64(&times);
     source.time_ns = rb_read_u64(&times);
     source.bound_ns = timed ? 0 : stream->clock_ns;
     rb_js_place_get(places, &place);
-    if (place.seq != command->value || (timed && place.time_ns != before_ns)) {
+    if (place.seq != command->expected_seq || (timed && place.time_ns != before_ns)) {
         rb_js_ask_again(outcome);
         return;
     }

@@ -197,15 +197,15 @@ bool rb_js_counter_read(struct rb_arena *arena, struct rb_slice payload, uint32_
     return true;
 }
 
-bool rb_js_counter_note_stored(struct rb_js_stream *stream, const struct rb_command *command,
-                               uint64_t seq)
+bool rb_js_counter_note_stored(struct rb_js_stream *stream,
+                               const struct rb_command_publish *command, uint64_t seq)
 {
     struct rb_arena *arena;
     struct rb_js_counter_value value;
     if (rb_arena_create(COUNTER_ARENA_BYTES, &arena) != RB_OK) {
         return false;
     }
-    bool noted = rb_js_counter_read(arena, command->text, command->header_len, &value) &&
+    bool noted = rb_js_counter_read(arena, command->payload, command->header_len, &value) &&
                  rb_js_counter_note(stream, command->subject, seq, &value);
     rb_arena_destroy(arena);
     return noted;
@@ -213,7 +213,7 @@ bool rb_js_counter_note_stored(struct rb_js_stream *stream, const struct rb_comm
 
 /* ---- one message ---- */
 
-bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     static const enum rb_js_header never[] = {
@@ -233,7 +233,7 @@ bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *c
     if (!stream->config->allow_msg_counter) {
         return rb_js_refuse(outcome, RB_JS_E_COUNTER_DISABLED, NULL);
     }
-    if (command->text.len > command->header_len) {
+    if (command->payload.len > command->header_len) {
         return rb_js_refuse(outcome, RB_JS_E_COUNTER_PAYLOAD, NULL);
     }
     for (size_t i = 0; i < sizeof(never) / sizeof(never[0]); i++) {
@@ -374,7 +374,7 @@ static bool subtract_before(struct from_source *from, struct rb_arena *arena, js
     return good;
 }
 
-static bool read_source(const struct rb_command *command, struct rb_slice header,
+static bool read_source(const struct rb_command_publish *command, struct rb_slice header,
                         struct rb_slice sources_text, struct from_source *from)
 {
     struct rb_slice origin = source_field(header, 0), subject = source_field(header, 4);
@@ -385,7 +385,7 @@ static bool read_source(const struct rb_command *command, struct rb_slice header
         return false;
     }
     json_t *sources = read_sources(sources_text);
-    from->refused = !rb_js_counter_read(arena, command->text, command->header_len, &value);
+    from->refused = !rb_js_counter_read(arena, command->payload, command->header_len, &value);
     bool good = sources != NULL && !from->refused && value.total.len > 0;
     if (good) {
         from->refused = !subtract_before(from, arena, sources, origin,
@@ -397,7 +397,7 @@ static bool read_source(const struct rb_command *command, struct rb_slice header
 }
 
 /* Writes the stored message: headers, then {"val":"..."}. */
-static bool build(struct rb_js_stream *stream, const struct rb_command *command,
+static bool build(struct rb_js_stream *stream, const struct rb_command_publish *command,
                   struct rb_slice before, struct rb_slice increment, struct rb_slice sources,
                   struct rb_js_counted *ret_counted)
 {
@@ -411,7 +411,7 @@ static bool build(struct rb_js_stream *stream, const struct rb_command *command,
         rb_js_stream_go_offline(stream, REFUSED_TEXT);
         return false;
     }
-    struct rb_slice block = rb_slice_of(command->text.ptr, command->header_len);
+    struct rb_slice block = rb_publish_headers(command);
     size_t len = command->header_len;
     memcpy(bytes, block.ptr, block.len);
     if (sources.len > 0) {
@@ -431,7 +431,7 @@ static bool build(struct rb_js_stream *stream, const struct rb_command *command,
     rb_write_slice(&out, RB_S("\"}"));
     *ret_counted = (struct rb_js_counted){ .command = *command, .bytes = bytes, .cap = cap };
     ret_counted->command.header_len = (uint32_t)len;
-    ret_counted->command.text = rb_slice_of(bytes, len + rb_writer_len(&out));
+    ret_counted->command.payload = rb_slice_of(bytes, len + rb_writer_len(&out));
     uint8_t *kept = total + digits;
     if (sources.len > 0) {
         memcpy(kept, sources.ptr, sources.len);
@@ -447,21 +447,21 @@ static uint32_t server_payload_max(const struct rb_js_stream *stream)
     return max == 0 ? UINT32_MAX : max;
 }
 
-void rb_js_counter_stamp(const struct rb_js_stream *stream, struct rb_command *command)
+void rb_js_counter_stamp(const struct rb_js_stream *stream, struct rb_command_publish *command)
 {
     if (stream->config->allow_msg_counter) {
-        command->seq = (uint64_t)server_payload_max(stream) << RB_COMMAND_PAYLOAD_SHIFT;
+        command->total_bytes_max = server_payload_max(stream);
     }
 }
 
 /* Commands of release 0.1.0 do not have the limit. */
-static uint32_t payload_max(const struct rb_js_stream *stream, const struct rb_command *command)
+static uint32_t payload_max(const struct rb_js_stream *stream,
+                            const struct rb_command_publish *command)
 {
-    uint32_t max = (uint32_t)(command->seq >> RB_COMMAND_PAYLOAD_SHIFT);
-    return max == 0 ? server_payload_max(stream) : max;
+    return command->total_bytes_max == 0 ? server_payload_max(stream) : command->total_bytes_max;
 }
 
-bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        const struct rb_js_headers *headers,
                        const struct rb_js_counter_value *before, struct rb_js_counted *ret_counted,
                        struct rb_js_outcome *outcome)
@@ -492,7 +492,7 @@ bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *com
     }
     rb_out_deinit(&from.increment);
     rb_out_deinit(&from.sources);
-    if (good && ret_counted->command.text.len > payload_max(stream, command)) {
+    if (good && ret_counted->command.payload.len > payload_max(stream, command)) {
         rb_js_counted_free(stream, ret_counted);
         return rb_js_refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
     }

@@ -42,7 +42,7 @@ bool rb_js_counters_free(struct rb_js_counters *counters, uint32_t most);
  * rb_js_counted_free.
  */
 struct rb_js_counted {
-    struct rb_command command;
+    struct rb_command_publish command;
     struct rb_js_counter_value value; /* in `bytes` */
     uint8_t *bytes;
     size_t cap;
@@ -50,18 +50,18 @@ struct rb_js_counted {
 /**
  * Checks that precede all others: the increment is a number; no body, no rollup, no expectations.
  */
-bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_counter_check(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          const struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 /**
  * Writes the server's limit for a message into the command, because the total may be longer than
  * the increment.
  */
-void rb_js_counter_stamp(const struct rb_js_stream *stream, struct rb_command *command);
+void rb_js_counter_stamp(const struct rb_js_stream *stream, struct rb_command_publish *command);
 /**
  * Adds the increment of `command` to `before`, the subject's value (total empty: none). False:
  * outcome->error is set, and there is nothing to free.
  */
-bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_counter_add(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        const struct rb_js_headers *headers,
                        const struct rb_js_counter_value *before, struct rb_js_counted *ret_counted,
                        struct rb_js_outcome *outcome);
@@ -76,8 +76,8 @@ bool rb_js_counter_find(struct rb_js_stream *stream, struct rb_slice subject,
 bool rb_js_counter_note(struct rb_js_stream *stream, struct rb_slice subject, uint64_t seq,
                         const struct rb_js_counter_value *value);
 /** The same for a message that was stored unchanged: reads the value from it. */
-bool rb_js_counter_note_stored(struct rb_js_stream *stream, const struct rb_command *command,
-                               uint64_t seq);
+bool rb_js_counter_note_stored(struct rb_js_stream *stream,
+                               const struct rb_command_publish *command, uint64_t seq);
 /**
  * Reads the value of a stored message into `arena`; total stays empty if the message is not from a
  * counter. False: memory refused.

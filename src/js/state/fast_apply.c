@@ -50,18 +50,19 @@ static bool note_refused(struct rb_js_fast_refused *refused, struct rb_budget *b
     return true;
 }
 
-void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
+    rb_assert((command->flags & RB_PUBLISH_FAST) != 0);
     struct rb_js_fast_refused *refused = &stream->state->fast_refused;
-    bool chained = (uint32_t)command->seq != 0;
-    if (chained && command->value != 0 && was_index_refused(refused, command->value)) {
+    if (command->chained && command->previous_index != 0 &&
+        was_index_refused(refused, command->previous_index)) {
         rb_js_error_set(&outcome->error, RB_JS_E_BATCH_UNKNOWN, NULL);
         outcome->resend = true;
     } else {
         rb_js_publish_alone(stream, command, headers, outcome);
     }
-    if (chained && outcome->error.code != 0 &&
+    if (command->chained && outcome->error.code != 0 &&
         !note_refused(refused, stream->account->js->budget, stream->group.applied)) {
         rb_js_stream_go_offline(stream, "memory was refused while a message was applied");
     }

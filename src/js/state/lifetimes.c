@@ -34,15 +34,15 @@ bool rb_js_stream_expire_next(struct rb_js_stream *stream, uint64_t now_ns, uint
     return true;
 }
 
-void rb_js_expire_apply(struct rb_js_stream *stream, const struct rb_command *command)
+void rb_js_expire_apply(struct rb_js_stream *stream, const struct rb_command_expire *command)
 {
-    bool ids = (command->flags & RB_COMMAND_FORGET_IDS) != 0;
-    rb_js_trim(
-        stream,
-        &(struct rb_js_trim){ .todo = RB_JS_TRIM_EXPIRED | (ids ? RB_JS_TRIM_IDS : 0),
-                              .now_ns = rb_js_stream_clock(stream, command),
-                              .most = command->value > 0 ? command->value : RB_JS_EXPIRE_MAX },
-        "expiring messages");
+    rb_assert(rb_js_may_apply(stream));
+    rb_js_trim(stream,
+               &(struct rb_js_trim){
+                   .todo = RB_JS_TRIM_EXPIRED | (command->forgets_ids ? RB_JS_TRIM_IDS : 0),
+                   .now_ns = rb_js_stream_clock(stream, command->time_ns),
+                   .most = command->count_max > 0 ? command->count_max : RB_JS_EXPIRE_MAX },
+               "expiring messages");
 }
 
 uint64_t rb_js_state_due_ns(struct rb_js_stream *stream)

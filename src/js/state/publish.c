@@ -75,7 +75,7 @@ bool rb_js_check_subject_seq(struct rb_js_stream *stream, struct rb_slice subjec
 }
 
 /* Checks 4 to 10. */
-static bool check_headers(struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_headers(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, uint64_t last_seq,
                           struct rb_js_outcome *outcome)
 {
@@ -150,7 +150,7 @@ bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
            rb_js_refuse(outcome, RB_JS_E_MSG_SIZE, NULL);
 }
 
-bool rb_js_check_header(const struct rb_command *command, struct rb_js_outcome *outcome)
+bool rb_js_check_header(const struct rb_command_publish *command, struct rb_js_outcome *outcome)
 {
     return command->header_len <= RB_HEADER_STORED_MAX ||
            rb_js_refuse(outcome, RB_JS_E_HEADER_SIZE, NULL);
@@ -165,7 +165,7 @@ bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *
 }
 
 /* A message whose subject is full replaces the oldest one there. */
-bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       bool has_rollup, const struct rb_js_staged *staged,
                       struct rb_js_outcome *outcome)
 {
@@ -190,8 +190,8 @@ bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *comm
         (!full || staged->strict)) {
         return rb_js_refuse(outcome, RB_JS_E_STORE, "maximum messages exceeded");
     }
-    uint64_t bytes =
-        rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len);
+    uint64_t bytes = rb_js_message_bytes(stream, command->subject.len, command->payload.len,
+                                         command->header_len);
     if (config->max_bytes > 0 &&
         state.bytes + staged->bytes + bytes > (uint64_t)config->max_bytes) {
         struct rb_msgstore_entry oldest;
@@ -218,14 +218,14 @@ static bool is_duplicate(struct rb_js_stream *stream, const struct rb_js_headers
     return outcome->duplicate;
 }
 
-bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
+bool rb_js_check_room_flags(const struct rb_command_publish *command, uint8_t flag,
                             struct rb_js_outcome *outcome)
 {
     if ((command->flags & flag) == 0) {
         return true;
     }
     return rb_js_refuse(
-        outcome, flag == RB_COMMAND_NO_ROOM ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES, NULL);
+        outcome, flag == RB_PUBLISH_NO_SPACE ? RB_JS_E_RESOURCES : RB_JS_E_ACCOUNT_RESOURCES, NULL);
 }
 
 /* ---- storing ---- */
@@ -276,7 +276,7 @@ static bool note_lifetime(struct rb_js_stream *stream, const struct rb_js_header
     struct rb_js_expiry *expiry = &stream->state->expiry;
     const bool allowed = stream->config->allow_msg_ttl;
     int64_t ttl;
-    if (!allowed && (flags & RB_COMMAND_ALL_HEADERS) == 0) {
+    if (!allowed && (flags & RB_PUBLISH_ALL_HEADERS) == 0) {
         return true;
     }
     if (rb_js_headers_has(headers, RB_JS_H_TTL) &&
@@ -315,8 +315,8 @@ static void trim(struct rb_js_stream *stream, struct rb_slice subject, enum rb_j
 
 /* Raises the TTL in the header to that of the stream's delete markers, if it is shorter. NULL:
  * nothing to change. */
-static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command *command,
-                          struct rb_js_headers *headers, struct rb_command *ret_command,
+static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command_publish *command,
+                          struct rb_js_headers *headers, struct rb_command_publish *ret_command,
                           size_t *ret_cap)
 {
     const struct rb_js_stream_config *config = stream->config;
@@ -327,7 +327,7 @@ static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command *
         ttl >= config->subject_delete_marker_ttl) {
         return NULL;
     }
-    *ret_cap = command->text.len + 32;
+    *ret_cap = command->payload.len + 32;
     uint8_t *copy = rb_js_pools_take(&stream->account->js->pools, *ret_cap), digits[20];
     if (copy == NULL) {
         rb_js_stream_go_offline(stream, "memory was refused while a message was stored");
@@ -335,16 +335,16 @@ static uint8_t *raise_ttl(struct rb_js_stream *stream, const struct rb_command *
     }
     size_t digits_len =
         rb_format_decimal(digits, (uint64_t)(config->subject_delete_marker_ttl / RB_SECOND_NS));
-    size_t len = rb_header_set(copy, *ret_cap, rb_slice_of(command->text.ptr, command->header_len),
-                               RB_S("Nats-TTL"), rb_slice_of(digits, digits_len));
+    size_t len = rb_header_set(copy, *ret_cap, rb_publish_headers(command), RB_S("Nats-TTL"),
+                               rb_slice_of(digits, digits_len));
     if (len == 0) {
         rb_js_pools_give(&stream->account->js->pools, copy, *ret_cap);
         return NULL;
     }
-    size_t body = command->text.len - command->header_len;
-    memcpy(copy + len, command->text.ptr + command->header_len, body);
+    size_t body = command->payload.len - command->header_len;
+    memcpy(copy + len, command->payload.ptr + command->header_len, body);
     *ret_command = *command;
-    ret_command->text = rb_slice_of(copy, len + body);
+    ret_command->payload = rb_slice_of(copy, len + body);
     ret_command->header_len = (uint32_t)len;
     rb_js_headers_scan(rb_slice_of(copy, len), headers);
     return copy;
@@ -388,26 +388,26 @@ bool rb_js_stored_next(struct rb_reader *reader, struct rb_message *ret_message,
 
 /* A message that keeps its sequence was rolled up in the stream that it comes from. */
 static enum rb_js_rollup rollup_in_force(const struct rb_js_stream *stream,
-                                         const struct rb_command *command,
+                                         const struct rb_command_publish *command,
                                          const struct rb_js_headers *headers)
 {
-    return (command->flags & RB_COMMAND_KEEP_SEQ) == 0 &&
-                   ((command->flags & RB_COMMAND_SOURCED) == 0 || permits_rollup(stream->config))
+    return (command->flags & RB_PUBLISH_KEEP_SEQ) == 0 &&
+                   ((command->flags & RB_PUBLISH_SOURCED) == 0 || permits_rollup(stream->config))
                ? rb_js_rollup_of(headers)
                : RB_JS_ROLLUP_NONE;
 }
 
-void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
+void rb_js_store(struct rb_js_stream *stream, const struct rb_command_publish *given,
                  struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_msgstore_state state;
-    struct rb_command raised = { 0 };
+    struct rb_command_publish raised = { 0 };
     size_t cap = 0;
     rb_msgstore_state(stream->store, &state);
     /* `discard: new` and lowered limits: only deletions make the stream smaller. */
     bool keeps_excess =
         stream->config->discard == RB_JS_DISCARD_NEW && rb_js_stream_exceeds(stream, &state);
-    bool keep = (given->flags & RB_COMMAND_KEEP_SEQ) != 0;
+    bool keep = (given->flags & RB_PUBLISH_KEEP_SEQ) != 0;
     uint64_t seq = keep ? given->seq : state.last_seq + 1;
     /* clients that may purge or create streams can lead to this */
     if (seq == 0 || seq == UINT64_MAX) {
@@ -415,13 +415,13 @@ void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
         return;
     }
     uint8_t *copy = given->header_len > 0 ? raise_ttl(stream, given, headers, &raised, &cap) : NULL;
-    const struct rb_command *command = copy == NULL ? given : &raised;
+    const struct rb_command_publish *command = copy == NULL ? given : &raised;
     struct rb_msgstore_subject before = { .last_seq = 0 };
     struct rb_message message = {
         .seq = seq,
         .time_ns = keep ? command->time_ns : stream->clock_ns,
         .subject = command->subject,
-        .payload = command->text,
+        .payload = command->payload,
         .header_len = command->header_len,
     };
     const bool republish = stream->republish != NULL && stream->state->effects.wants_stored;
@@ -453,11 +453,11 @@ static bool is_unwanted(struct rb_js_stream *stream, struct rb_slice subject)
 }
 
 /* An interest stream does not store a message without interest, but uses up its sequence. */
-static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command *command,
+static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_msgstore_state state;
-    if ((command->flags & RB_COMMAND_KEEP_SEQ) != 0 || !is_unwanted(stream, command->subject)) {
+    if ((command->flags & RB_PUBLISH_KEEP_SEQ) != 0 || !is_unwanted(stream, command->subject)) {
         return false; /* restored messages were wanted; their consumers are restored later */
     }
     rb_msgstore_state(stream->store, &state);
@@ -466,13 +466,13 @@ static bool skip_unwanted(struct rb_js_stream *stream, const struct rb_command *
     const enum rb_js_rollup rollup = rollup_in_force(stream, command, headers);
     if (!note_id(stream, headers, outcome->seq)) {
         rb_js_publish_give_up(stream, outcome);
-    } else if ((command->flags & RB_COMMAND_ALL_HEADERS) != 0 && rollup != RB_JS_ROLLUP_NONE) {
+    } else if ((command->flags & RB_PUBLISH_ALL_HEADERS) != 0 && rollup != RB_JS_ROLLUP_NONE) {
         trim(stream, command->subject, rollup, outcome->seq, true);
     }
     return true;
 }
 
-void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!skip_unwanted(stream, command, headers, outcome)) {
@@ -481,20 +481,21 @@ void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command *c
 }
 
 /* Checks 1 to 13. */
-static bool check_as_published(struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_as_published(struct rb_js_stream *stream,
+                               const struct rb_command_publish *command,
                                const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_msgstore_state state;
-    bool sourced = (command->flags & (RB_COMMAND_SOURCED | RB_COMMAND_MARKER)) != 0;
-    bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
-    if (rb_js_message_bytes(stream, command->subject.len, command->text.len, command->header_len) >
-        RECORD_MAX) {
+    bool sourced = (command->flags & (RB_PUBLISH_SOURCED | RB_PUBLISH_MARKER)) != 0;
+    bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
+    if (rb_js_message_bytes(stream, command->subject.len, command->payload.len,
+                            command->header_len) > RECORD_MAX) {
         return rb_js_refuse(outcome, RB_JS_E_STORE, "message too large");
     }
     if (stream->config->sealed) {
         return rb_js_refuse(outcome, RB_JS_E_SEALED, NULL);
     }
-    if (!kept && !rb_js_check_size(stream, command->text.len, outcome)) {
+    if (!kept && !rb_js_check_size(stream, command->payload.len, outcome)) {
         return false;
     }
     if (headers->found != 0) {
@@ -511,7 +512,7 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
                                       RB_S_ARG(stream->state->last_msg_id));
         }
         /* Release 0.3.0 refuses a source's rollup, too. */
-        if (!kept && !(sourced && command->name.len > 0) &&
+        if (!kept && !(sourced && command->origin.len > 0) &&
             !rb_js_check_rollup(stream, headers, outcome)) {
             return false;
         }
@@ -520,29 +521,29 @@ static bool check_as_published(struct rb_js_stream *stream, const struct rb_comm
 }
 
 /* Checks 17 to 19. */
-static bool check_as_kept(struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_as_kept(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     static const struct rb_js_staged nothing = { 0 };
-    bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
-    return rb_js_check_room_flags(command, RB_COMMAND_OVER_ACCOUNT, outcome) &&
+    bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
+    return rb_js_check_room_flags(command, RB_PUBLISH_OVER_ACCOUNT, outcome) &&
            (kept || rb_js_check_ttl(headers, outcome)) &&
            rb_js_check_room(stream, command, rb_js_headers_has(headers, RB_JS_H_ROLLUP), &nothing,
                             outcome);
 }
 
 /* Checks 14 to 16. */
-static bool check_as_stored(struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_as_stored(struct rb_js_stream *stream, const struct rb_command_publish *command,
                             struct rb_js_outcome *outcome)
 {
-    bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
-    return (kept || (rb_js_check_size(stream, command->text.len, outcome) &&
+    bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
+    return (kept || (rb_js_check_size(stream, command->payload.len, outcome) &&
                      rb_js_check_header(command, outcome))) &&
-           rb_js_check_room_flags(command, RB_COMMAND_NO_ROOM, outcome);
+           rb_js_check_room_flags(command, RB_PUBLISH_NO_SPACE, outcome);
 }
 
 /* Continues with the message in its stored form. */
-static void publish(struct rb_js_stream *stream, const struct rb_command *command,
+static void publish(struct rb_js_stream *stream, const struct rb_command_publish *command,
                     struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (check_as_stored(stream, command, outcome) &&
@@ -552,7 +553,7 @@ static void publish(struct rb_js_stream *stream, const struct rb_command *comman
     }
 }
 
-static bool add_to_total(struct rb_js_stream *stream, const struct rb_command *command,
+static bool add_to_total(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          const struct rb_js_headers *headers, struct rb_js_counted *ret_counted,
                          struct rb_js_outcome *outcome)
 {
@@ -565,14 +566,14 @@ static bool add_to_total(struct rb_js_stream *stream, const struct rb_command *c
 }
 
 /* Applies a message of a counter, for which the total is stored. */
-static void count(struct rb_js_stream *stream, const struct rb_command *command,
+static void count(struct rb_js_stream *stream, const struct rb_command_publish *command,
                   struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_counted counted;
     if (!add_to_total(stream, command, headers, &counted, outcome)) {
         return;
     }
-    rb_js_headers_scan(rb_slice_of(counted.command.text.ptr, counted.command.header_len), headers);
+    rb_js_headers_scan(rb_publish_headers(&counted.command), headers);
     publish(stream, &counted.command, headers, outcome);
     rb_js_counted_stored(stream, &counted, outcome);
 }
@@ -591,7 +592,7 @@ void rb_js_counted_stored(struct rb_js_stream *stream, struct rb_js_counted *cou
     rb_js_counted_free(stream, counted);
 }
 
-static void schedule(struct rb_js_stream *stream, const struct rb_command *command,
+static void schedule(struct rb_js_stream *stream, const struct rb_command_publish *command,
                      struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_scheduled scheduled;
@@ -599,13 +600,12 @@ static void schedule(struct rb_js_stream *stream, const struct rb_command *comma
         rb_js_publish_give_up(stream, outcome);
         return;
     }
-    rb_js_headers_scan(rb_slice_of(scheduled.command.text.ptr, scheduled.command.header_len),
-                       headers);
+    rb_js_headers_scan(rb_publish_headers(&scheduled.command), headers);
     publish(stream, &scheduled.command, headers, outcome);
     rb_js_schedule_end(stream, &scheduled, outcome);
 }
 
-void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command_publish *command,
                            struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!check_as_published(stream, command, headers, outcome)) {
@@ -615,7 +615,7 @@ void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command 
         schedule(stream, command, headers, outcome);
     } else if (!stream->config->allow_msg_counter) {
         publish(stream, command, headers, outcome);
-    } else if ((command->flags & RB_COMMAND_KEEP_SEQ) == 0) {
+    } else if ((command->flags & RB_PUBLISH_KEEP_SEQ) == 0) {
         count(stream, command, headers, outcome);
     } else { /* restored: the message has the total */
         publish(stream, command, headers, outcome);
@@ -626,7 +626,7 @@ void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command 
 }
 
 /* Checks 14 to 16 for the total that a counter would store. */
-static bool try_count(struct rb_js_stream *stream, const struct rb_command *command,
+static bool try_count(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     struct rb_js_counted counted;
@@ -638,11 +638,11 @@ static bool try_count(struct rb_js_stream *stream, const struct rb_command *comm
     return fits;
 }
 
-void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        struct rb_js_outcome *outcome, struct rb_js_trial *ret_trial)
 {
     struct rb_js_headers headers;
-    rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
+    rb_js_headers_scan(rb_publish_headers(command), &headers);
     *ret_trial = (struct rb_js_trial){ 0 };
     if (check_as_published(stream, command, &headers, outcome) &&
         (stream->config->allow_msg_counter ? try_count(stream, command, &headers, outcome)
@@ -653,21 +653,22 @@ void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *com
     }
 }
 
-void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_outcome *outcome)
 {
+    rb_assert(rb_js_may_apply(stream) && command->header_len <= command->payload.len);
     struct rb_js_headers headers;
-    rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
-    (void)rb_js_stream_clock(stream, command);
+    rb_js_headers_scan(rb_publish_headers(command), &headers);
+    (void)rb_js_stream_clock(stream, command->time_ns);
     rb_counter_add(&stream->account->js->stats.publishes, !stream->account->hidden);
-    if ((command->flags & RB_COMMAND_FAST) != 0) {
+    if ((command->flags & RB_PUBLISH_FAST) != 0) {
         rb_js_fast_apply(stream, command, &headers, outcome);
-    } else if ((command->flags & RB_COMMAND_KEEP_SEQ) != 0) {
+    } else if ((command->flags & RB_PUBLISH_KEEP_SEQ) != 0) {
         rb_js_copied_apply(stream, command, &headers, outcome);
-    } else if ((command->flags & RB_COMMAND_SOURCED) != 0) {
+    } else if ((command->flags & RB_PUBLISH_SOURCED) != 0) {
         rb_js_sourced_apply(stream, command, &headers, outcome);
-    } else if ((command->flags & RB_COMMAND_MARKER) == 0 ||
-               rb_js_schedule_is(stream, &headers, command->value)) {
+    } else if ((command->flags & RB_PUBLISH_MARKER) == 0 ||
+               rb_js_schedule_is(stream, &headers, command->schedule_seq)) {
         rb_js_check_and_store(stream, command, &headers, outcome);
     } else {
         rb_js_ask_again(outcome); /* from a schedule that was replaced */
@@ -682,15 +683,14 @@ void rb_js_publish_marker(struct rb_js_stream *stream, struct rb_slice subject, 
                        "NATS/1.0\r\nNats-Marker-Reason: MaxAge\r\nNats-TTL: %s\r\n"
                        "Nats-Rollup: sub\r\n\r\n",
                        duration);
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .flags = RB_COMMAND_MARKER,
-                                  .time_ns = time_ns,
-                                  .subject = subject,
-                                  .text = rb_slice_of(text, (size_t)len),
-                                  .header_len = (uint32_t)len };
+    struct rb_command_publish command = { .flags = RB_PUBLISH_MARKER,
+                                          .time_ns = time_ns,
+                                          .subject = subject,
+                                          .payload = rb_slice_of(text, (size_t)len),
+                                          .header_len = (uint32_t)len };
     struct rb_js_headers headers;
     struct rb_js_outcome outcome;
     rb_js_outcome_begin(&outcome);
-    rb_js_headers_scan(command.text, &headers);
+    rb_js_headers_scan(command.payload, &headers);
     rb_js_store(stream, &command, &headers, &outcome);
 }

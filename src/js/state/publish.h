@@ -38,12 +38,12 @@ bool rb_js_check_rollup(struct rb_js_stream *stream, const struct rb_js_headers 
 bool rb_js_check_size(const struct rb_js_stream *stream, size_t payload_bytes,
                       struct rb_js_outcome *outcome);
 /** Checks that the store can hold the headers. */
-bool rb_js_check_header(const struct rb_command *command, struct rb_js_outcome *outcome);
+bool rb_js_check_header(const struct rb_command_publish *command, struct rb_js_outcome *outcome);
 bool rb_js_check_ttl(const struct rb_js_headers *headers, struct rb_js_outcome *outcome);
-bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_check_room(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       bool has_rollup, const struct rb_js_staged *staged,
                       struct rb_js_outcome *outcome);
-bool rb_js_check_room_flags(const struct rb_command *command, uint8_t flag,
+bool rb_js_check_room_flags(const struct rb_command_publish *command, uint8_t flag,
                             struct rb_js_outcome *outcome);
 /** Result of a trial: how far a message would get. */
 struct rb_js_trial {
@@ -53,19 +53,19 @@ struct rb_js_trial {
 /**
  * Determines what apply would now answer to the command, without storing or remembering anything.
  */
-void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_try(struct rb_js_stream *stream, const struct rb_command_publish *command,
                        struct rb_js_outcome *outcome, struct rb_js_trial *ret_trial);
 /** Runs all checks, and stores a message that passes them. */
-void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_check_and_store(struct rb_js_stream *stream, const struct rb_command_publish *command,
                            struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 /** Takes the stream offline, because memory was refused. */
 void rb_js_publish_give_up(struct rb_js_stream *stream, struct rb_js_outcome *outcome);
 /** Stores a message, enforces limits, and tells consumers. */
-void rb_js_store(struct rb_js_stream *stream, const struct rb_command *given,
+void rb_js_store(struct rb_js_stream *stream, const struct rb_command_publish *given,
                  struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
 /** The same, but skips messages for which an interest stream has no consumer. */
-void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_store_or_skip(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
 /** Call after storing: remembers the total, and frees what rb_js_counter_add allocated. */
@@ -76,18 +76,15 @@ void rb_js_counted_stored(struct rb_js_stream *stream, struct rb_js_counted *cou
  * Applies a message of a fast batch (batch_apply.c): the checks are those of a batch's member, but
  * its result does not depend on other messages.
  */
-void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
 /* copied.c */
 /** The message does not follow the last one taken, or there is no room for it: its sender has to repeat it. */
 void rb_js_ask_again(struct rb_js_outcome *outcome);
-/** Applies a message of a mirror or a restore: command->value is the last sequence that must be there, 0: any. */
-void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command *command,
+/** Applies a message of a mirror or a restore. */
+void rb_js_copied_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                         struct rb_js_headers *headers, struct rb_js_outcome *outcome);
-/**
- * Applies a message of a source: command->value is the position that the source must have. A command of release 0.3.0
- * has no times, and passes a message that is refused for good.
- */
-void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command *command,
+/** Applies a message of a source. A command of release 0.3.0 has no times, and passes a message that is refused for good. */
+void rb_js_sourced_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_headers *headers, struct rb_js_outcome *outcome);

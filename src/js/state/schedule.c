@@ -188,12 +188,12 @@ static bool check_pattern(const struct rb_js_headers *headers, struct rb_js_outc
 }
 
 /* The time zone is checked first, even without a schedule. */
-static bool check_zone(const struct rb_js_stream *stream, const struct rb_command *command,
+static bool check_zone(const struct rb_js_stream *stream, const struct rb_command_publish *command,
                        const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     return !rb_js_headers_has(headers, RB_JS_H_SCHEDULE_ZONE) ||
            (headers->value[RB_JS_H_SCHEDULE_ZONE].len > 0 &&
-            (command->flags & RB_COMMAND_NO_ZONE) == 0) ||
+            (command->flags & RB_PUBLISH_NO_ZONE) == 0) ||
            rb_js_refuse(outcome,
                         stream->config->allow_msg_schedules ? RB_JS_E_SCHEDULE_ZONE
                                                             : RB_JS_E_SCHEDULE_DISABLED,
@@ -261,7 +261,7 @@ static bool check_end(struct rb_js_stream *stream, struct rb_slice subject,
            rb_js_refuse(outcome, RB_JS_E_SCHEDULER, NULL);
 }
 
-bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     bool ends = rb_js_headers_has(headers, RB_JS_H_SCHEDULE_NEXT) ||
@@ -287,7 +287,7 @@ bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *
 
 /* ---- storing ---- */
 
-bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers,
                           struct rb_js_scheduled *ret_scheduled, struct rb_js_outcome *outcome)
 {
@@ -297,21 +297,21 @@ bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *
         rb_js_headers_has(headers, RB_JS_H_ROLLUP)) {
         return true;
     }
-    size_t cap = command->text.len + 32, body = command->text.len - command->header_len;
+    size_t cap = command->payload.len + 32, body = command->payload.len - command->header_len;
     uint8_t *bytes = rb_js_pools_take(pools, cap);
     if (bytes == NULL) {
         return rb_js_refuse(outcome, RB_JS_E_RESOURCES, NULL);
     }
-    size_t len = rb_header_set(bytes, cap, rb_slice_of(command->text.ptr, command->header_len),
-                               RB_S("Nats-Rollup"), RB_S("sub"));
+    size_t len =
+        rb_header_set(bytes, cap, rb_publish_headers(command), RB_S("Nats-Rollup"), RB_S("sub"));
     if (len == 0) { /* malformed headers are stored unchanged */
         rb_js_pools_give(pools, bytes, cap);
         return true;
     }
-    memcpy(bytes + len, command->text.ptr + command->header_len, body);
+    memcpy(bytes + len, command->payload.ptr + command->header_len, body);
     ret_scheduled->bytes = bytes;
     ret_scheduled->cap = cap;
-    ret_scheduled->command.text = rb_slice_of(bytes, len + body);
+    ret_scheduled->command.payload = rb_slice_of(bytes, len + body);
     ret_scheduled->command.header_len = (uint32_t)len;
     return true;
 }
@@ -360,12 +360,12 @@ static void replace(struct rb_js_stream *stream, struct rb_slice subject)
 void rb_js_schedule_end(struct rb_js_stream *stream, struct rb_js_scheduled *scheduled,
                         struct rb_js_outcome *outcome)
 {
-    const struct rb_command *command = &scheduled->command;
+    const struct rb_command_publish *command = &scheduled->command;
     struct rb_js_headers headers;
-    struct rb_slice block = rb_slice_of(command->text.ptr, command->header_len);
+    struct rb_slice block = rb_publish_headers(command);
     rb_js_headers_scan(block, &headers);
     if (outcome->error.code == 0 && !outcome->duplicate) {
-        bool kept = (command->flags & RB_COMMAND_KEEP_SEQ) != 0;
+        bool kept = (command->flags & RB_PUBLISH_KEEP_SEQ) != 0;
         uint64_t stored_ns = kept ? command->time_ns : stream->clock_ns;
         if (rb_js_headers_has(&headers, RB_JS_H_SCHEDULE)) {
             if (!put_schedule(stream,

@@ -75,17 +75,17 @@ void rb_js_schedule_set_init(struct rb_js_schedule_set *set, struct rb_budget *b
 bool rb_js_schedule_set_free(struct rb_js_schedule_set *set, uint32_t most);
 void rb_js_schedule_set_deinit(struct rb_js_schedule_set *set);
 /** Checks the schedule's headers. */
-bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_schedule_check(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 
 /** A message of a stream with schedules, while it is being stored. */
 struct rb_js_scheduled {
-    struct rb_command command; /* the message in the form that is stored */
+    struct rb_command_publish command; /* the message in the form that is stored */
     uint8_t *bytes;
     size_t cap;
 };
 /** False: memory refused, outcome->error is set. */
-bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command *command,
+bool rb_js_schedule_begin(struct rb_js_stream *stream, const struct rb_command_publish *command,
                           const struct rb_js_headers *headers,
                           struct rb_js_scheduled *ret_scheduled, struct rb_js_outcome *outcome);
 /** Call after the attempt to store the message (`outcome`): schedules begin, go on and end. */

@@ -14,8 +14,15 @@ struct rb_js_trim_walk {
     bool ended; /* these are the last subjects */
 };
 
+/** What each apply relies on: the store is open, the stream is not offline, and the command before has ended. */
+static inline bool rb_js_may_apply(const struct rb_js_stream *stream)
+{
+    return stream->store != NULL && stream->phase != RB_JS_STREAM_OFFLINE &&
+           !rb_js_group_suspended(&stream->group);
+}
+
 /* publish.c */
-void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                          struct rb_js_outcome *outcome);
 /** Replaces the id of the last message; empty: none. False: memory refused. */
 bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id);
@@ -23,25 +30,25 @@ bool rb_js_remember_id(struct rb_js_stream *stream, struct rb_slice id);
 void rb_js_publish_marker(struct rb_js_stream *stream, struct rb_slice subject, uint64_t time_ns);
 
 /* batch_apply.c */
-void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command_batch *command,
                          struct rb_js_outcome *outcome);
-void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_publish_part(struct rb_js_stream *stream, const struct rb_command_batch_part *command,
                         uint64_t index, struct rb_js_outcome *outcome);
 void rb_js_parts_drop(struct rb_js_stream *stream);
 
 /* fast_apply.c */
-void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_fast_apply(struct rb_js_stream *stream, const struct rb_command_publish *command,
                       struct rb_js_headers *headers, struct rb_js_outcome *outcome);
 void rb_js_fast_save(const struct rb_js_stream *stream, struct rb_out *out);
 RB_MUST_CHECK enum rb_err rb_js_fast_load(struct rb_js_stream *stream, struct rb_reader *reader);
 
 /* letters.c */
-void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command *command,
+void rb_js_letter_apply(struct rb_js_stream *stream, const struct rb_command_letter *command,
                         struct rb_js_outcome *outcome);
 
 /* lifetimes.c */
 /** Applies an EXPIRE command. */
-void rb_js_expire_apply(struct rb_js_stream *stream, const struct rb_command *command);
+void rb_js_expire_apply(struct rb_js_stream *stream, const struct rb_command_expire *command);
 /**
  * Removes and counts the next message that is due, or continues the search for it; false: none is
  * due.

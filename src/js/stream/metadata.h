@@ -12,7 +12,6 @@
 #define RB_JS_DEAD_LETTER_STREAM "ringbus.dead_letter_stream"
 /** The subject of a request that carries a dead letter, before the stream's name. Its body is an encoded RB_COMMAND_LETTER. */
 #define RB_JS_LETTER_PATH "STREAM.DEAD_LETTER."
-#define RB_JS_SENDER_BYTES 8
 #define RB_JS_LETTERS_DENIED                                                                       \
     "metadata key " RB_JS_DEAD_LETTER_STREAM                                                       \
     " needs the permission to publish to $JS.API.STREAM.DEAD_LETTER."

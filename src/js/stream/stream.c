@@ -101,10 +101,10 @@ void rb_js_stream_go_offline(struct rb_js_stream *stream, const char *why)
     rb_js_stream_step_later(stream);
 }
 
-uint64_t rb_js_stream_clock(struct rb_js_stream *stream, const struct rb_command *command)
+uint64_t rb_js_stream_clock(struct rb_js_stream *stream, uint64_t time_ns)
 {
-    if (command->time_ns > stream->clock_ns) {
-        stream->clock_ns = command->time_ns;
+    if (time_ns > stream->clock_ns) {
+        stream->clock_ns = time_ns;
     }
     return stream->clock_ns;
 }

@@ -51,20 +51,24 @@ void rb_js_compare_deinit(struct rb_js_comparison *comparison)
 void rb_js_compare_note_removal(struct rb_js_import *import, const struct rb_command *command)
 {
     struct rb_js_comparison *own = &import->comparison;
+    if (command->type == RB_COMMAND_DELETE) {
+        rb_natsstore_gaps_add(&own->removed, command->deletion.seq, command->deletion.seq);
+        return;
+    }
+    const struct rb_command_purge *const purge = &command->purge;
     struct rb_msgstore_state state;
     rb_msgstore_state(import->stream->store, &state);
-    const uint64_t below =
-        command->seq == 0 || command->seq > state.last_seq ? state.last_seq + 1 : command->seq;
-    if (command->type == RB_COMMAND_DELETE) {
-        rb_natsstore_gaps_add(&own->removed, command->seq, command->seq);
-    } else if (command->text.len == 0) {
+    const uint64_t below = purge->below_seq == 0 || purge->below_seq > state.last_seq
+                               ? state.last_seq + 1
+                               : purge->below_seq;
+    if (purge->filter.len == 0) {
         rb_natsstore_gaps_add(&own->removed, 1, below - 1);
     } else {
         struct rb_js_purged *purged = rb_arena_take(import->arena, sizeof(*purged));
-        const char *filter = rb_arena_copy(import->arena, command->text);
+        const char *filter = rb_arena_copy(import->arena, purge->filter);
         if (purged != NULL && filter != NULL) {
             *purged =
-                (struct rb_js_purged){ own->purged, below, rb_slice_of(filter, command->text.len) };
+                (struct rb_js_purged){ own->purged, below, rb_slice_of(filter, purge->filter.len) };
             own->purged = purged;
         }
     }
@@ -106,7 +110,8 @@ static void judge(struct rb_js_import *import, uint64_t seq, const char *what)
     own->run_last = seq;
 }
 
-static bool is_over_limit(const struct rb_js_import *import, const struct rb_command *message,
+static bool is_over_limit(const struct rb_js_import *import,
+                          const struct rb_command_publish *message,
                           const struct rb_js_headers *headers)
 {
     const struct rb_js_stream_config *config = import->config;
@@ -123,11 +128,11 @@ static bool is_over_limit(const struct rb_js_import *import, const struct rb_com
 }
 
 /* Invariant 2. A schedule ends with the last message that it makes. */
-static bool may_be_missing(struct rb_js_import *import, const struct rb_command *message)
+static bool may_be_missing(struct rb_js_import *import, const struct rb_command_publish *message)
 {
     struct rb_js_comparison *own = &import->comparison;
     struct rb_js_headers headers;
-    rb_js_headers_scan(rb_slice_of(message->text.ptr, message->header_len), &headers);
+    rb_js_headers_scan(rb_slice_of(message->payload.ptr, message->header_len), &headers);
     if (rb_natsstore_gaps_count(&own->removed, message->seq, message->seq) > 0 ||
         (own->at_most && is_over_limit(import, message, &headers))) {
         return true;
@@ -146,17 +151,19 @@ static struct rb_slice body_of(struct rb_slice payload, uint32_t header_len)
 }
 
 /* A stream may change subject and headers of a message that it takes from the log. */
-static bool is_same(const struct rb_command *wanted, const struct rb_message *found, bool logged)
+static bool is_same(const struct rb_command_publish *wanted, const struct rb_message *found,
+                    bool logged)
 {
     return found->time_ns == wanted->time_ns &&
            (logged ? rb_slice_equal(body_of(found->payload, found->header_len),
-                                    body_of(wanted->text, wanted->header_len))
+                                    body_of(wanted->payload, wanted->header_len))
                    : found->header_len == wanted->header_len &&
                          rb_slice_equal(found->subject, wanted->subject) &&
-                         rb_slice_equal(found->payload, wanted->text));
+                         rb_slice_equal(found->payload, wanted->payload));
 }
 
-bool rb_js_compare_message(struct rb_js_import *import, struct rb_command message, bool logged)
+bool rb_js_compare_message(struct rb_js_import *import, struct rb_command_publish message,
+                           bool logged)
 {
     struct rb_js_comparison *own = &import->comparison;
     struct rb_message found;
@@ -205,28 +212,30 @@ void rb_js_compare_end(struct rb_js_import *import, uint64_t last_seq)
 
 /* ---- consumers ---- */
 
-static struct rb_js_consumer *consumer_of(const struct rb_js_import *import,
-                                          const struct rb_command *command,
+static struct rb_js_consumer *consumer_of(const struct rb_js_import *import, struct rb_slice name,
                                           struct rb_natsstore_about *ret_about)
 {
     *ret_about = import->about;
-    ret_about->consumer = (const char *)command->name.ptr;
+    ret_about->consumer = (const char *)name.ptr;
     return rb_js_consumer_find(import->stream, rb_slice_text(ret_about->consumer));
 }
 
 /* From where on nats-server would deliver all messages for the consumer; 0: the files do not say. */
-static uint64_t due_from(const struct rb_js_consumer *consumer, const struct rb_command *place)
+static uint64_t due_from(const struct rb_js_consumer *consumer,
+                         const struct rb_js_import_position *position)
 {
     const struct rb_js_consumer_config *config = consumer->config;
-    if (place->value > 0 || config->deliver_policy == RB_JS_DELIVER_ALL) {
-        return place->seq + 1;
+    if (position->consumer_seq > 0 || config->deliver_policy == RB_JS_DELIVER_ALL) {
+        return position->stream_seq + 1;
     }
     if (config->deliver_policy == RB_JS_DELIVER_BY_START_SEQUENCE) {
-        return place->seq < config->opt_start_seq ? config->opt_start_seq : place->seq + 1;
+        return position->stream_seq < config->opt_start_seq ? config->opt_start_seq
+                                                            : position->stream_seq + 1;
     }
-    const uint64_t later =
-        config->mem_storage ? 0 : rb_msgstore_at_time(consumer->stream->store, place->time_ns);
-    return later == 0 || later > place->seq ? later : place->seq + 1;
+    const uint64_t later = config->mem_storage
+                               ? 0
+                               : rb_msgstore_at_time(consumer->stream->store, position->created_ns);
+    return later == 0 || later > position->stream_seq ? later : position->stream_seq + 1;
 }
 
 static void say_doubtful(struct rb_js_import *import, struct rb_natsstore_about about)
@@ -256,10 +265,11 @@ static void say_doubtful(struct rb_js_import *import, struct rb_natsstore_about 
     rb_out_deinit(&text);
 }
 
-void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *place)
+void rb_js_compare_position(struct rb_js_import *import,
+                            const struct rb_js_import_position *position)
 {
     struct rb_natsstore_about about;
-    const struct rb_js_consumer *consumer = consumer_of(import, place, &about);
+    const struct rb_js_consumer *consumer = consumer_of(import, position->consumer, &about);
     const struct rb_msgstore *store = import->stream->store;
     if (consumer == NULL) {
         return; /* the report has it as left out */
@@ -267,7 +277,7 @@ void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *p
     say_doubtful(import, about);
     const struct rb_js_consumer_config *config = consumer->config;
     const bool one = config->filter_subject.len > 0;
-    const uint64_t from = due_from(consumer, place);
+    const uint64_t from = due_from(consumer, position);
     const uint64_t next =
         from == 0 ? 0
                   : rb_msgstore_first(store,
@@ -277,24 +287,25 @@ void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *p
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
                          "it would skip messages from %" PRIu64 " on", next);
     }
-    if (place->value > 0 && rb_msgstore_has(store, place->seq) &&
-        rb_js_consumer_needs(consumer, place->seq) && !rb_js_consumer_holds(consumer, place->seq)) {
+    if (position->consumer_seq > 0 && rb_msgstore_has(store, position->stream_seq) &&
+        rb_js_consumer_needs(consumer, position->stream_seq) &&
+        !rb_js_consumer_holds(consumer, position->stream_seq)) {
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
-                         "it would repeat messages up to %" PRIu64, place->seq);
+                         "it would repeat messages up to %" PRIu64, position->stream_seq);
     }
 }
 
-void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_command *unacked)
+void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_js_import_unacked *unacked)
 {
     struct rb_natsstore_about about;
-    const struct rb_js_consumer *consumer = consumer_of(import, unacked, &about);
+    const struct rb_js_consumer *consumer = consumer_of(import, unacked->consumer, &about);
     if (consumer == NULL || !rb_msgstore_has(import->stream->store, unacked->seq)) {
         return;
     }
     if (!rb_js_consumer_holds(consumer, unacked->seq)) {
         rb_natsstore_say(files_of(import), RB_NATSSTORE_DIFFERS, about,
                          "it does not wait for the ack of message %" PRIu64, unacked->seq);
-    } else if (unacked->value != 0 && import->config->retention != RB_JS_WORKQUEUE) {
+    } else if (unacked->may_be_acked && import->config->retention != RB_JS_WORKQUEUE) {
         /* In a work queue an ack would have removed the message. */
         rb_natsstore_gaps_add(&import->comparison.doubtful, unacked->seq, unacked->seq);
     }

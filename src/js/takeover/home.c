@@ -60,11 +60,11 @@ static void tell_streams(struct rb_js *js, struct rb_js_takeover *takeover)
 /* ---- IMPORTS ---- */
 
 /* False: the item is to be taken again. */
-static bool take_item(struct rb_js *js, const struct rb_js_item *item)
+static bool take_item(struct rb_js *js, const struct rb_js_import_item *item)
 {
     struct rb_js_taking *taking = js->taking;
     if (item->step == RB_JS_IMPORT_BEGIN) {
-        taking->current = rb_js_import_begin(js, &item->command);
+        taking->current = rb_js_import_begin(js, &item->begin);
         if (taking->current == NULL) {
             rb_js_takeover_fail(taking->takeover, "memory was refused for a stream of nats-server");
         }
@@ -110,12 +110,13 @@ static bool take_items(struct rb_js *js, struct rb_pass *pass)
             taking->due_ns = js->now_ns + WAIT_NS;
             return false;
         }
-        struct rb_js_item item = { RB_NATSSTORE_STORED };
-        for (uint32_t i = 0; i < ITEMS_MAX && item.step == RB_NATSSTORE_STORED &&
-                             taking->items.len > 0 && may_take(taking);
+        struct rb_js_import_item item = { RB_JS_IMPORT_READ, .read.step = RB_NATSSTORE_STORED };
+        for (uint32_t i = 0;
+             i < ITEMS_MAX && item.step == RB_JS_IMPORT_READ &&
+             item.read.step == RB_NATSSTORE_STORED && taking->items.len > 0 && may_take(taking);
              i++) {
             struct rb_slice rest = taking->items;
-            rb_js_item_read(&rest, &item);
+            rb_js_import_item_read(&rest, &item);
             if (take_item(js, &item)) {
                 taking->items = rest;
             }

@@ -114,7 +114,7 @@ static void made(struct rb_js_change *change, struct rb_js_stream *stream,
     }
 }
 
-static enum rb_err make_stream(struct rb_js_import *import, const struct rb_command *command)
+static enum rb_err make_stream(struct rb_js_import *import, const struct rb_js_import_stream *begin)
 {
     char why[RB_DOC_ERROR_MAX];
     struct rb_js_stream *stream;
@@ -125,7 +125,7 @@ static enum rb_err make_stream(struct rb_js_import *import, const struct rb_comm
         return RB_ERR_MEMORY;
     }
     if (name.len == 0 || name.len > RB_JS_NAME_MAX ||
-        !rb_doc_read(import->arena, &rb_js_stream_config_type, command->text, false, import->config,
+        !rb_doc_read(import->arena, &rb_js_stream_config_type, begin->config, false, import->config,
                      why)) {
         return RB_ERR_INVALID;
     }
@@ -134,7 +134,7 @@ static enum rb_err make_stream(struct rb_js_import *import, const struct rb_comm
     const enum rb_err err =
         rb_js_stream_any(account, name) != NULL
             ? RB_ERR_IN_USE
-            : rb_js_stream_make(account, 0, command->time_ns, import->config, &stream);
+            : rb_js_stream_make(account, 0, begin->created_ns, import->config, &stream);
     if (err == RB_OK) {
         import->change.done = made;
         stream->life->imported = true;
@@ -144,7 +144,7 @@ static enum rb_err make_stream(struct rb_js_import *import, const struct rb_comm
     return err;
 }
 
-struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_command *command)
+struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_import_stream *begin)
 {
     struct rb_arena *arena;
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
@@ -154,8 +154,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_comman
     const struct rb_js_import begun = {
         .js = js,
         .arena = arena,
-        .about = { rb_arena_copy(arena, command->subject), rb_arena_copy(arena, command->name),
-                   NULL },
+        .about = { rb_arena_copy(arena, begin->account), rb_arena_copy(arena, begin->name), NULL },
         .config = rb_arena_take(arena, sizeof(*begun.config)),
     };
     enum rb_err err = RB_ERR_MEMORY;
@@ -163,7 +162,7 @@ struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_comman
         begun.config != NULL) {
         *import = begun;
         rb_js_compare_init(&import->comparison);
-        err = make_stream(import, command);
+        err = make_stream(import, begin);
     }
     if (err == RB_ERR_MEMORY) {
         rb_arena_destroy(arena);
@@ -196,11 +195,11 @@ bool rb_js_import_ready(const struct rb_js_import *import)
 /* ---- messages ---- */
 
 /* False: the stream has refused it. */
-static bool store(struct rb_js_import *import, const struct rb_command *command)
+static bool store(struct rb_js_import *import, const struct rb_command_publish *command)
 {
     struct rb_js_stream *stream = import->stream;
     struct rb_js_headers headers;
-    const bool stored = apply(import, command)->error.code == 0;
+    const bool stored = apply(import, RB_COMMAND_OF(command))->error.code == 0;
     if (command->header_len == 0 || !stored || stream->state->frozen) {
         return stored;
     }
@@ -209,13 +208,13 @@ static bool store(struct rb_js_import *import, const struct rb_command *command)
                              stream->clock_ns > window ? stream->clock_ns - window : 0,
                              RB_JS_DEDUP_FREED);
     if (stream->config->allow_msg_schedules) {
-        rb_js_headers_scan(rb_slice_of(command->text.ptr, command->header_len), &headers);
+        rb_js_headers_scan(rb_publish_headers(command), &headers);
         rb_js_schedule_follow(stream, &headers);
     }
     return true;
 }
 
-static void take_stored(struct rb_js_import *import, const struct rb_command *command)
+static void take_stored(struct rb_js_import *import, const struct rb_command_publish *command)
 {
     if (!store(import, command)) {
         rb_natsstore_say(&takeover_of(import)->store, RB_NATSSTORE_LEFT_OUT, import->about,
@@ -225,12 +224,12 @@ static void take_stored(struct rb_js_import *import, const struct rb_command *co
 }
 
 /* The checks that nats-server up to 2.11 made when it applied an entry. */
-static bool is_refused(struct rb_js_import *import, const struct rb_command *command)
+static bool is_refused(struct rb_js_import *import, const struct rb_command_publish *command)
 {
     struct rb_js_outcome outcome;
     struct rb_js_trial trial;
     rb_js_outcome_begin(&outcome);
-    (void)rb_js_stream_clock(import->stream, command);
+    (void)rb_js_stream_clock(import->stream, command->time_ns);
     rb_js_publish_try(import->stream, command, &outcome, &trial);
     switch (outcome.error.code) {
     case RB_JS_E_WRONG_STREAM:
@@ -246,7 +245,7 @@ static bool is_refused(struct rb_js_import *import, const struct rb_command *com
 }
 
 /* A message that expired may or may not have been there still, so either state may let this one pass. */
-static bool was_refused(struct rb_js_import *import, const struct rb_command *command)
+static bool was_refused(struct rb_js_import *import, const struct rb_command_publish *command)
 {
     if (!import->limited) {
         import->limited = true;
@@ -255,44 +254,45 @@ static bool was_refused(struct rb_js_import *import, const struct rb_command *co
     if (!is_refused(import, command)) {
         return false;
     }
-    (void)apply(import, &(struct rb_command){ .type = RB_COMMAND_EXPIRE,
-                                              .time_ns = command->time_ns,
-                                              .value = UINT64_MAX });
+    (void)apply(import, &(struct rb_command){
+                            .type = RB_COMMAND_EXPIRE,
+                            .expire = { .time_ns = command->time_ns, .count_max = UINT64_MAX } });
     return is_refused(import, command);
 }
 
-static void store_logged(struct rb_js_import *import, struct rb_command *command,
-                         const struct rb_js_headers *headers)
+static void store_logged(struct rb_js_import *import, struct rb_command_publish *command,
+                         const struct rb_js_headers *headers, bool may_refuse)
 {
-    const bool may_refuse = command->value != 0;
     const enum rb_js_rollup rollup = rb_js_rollup_of(headers);
     command->seq -= import->refused;
-    command->value = 0;
     if (may_refuse && was_refused(import, command)) {
         const uint64_t given_seq = command->seq + import->refused++;
         rb_natsstore_gaps_add(&import->comparison.refused, given_seq, given_seq);
         return;
     }
-    command->flags = RB_COMMAND_KEEP_SEQ | RB_COMMAND_SOURCED;
+    command->flags = RB_PUBLISH_KEEP_SEQ | RB_PUBLISH_SOURCED;
     import->first_logged_seq =
         import->first_logged_seq == 0 ? command->seq : import->first_logged_seq;
     take_stored(import, command);
     if (rollup == RB_JS_ROLLUP_ALL || rollup == RB_JS_ROLLUP_SUBJECT) {
-        (void)apply(import, &(struct rb_command){
-                                .type = RB_COMMAND_PURGE,
-                                .seq = command->seq,
-                                .text = rollup == RB_JS_ROLLUP_ALL ? RB_S("") : command->subject });
+        const struct rb_command purge = {
+            .type = RB_COMMAND_PURGE,
+            .purge = { .filter = rollup == RB_JS_ROLLUP_ALL ? RB_S("") : command->subject,
+                       .below_seq = command->seq },
+        };
+        (void)apply(import, &purge);
     }
 }
 
 /* Does to the message what a stream does when it arrives. */
-static void take_logged(struct rb_js_import *import, struct rb_command command)
+static void take_logged(struct rb_js_import *import, struct rb_command_publish command,
+                        bool may_refuse)
 {
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
     struct rb_js_headers headers;
     struct rb_out text = { .budget = import->js->budget };
     const struct rb_transform *transform = import->stream->transform;
-    const struct rb_slice block = rb_slice_of(command.text.ptr, command.header_len);
+    const struct rb_slice block = rb_publish_headers(&command);
     const size_t len = transform == NULL ? 0
                                          : rb_transform_apply(transform, command.subject,
                                                               rb_env_random(import->js->env),
@@ -300,22 +300,23 @@ static void take_logged(struct rb_js_import *import, struct rb_command command)
     command.subject = len > 0 ? rb_slice_of(mapped, len) : command.subject;
     rb_js_headers_scan(block, &headers);
     if (rb_js_headers_has(&headers, RB_JS_H_REQUEST_INFO) &&
-        rb_out_reserve(&text, command.text.len) &&
+        rb_out_reserve(&text, command.payload.len) &&
         rb_js_headers_clean(block, &headers, text.bytes, &text.len)) {
         command.header_len = (uint32_t)text.len;
-        rb_out_put(&text, rb_slice_of(block.ptr + block.len, command.text.len - block.len));
-        command.text = rb_out_slice(&text);
+        rb_out_put(&text, rb_slice_of(block.ptr + block.len, command.payload.len - block.len));
+        command.payload = rb_out_slice(&text);
     }
-    store_logged(import, &command, &headers);
+    store_logged(import, &command, &headers, may_refuse);
     rb_out_deinit(&text);
 }
 
 /* A position that a stored message has set also has that message's time, and stays. */
-static void take_source(struct rb_js_import *import, const struct rb_command *command)
+static void take_source(struct rb_js_import *import, const struct rb_natsstore_item *item)
 {
     struct rb_js_places *places = &import->stream->state->places;
-    struct rb_js_source_header source = { .seq = command->seq, .identity = command->text };
-    struct rb_slice rest = command->subject, identity;
+    struct rb_js_source_header source = { .seq = item->source.seq,
+                                          .identity = item->source.origin_identity };
+    struct rb_slice rest = item->source.key, identity;
     if (!rb_slice_next_part(&rest, ' ', &source.origin) ||
         !rb_slice_next_part(&rest, ' ', &source.filter) ||
         !rb_slice_next_part(&rest, ' ', &source.destination)) {
@@ -328,12 +329,12 @@ static void take_source(struct rb_js_import *import, const struct rb_command *co
     }
 }
 
-static void take_unplaced(struct rb_js_import *import, const struct rb_command *command)
+static void take_unplaced(struct rb_js_import *import, const struct rb_natsstore_item *item)
 {
     const struct rb_js_source_config *sources = import->config->sources.items;
-    rb_assert(command->value < import->config->sources.count);
-    struct rb_js_source_header since = rb_js_place_since(&sources[command->value]);
-    since.seq = command->time_ns;
+    rb_assert(item->unplaced.index < import->config->sources.count);
+    struct rb_js_source_header since = rb_js_place_since(&sources[item->unplaced.index]);
+    since.seq = item->unplaced.since_ns;
     if (!rb_js_place_set(&import->stream->state->places, &since)) {
         fail(import, rb_err_text(RB_ERR_MEMORY));
     }
@@ -343,27 +344,31 @@ static void take_unplaced(struct rb_js_import *import, const struct rb_command *
 
 /* Returns why it cannot be made; NULL: it is. */
 static const char *add_consumer(struct rb_js_import *import, struct rb_arena *arena,
-                                struct rb_command command, char why[RB_DOC_ERROR_MAX])
+                                struct rb_js_import_consumer consumer, char why[RB_DOC_ERROR_MAX])
 {
     struct rb_js_consumer_config config, checked;
     struct rb_js_error error;
     struct rb_out state = { .budget = import->js->budget }, json = state;
     const struct rb_js_outcome *outcome = NULL;
-    if (command.name.len <= RB_JS_NAME_MAX &&
-        rb_js_archived_consumer(import->stream, arena, command.text, command.time_ns, &config,
+    if (consumer.name.len <= RB_JS_NAME_MAX &&
+        rb_js_archived_consumer(import->stream, arena, consumer.json, consumer.created_ns, &config,
                                 &state, why)) {
-        config.name = command.name;
+        config.name = consumer.name;
         config.num_replicas =
             import->js->meta == NULL && config.num_replicas > 1 ? 0 : config.num_replicas;
         const bool valid = rb_doc_copy(arena, &rb_js_consumer_config_type, &config, &checked) &&
                            rb_js_consumer_config_check(import->stream, &checked, arena, false, NULL,
                                                        false, &error);
         rb_doc_write(&json, &rb_js_consumer_config_type, valid ? &checked : &config);
-        command.type = RB_COMMAND_CONSUMER;
-        command.seq = INT64_MAX;
-        command.value = RB_JS_CONSUMER_CREATE;
-        command.subject = rb_out_slice(&state);
-        command.text = rb_out_slice(&json);
+        const struct rb_command command = {
+            .type = RB_COMMAND_CONSUMER,
+            .consumer = { .created_ns = consumer.created_ns,
+                          .name = consumer.name,
+                          .json = rb_out_slice(&json),
+                          .state = rb_out_slice(&state),
+                          .consumers_max = INT64_MAX,
+                          .action = RB_JS_CONSUMER_CREATE },
+        };
         outcome = json.failed ? NULL : apply(import, &command);
     }
     if (outcome != NULL && outcome->error.code == 0) {
@@ -374,7 +379,7 @@ static const char *add_consumer(struct rb_js_import *import, struct rb_arena *ar
     return outcome == NULL ? why : outcome->error.code != 0 ? outcome->error.text : NULL;
 }
 
-static void take_consumer(struct rb_js_import *import, struct rb_command command)
+static void take_consumer(struct rb_js_import *import, struct rb_js_import_consumer consumer)
 {
     char text[RB_DOC_ERROR_MAX] = "its name is too long, or memory was refused";
     struct rb_natsstore_about about = import->about;
@@ -383,14 +388,14 @@ static void take_consumer(struct rb_js_import *import, struct rb_command command
         fail(import, rb_err_text(RB_ERR_MEMORY));
         return;
     }
-    about.consumer = (const char *)command.name.ptr;
-    command.name.len--;
-    const char *why = add_consumer(import, arena, command, text);
+    about.consumer = (const char *)consumer.name.ptr;
+    consumer.name.len--;
+    const char *why = add_consumer(import, arena, consumer, text);
     /* By updates, the consumers of nats-server's work queues can come to share subjects. */
-    if (why != NULL && command.value != 0 && import->config->retention == RB_JS_WORKQUEUE) {
+    if (why != NULL && consumer.has_state && import->config->retention == RB_JS_WORKQUEUE) {
         import->overlaps = true;
         set_working_config(import);
-        why = add_consumer(import, arena, command, text);
+        why = add_consumer(import, arena, consumer, text);
         import->overlaps = false;
         set_working_config(import);
     }
@@ -401,64 +406,72 @@ static void take_consumer(struct rb_js_import *import, struct rb_command command
     rb_arena_destroy(arena);
 }
 
-static void fill(struct rb_js_import *import, const struct rb_js_item *item)
+static void fill_from_store(struct rb_js_import *import, const struct rb_natsstore_item *item)
 {
-    const struct rb_command *command = &item->command;
     switch (item->step) {
     case RB_NATSSTORE_STORED:
-        take_stored(import, command);
+        take_stored(import, &item->message);
         rb_js_checkpoint(import->stream, false); /* until one has it, the index stays in memory */
         break;
     case RB_NATSSTORE_LOGGED:
-        take_logged(import, *command);
+        take_logged(import, item->message, item->may_refuse);
         break;
     case RB_NATSSTORE_COMMAND:
-        (void)apply(import, command);
+        (void)apply(import, &item->command);
         break;
     case RB_NATSSTORE_SCHEDULE:
-        rb_js_schedule_delay(import->stream, command->subject, command->seq, command->time_ns);
+        rb_js_schedule_delay(import->stream, item->schedule.subject, item->schedule.seq,
+                             item->schedule.not_before_ns);
         break;
     case RB_NATSSTORE_SOURCE:
-        take_source(import, command);
+        take_source(import, item);
         break;
     case RB_NATSSTORE_UNPLACED:
-        take_unplaced(import, command);
-        break;
-    case RB_JS_IMPORT_CONSUMER:
-        take_consumer(import, *command);
-        break;
-    default:
-        import->lacks_consumers |= command->value != 0;
-        import->comparison.at_most = command->seq != 0;
-        import->stage = RB_JS_IMPORT_CLEANS;
+        take_unplaced(import, item);
         break;
     }
 }
 
-static bool compare(struct rb_js_import *import, const struct rb_js_item *item)
+static void fill(struct rb_js_import *import, const struct rb_js_import_item *item)
+{
+    if (item->step == RB_JS_IMPORT_READ) {
+        fill_from_store(import, &item->read);
+    } else if (item->step == RB_JS_IMPORT_CONSUMER) {
+        take_consumer(import, item->consumer);
+    } else {
+        rb_assert(item->step == RB_JS_IMPORT_FILLED);
+        import->lacks_consumers |= item->filled.lacks_consumers;
+        import->comparison.at_most = item->filled.at_most;
+        import->stage = RB_JS_IMPORT_CLEANS;
+    }
+}
+
+static bool compare(struct rb_js_import *import, const struct rb_js_import_item *item)
 {
     uint8_t mapped[RB_MSGSTORE_SUBJECT_MAX];
-    struct rb_command command = item->command;
     switch (item->step) {
-    case RB_NATSSTORE_STORED:
-        return rb_js_compare_message(import, command, false);
-    case RB_NATSSTORE_LOGGED:
-        command.subject = rb_js_stream_map(import->stream, command.subject, mapped);
-        return rb_js_compare_message(import, command, true);
-    case RB_JS_IMPORT_PLACE:
-        rb_js_compare_place(import, &command);
+    case RB_JS_IMPORT_READ: {
+        const bool logged = item->read.step == RB_NATSSTORE_LOGGED;
+        struct rb_command_publish message = item->read.message;
+        if (logged) {
+            message.subject = rb_js_stream_map(import->stream, message.subject, mapped);
+        }
+        return rb_js_compare_message(import, message, logged);
+    }
+    case RB_JS_IMPORT_POSITION:
+        rb_js_compare_position(import, &item->position);
         return true;
     case RB_JS_IMPORT_UNACKED:
-        rb_js_compare_unacked(import, &command);
+        rb_js_compare_unacked(import, &item->unacked);
         return true;
     default:
-        rb_js_compare_end(import, command.seq);
+        rb_js_compare_end(import, item->last_seq);
         import->stage = RB_JS_IMPORT_ENDS;
         return true;
     }
 }
 
-bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item)
+bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_import_item *item)
 {
     if (import->stage == RB_JS_IMPORT_FILLS) {
         fill(import, item);
@@ -489,7 +502,8 @@ static bool remove_acked(struct rb_js_import *import)
         if (!rb_js_stream_needs(stream, seq) &&
             (skipped ||
              rb_js_stream_wanted(stream, rb_msgstore_subject_of(stream->store, seq, subject)))) {
-            (void)apply(import, &(struct rb_command){ .type = RB_COMMAND_DELETE, .seq = seq });
+            (void)apply(import,
+                        &(struct rb_command){ .type = RB_COMMAND_DELETE, .deletion.seq = seq });
         }
     }
     return false;
@@ -509,11 +523,13 @@ static void end_filling(struct rb_js_import *import)
                                        .last_seq = state.last_seq,
                                        .consumers = rb_list_count(&stream->consumers) });
     set_config(import, import->config);
-    (void)apply(import, &(struct rb_command){
-                            .type = RB_COMMAND_EXPIRE,
-                            .flags = RB_COMMAND_FORGET_IDS,
-                            .time_ns = takeover_of(import)->exchanges ? 0 : import->js->wall_ns,
-                            .value = takeover_of(import)->exchanges ? 1 : UINT64_MAX });
+    const struct rb_command expire = {
+        .type = RB_COMMAND_EXPIRE,
+        .expire = { .time_ns = takeover_of(import)->exchanges ? 0 : import->js->wall_ns,
+                    .count_max = takeover_of(import)->exchanges ? 1 : UINT64_MAX,
+                    .forgets_ids = true },
+    };
+    (void)apply(import, &expire);
     rb_js_group_pass(&stream->group,
                      stream->group.applied + 1); /* no checkpoint that has begun counts */
     import->stage = stream->in_memory ? RB_JS_IMPORT_SAVED : RB_JS_IMPORT_SAVES;

@@ -33,10 +33,59 @@ static bool flush(struct rb_js_pipe *pipe)
     return goes_on(takeover);
 }
 
-static bool put(struct rb_js_pipe *pipe, uint32_t step, const struct rb_command *command)
+/* The slices of an item, up to a NULL. */
+struct item_slices {
+    struct rb_slice *each[4];
+};
+
+static struct item_slices slices_of_read(struct rb_natsstore_item *item)
 {
-    const struct rb_js_item item = { step, *command };
-    const size_t len = sizeof(item) + command->name.len + command->subject.len + command->text.len;
+    switch (item->step) {
+    case RB_NATSSTORE_STORED:
+    case RB_NATSSTORE_LOGGED:
+        return (struct item_slices){ { &item->message.subject, &item->message.payload } };
+    case RB_NATSSTORE_COMMAND:
+        return (struct item_slices){
+            { item->command.type == RB_COMMAND_PURGE ? &item->command.purge.filter : NULL }
+        };
+    case RB_NATSSTORE_SCHEDULE:
+        return (struct item_slices){ { &item->schedule.subject } };
+    case RB_NATSSTORE_SOURCE:
+        return (struct item_slices){ { &item->source.key, &item->source.origin_identity } };
+    case RB_NATSSTORE_UNPLACED:
+        break;
+    }
+    return (struct item_slices){ 0 };
+}
+
+static struct item_slices slices_of(struct rb_js_import_item *item)
+{
+    switch (item->step) {
+    case RB_JS_IMPORT_BEGIN:
+        return (
+            struct item_slices){ { &item->begin.account, &item->begin.name, &item->begin.config } };
+    case RB_JS_IMPORT_READ:
+        return slices_of_read(&item->read);
+    case RB_JS_IMPORT_CONSUMER:
+        return (struct item_slices){ { &item->consumer.name, &item->consumer.json } };
+    case RB_JS_IMPORT_UNACKED:
+        return (struct item_slices){ { &item->unacked.consumer } };
+    case RB_JS_IMPORT_POSITION:
+        return (struct item_slices){ { &item->position.consumer } };
+    case RB_JS_IMPORT_FILLED:
+    case RB_JS_IMPORT_END:
+        break;
+    }
+    return (struct item_slices){ 0 };
+}
+
+static bool put(struct rb_js_pipe *pipe, struct rb_js_import_item item)
+{
+    const struct item_slices slices = slices_of(&item);
+    size_t len = sizeof(item);
+    for (size_t i = 0; slices.each[i] != NULL; i++) {
+        len += slices.each[i]->len;
+    }
     const size_t filled = pipe->chunks[pipe->filling].len;
     if (filled > 0 && filled + len > CHUNK_BYTES && !flush(pipe)) {
         return false;
@@ -44,31 +93,32 @@ static bool put(struct rb_js_pipe *pipe, uint32_t step, const struct rb_command 
     struct rb_out *out = &pipe->chunks[pipe->filling];
     (void)rb_out_reserve(out, len);
     rb_out_put(out, rb_slice_of(&item, sizeof(item)));
-    rb_out_put(out, command->name);
-    rb_out_put(out, command->subject);
-    rb_out_put(out, command->text);
+    for (size_t i = 0; slices.each[i] != NULL; i++) {
+        rb_out_put(out, *slices.each[i]);
+    }
     return !out->failed;
 }
 
-void rb_js_item_read(struct rb_slice *items, struct rb_js_item *ret_item)
+void rb_js_import_item_read(struct rb_slice *items, struct rb_js_import_item *ret_item)
 {
-    struct rb_command *command = &ret_item->command;
-    memcpy(ret_item, items->ptr, sizeof(*ret_item));
-    command->name.ptr = items->ptr + sizeof(*ret_item);
-    command->subject.ptr = command->name.ptr + command->name.len;
-    command->text.ptr = command->subject.ptr + command->subject.len;
-    const size_t len = (size_t)(command->text.ptr + command->text.len - items->ptr);
+    size_t len = sizeof(*ret_item);
+    memcpy(ret_item, items->ptr, len);
+    const struct item_slices slices = slices_of(ret_item);
+    for (size_t i = 0; slices.each[i] != NULL; i++) {
+        slices.each[i]->ptr = items->ptr + len;
+        len += slices.each[i]->len;
+    }
     *items = rb_slice_of(items->ptr + len, items->len - len);
 }
 
-static bool put_step(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+static bool put_step(void *ctx, const struct rb_natsstore_item *item)
 {
-    return put(ctx, step, command);
+    return put(ctx, (struct rb_js_import_item){ RB_JS_IMPORT_READ, .read = *item });
 }
 
-static bool put_message(void *ctx, enum rb_natsstore_step step, const struct rb_command *command)
+static bool put_message(void *ctx, const struct rb_natsstore_item *item)
 {
-    return (step != RB_NATSSTORE_STORED && step != RB_NATSSTORE_LOGGED) || put(ctx, step, command);
+    return !rb_natsstore_is_message(item) || put_step(ctx, item);
 }
 
 static struct rb_slice with_nul(const char *text)
@@ -84,13 +134,16 @@ static bool put_consumer(struct rb_js_pipe *pipe, const char *name, const json_t
     rb_json_opt_raw(&text, "config", rb_slice_text(rb_natsstore_text(consumer, "config")));
     rb_json_opt_raw(&text, "state", rb_slice_text(state == NULL ? "{}" : state));
     rb_json_object_end(&text);
-    const struct rb_command command = { .name = with_nul(name),
-                                        .time_ns = rb_natsstore_number(consumer, "created"),
-                                        .value = state != NULL,
-                                        .text = rb_out_slice(&text) };
+    const struct rb_js_import_item item = {
+        RB_JS_IMPORT_CONSUMER,
+        .consumer = { .name = with_nul(name),
+                      .json = rb_out_slice(&text),
+                      .created_ns = rb_natsstore_number(consumer, "created"),
+                      .has_state = state != NULL },
+    };
     const bool good = !text.failed &&
                       (state != NULL || json_object_get(consumer, "state") == NULL) &&
-                      put(pipe, RB_JS_IMPORT_CONSUMER, &command);
+                      put(pipe, item);
     free(state);
     rb_out_deinit(&text);
     return good;
@@ -107,22 +160,26 @@ static bool may_be_acked(const json_t *state, const char *seq, const json_t *pen
            json_object_get(json_object_get(state, "redelivered"), seq) == NULL;
 }
 
-static bool put_place(struct rb_js_pipe *pipe, const char *name, const json_t *consumer)
+static bool put_position(struct rb_js_pipe *pipe, const char *name, const json_t *consumer)
 {
     const json_t *state = json_object_get(consumer, "state"), *entry;
     const json_t *delivered = json_object_get(state, "delivered");
-    const struct rb_command place = { .name = with_nul(name),
-                                      .time_ns = rb_natsstore_number(consumer, "created"),
-                                      .seq = rb_natsstore_number(delivered, "stream_seq"),
-                                      .value = rb_natsstore_number(delivered, "consumer_seq") };
+    const struct rb_js_import_item position = {
+        RB_JS_IMPORT_POSITION,
+        .position = { .consumer = with_nul(name),
+                      .created_ns = rb_natsstore_number(consumer, "created"),
+                      .stream_seq = rb_natsstore_number(delivered, "stream_seq"),
+                      .consumer_seq = rb_natsstore_number(delivered, "consumer_seq") },
+    };
     bool good = true;
     RB_NATSSTORE_EACH (seq, entry, json_object_get(state, "pending")) {
-        const struct rb_command unacked = { .name = place.name,
-                                            .seq = strtoull(seq, NULL, 10),
-                                            .value = may_be_acked(state, seq, entry) };
-        good = good && put(pipe, RB_JS_IMPORT_UNACKED, &unacked);
+        const struct rb_js_import_item unacked = {
+            RB_JS_IMPORT_UNACKED,
+            .unacked = { with_nul(name), strtoull(seq, NULL, 10), may_be_acked(state, seq, entry) },
+        };
+        good = good && put(pipe, unacked);
     }
-    return good && put(pipe, RB_JS_IMPORT_PLACE, &place);
+    return good && put(pipe, position);
 }
 
 /* The second reading, for the comparison. */
@@ -133,31 +190,36 @@ static bool put_again(struct rb_js_pipe *pipe, const json_t *stream)
     const json_t *consumer;
     bool good = rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
     RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
-        good = good && put_place(pipe, name, consumer);
+        good = good && put_position(pipe, name, consumer);
     }
-    return good && put(pipe, RB_JS_IMPORT_END, &(struct rb_command){ .seq = totals.last_seq });
+    return good &&
+           put(pipe, (struct rb_js_import_item){ RB_JS_IMPORT_END, .last_seq = totals.last_seq });
 }
 
 static bool put_stream(struct rb_js_pipe *pipe, const json_t *stream)
 {
     const struct rb_natsstore_about about = rb_natsstore_about(stream);
     const struct rb_natsstore_sink sink = { put_step, pipe, .wants_positions = true };
-    const struct rb_command begin = { .subject = with_nul(about.account),
-                                      .name = with_nul(about.stream),
-                                      .time_ns = rb_natsstore_number(stream, "created"),
-                                      .text = rb_slice_text(rb_natsstore_text(stream, "config")) };
+    const struct rb_js_import_item begin = {
+        RB_JS_IMPORT_BEGIN,
+        .begin = { .account = with_nul(about.account),
+                   .name = with_nul(about.stream),
+                   .config = rb_slice_text(rb_natsstore_text(stream, "config")),
+                   .created_ns = rb_natsstore_number(stream, "created") },
+    };
     struct rb_natsstore_totals totals;
     const json_t *consumer;
-    bool good = put(pipe, RB_JS_IMPORT_BEGIN, &begin) &&
-                rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
+    bool good =
+        put(pipe, begin) && rb_natsstore_read(&pipe->takeover->store, stream, &sink, &totals);
     RB_NATSSTORE_EACH (name, consumer, json_object_get(stream, "consumers")) {
         good = good && put_consumer(pipe, name, consumer);
     }
-    return good &&
-           put(pipe, RB_JS_IMPORT_FILLED,
-               &(struct rb_command){ .seq = totals.at_most,
-                                     .value = rb_natsstore_flag(stream, "lacks_consumers") }) &&
-           put_again(pipe, stream);
+    const struct rb_js_import_item filled = {
+        RB_JS_IMPORT_FILLED,
+        .filled = { .lacks_consumers = rb_natsstore_flag(stream, "lacks_consumers"),
+                    .at_most = good && totals.at_most },
+    };
+    return good && put(pipe, filled) && put_again(pipe, stream);
 }
 
 static void *run_pipe(void *arg)

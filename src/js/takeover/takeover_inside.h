@@ -70,19 +70,46 @@ struct rb_js_pipe {
     bool ended;
 };
 
-/** Steps beyond enum rb_natsstore_step. Names have their NUL. */
+/** What the reader tells a home about a stream, in this order. */
 enum rb_js_import_step {
-    RB_JS_IMPORT_BEGIN = 16, /* subject: account; name; time_ns: created; text: configuration */
-    RB_JS_IMPORT_CONSUMER, /* name; time_ns: created; text: as in an archive; value: 1 it has a state */
-    RB_JS_IMPORT_FILLED, /* value: 1 some consumers are left out; seq: 1 totals.at_most. The messages come once more */
-    RB_JS_IMPORT_PLACE, /* of a consumer. name; time_ns: created; seq, value: its last delivery's sequences */
-    RB_JS_IMPORT_UNACKED, /* before its consumer's PLACE. name; seq; value: 1 the state may lack its ack */
-    RB_JS_IMPORT_END, /* seq: the last sequence */
+    RB_JS_IMPORT_BEGIN,
+    RB_JS_IMPORT_READ,
+    RB_JS_IMPORT_CONSUMER,
+    RB_JS_IMPORT_FILLED,  /* the messages then come once more, as READ */
+    RB_JS_IMPORT_UNACKED, /* before its consumer's POSITION */
+    RB_JS_IMPORT_POSITION,
+    RB_JS_IMPORT_END,
 };
-/** In a chunk; the bytes of the command's name, subject and text follow it. */
-struct rb_js_item {
-    uint32_t step;
-    struct rb_command command;
+/** In a chunk, the bytes of its slices follow it. Names have their NUL. */
+struct rb_js_import_item {
+    enum rb_js_import_step step;
+    union {
+        struct rb_natsstore_item read;
+        struct rb_js_import_stream {
+            struct rb_slice account, name, config;
+            uint64_t created_ns;
+        } begin;
+        struct rb_js_import_consumer {
+            struct rb_slice name, json; /* as in an archive */
+            uint64_t created_ns;
+            bool has_state;
+        } consumer;
+        struct {
+            bool lacks_consumers;
+            bool at_most; /* as in rb_natsstore_totals */
+        } filled;
+        struct rb_js_import_unacked {
+            struct rb_slice consumer;
+            uint64_t seq;
+            bool may_be_acked;
+        } unacked;
+        struct rb_js_import_position {
+            struct rb_slice consumer;
+            uint64_t created_ns;
+            uint64_t stream_seq, consumer_seq; /* of its last delivery */
+        } position;
+        uint64_t last_seq; /* END */
+    };
 };
 
 struct rb_js_takeover {
@@ -188,7 +215,7 @@ struct rb_slice rb_js_pipe_peek(struct rb_js_pipe *pipe, bool *ret_ended);
 /** Gives that chunk back. */
 void rb_js_pipe_release(struct rb_js_pipe *pipe);
 /** Reads the first of `items`, and passes it. */
-void rb_js_item_read(struct rb_slice *items, struct rb_js_item *ret_item);
+void rb_js_import_item_read(struct rb_slice *items, struct rb_js_import_item *ret_item);
 /** Call when neither thread nor home uses the chunks. */
 void rb_js_pipe_deinit(struct rb_js_pipe *pipe);
 
@@ -216,9 +243,11 @@ void rb_js_compare_note_removal(struct rb_js_import *import, const struct rb_com
 /** Call when no further command is applied. */
 void rb_js_compare_begin(struct rb_js_import *import);
 /** False: call again when `wait` has ended. */
-bool rb_js_compare_message(struct rb_js_import *import, struct rb_command message, bool logged);
-void rb_js_compare_place(struct rb_js_import *import, const struct rb_command *place);
-void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_command *unacked);
+bool rb_js_compare_message(struct rb_js_import *import, struct rb_command_publish message,
+                           bool logged);
+void rb_js_compare_position(struct rb_js_import *import,
+                            const struct rb_js_import_position *position);
+void rb_js_compare_unacked(struct rb_js_import *import, const struct rb_js_import_unacked *unacked);
 void rb_js_compare_end(struct rb_js_import *import, uint64_t last_seq);
 /** Logs what the home does not serve of a stream that it has imported. Returns the number of lines. */
 uint32_t rb_js_compare_served(struct rb_js *js, const json_t *wanted);
@@ -253,11 +282,11 @@ struct rb_js_import {
     struct rb_js_comparison comparison;
 };
 /** Takes a BEGIN. NULL: memory refused. */
-struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_command *command);
+struct rb_js_import *rb_js_import_begin(struct rb_js *js, const struct rb_js_import_stream *begin);
 /** True if the import may take an item. */
 bool rb_js_import_ready(const struct rb_js_import *import);
 /** False: give it the same item again, once it is ready. */
-bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_item *item);
+bool rb_js_import_take(struct rb_js_import *import, const struct rb_js_import_item *item);
 /** Goes on after FILLED and END. True: there was work. */
 bool rb_js_import_finish(struct rb_js_import *import);
 /** The stream stays. */

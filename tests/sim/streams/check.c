@@ -12,8 +12,11 @@
 static uint64_t hash_command(const struct rb_command *given)
 {
     struct rb_command copy = *given, *command = &copy;
-    if (copy.subject.len > 0 && memmem(copy.subject.ptr, copy.subject.len, "~secret~", 8) != NULL) {
-        copy.text.len = copy.header_len;
+    struct rb_command_publish *const message =
+        copy.type == RB_COMMAND_PUBLISH ? &copy.publish : NULL;
+    if (message != NULL && message->subject.len > 0 &&
+        memmem(message->subject.ptr, message->subject.len, "~secret~", 8) != NULL) {
+        message->payload.len = message->header_len;
     }
     size_t len = rb_command_bytes(command);
     uint8_t *bytes = malloc(len);

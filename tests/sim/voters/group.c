@@ -26,17 +26,20 @@ struct reader {
 
 /* ---------------------------------------------------------------- hooks */
 
+/* Two types carry a number and a body: CONSUMER, which a full disk refuses, and DELETE, which it takes. */
 static void apply(void *owner, const struct rb_command *command, uint64_t index,
                   const void **ret_outcome)
 {
     struct group *group = owner;
     struct world *world = group->home->world;
-    if (index >= INDEX_MAX || command->seq >= VALUES_MAX) {
+    const bool grows = command->type == RB_COMMAND_CONSUMER;
+    const uint64_t value = grows ? command->consumer.consumers_max : command->deletion.seq;
+    if (index >= INDEX_MAX || value >= VALUES_MAX) {
         seed_fail(&world->seed, "a command that nobody proposed");
         return;
     }
     uint64_t *known = &world->sums[group->number][index];
-    group->state.sum = (group->state.sum ^ command->seq) * UINT64_C(0x9E3779B97F4A7C15) + index;
+    group->state.sum = (group->state.sum ^ value) * UINT64_C(0x9E3779B97F4A7C15) + index;
     group->state.index = index;
     group->outcome = index;
     *ret_outcome = &group->outcome;
@@ -44,17 +47,17 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
         seed_fail(&world->seed, "group %u at home %llu has another state at index %llu",
                   group->number, (unsigned long long)group->home->node, (unsigned long long)index);
     }
-    if (world->fates[command->seq] == FATE_REFUSED) {
+    if (world->fates[value] == FATE_REFUSED) {
         seed_fail(&world->seed, "group %u applies command %llu, which was called removed",
-                  group->number, (unsigned long long)command->seq);
+                  group->number, (unsigned long long)value);
     }
     *known = group->state.sum;
-    world->fates[command->seq] = FATE_APPLIED;
+    world->fates[value] = FATE_APPLIED;
     if (index > world->applied[group->number]) {
         world->applied[group->number] = index;
         seed_stir(&world->seed, group->state.sum);
     }
-    if (command->time_ns == 1) {
+    if ((grows ? command->consumer.created_ns : command->deletion.time_ns) == 1) {
         rb_js_group_suspend(&group->group);
         group->resume_at = world->now_ns + 1 + seed_below(&world->seed, 5000000);
     }
@@ -231,11 +234,17 @@ void group_propose(struct group *group)
     }
     uint32_t value = ++world->value_count;
     uint32_t len = seed_below(&world->seed, seed_chance(&world->seed, 100) ? world->body_max : 200);
-    struct rb_command command = { .type = seed_chance(&world->seed, 700) ? RB_COMMAND_PUBLISH
-                                                                         : RB_COMMAND_DELETE,
-                                  .seq = value,
-                                  .time_ns = seed_chance(&world->seed, 10),
-                                  .text = rb_slice_of(world->body, len) };
+    const bool grows = seed_chance(&world->seed, 700), suspends = seed_chance(&world->seed, 10);
+    const struct rb_slice body = rb_slice_of(world->body, len);
+    struct rb_command command = { .type = grows ? RB_COMMAND_CONSUMER : RB_COMMAND_DELETE };
+    if (grows) {
+        command.consumer = (struct rb_command_consumer){ .created_ns = suspends,
+                                                         .consumers_max = value,
+                                                         .json = body };
+    } else {
+        command.deletion =
+            (struct rb_command_delete){ .time_ns = suspends, .seq = value, .previous_total = body };
+    }
     struct waiter *waiter = malloc(sizeof(*waiter));
     rb_assert(waiter != NULL);
     *waiter = (struct waiter){ { done }, world, group->number, value };

@@ -251,11 +251,14 @@ TEST(wrong_settings_and_letters_are_refused)
     static const char *const wrong[] = { TO(""), TO("a.b"), TO("S"),
                                          "\"ack_policy\":\"all\"," TO("D") };
     static const char text[] = "NATS/1.0\r\nNats-Rollup: all\r\n\r\n";
-    const struct rb_command steers = { .name = RB_S("12345678"),
-                                       .subject = RB_S("s"),
-                                       .seq = 1,
-                                       .text = RB_S(text),
-                                       .header_len = sizeof(text) - 1 };
+    const struct rb_command steers = {
+        .type = RB_COMMAND_LETTER,
+        .letter = { .message = { .subject = RB_S("s"),
+                                 .payload = RB_S(text),
+                                 .header_len = sizeof(text) - 1 },
+                    .sender = 1,
+                    .number = 1 },
+    };
     struct js_rig *rig = *state;
     uint8_t bytes[128];
     for (size_t i = 0; i < sizeof(wrong) / sizeof(wrong[0]); i++) {

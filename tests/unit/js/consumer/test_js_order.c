@@ -238,10 +238,10 @@ TEST(a_stored_wrong_key_is_logged)
     struct js_rig *rig = *state;
     const struct rb_command command = {
         .type = RB_COMMAND_CONSUMER,
-        .name = RB_S("c"),
-        .seq = 9,
-        .text = RB_S("{\"durable_name\":\"c\",\"ack_policy\":\"explicit\",\"max_waiting\":1," ORDER(
-            "x") "}"),
+        .consumer = { .name = RB_S("c"),
+                      .consumers_max = 9,
+                      .json = RB_S("{\"durable_name\":\"c\",\"ack_policy\":\"explicit\",\"max_"
+                                   "waiting\":1," ORDER("x") "}") },
     };
     js_rig_make(rig, "{\"name\":\"S\",\"subjects\":[\"s.>\"]}");
     assert_int_equal(rb_js_stream_propose(js_rig_stream(rig, "S"), &command, NULL), RB_OK);

@@ -36,10 +36,10 @@ static void apply(void *owner, const struct rb_command *command, uint64_t index,
 {
     struct fixture *f = owner;
     assert_int_equal(index, f->group.applied);
-    f->applied[f->applied_count++] = command->seq;
-    f->outcome = (uint32_t)command->seq;
+    f->applied[f->applied_count++] = command->deletion.seq;
+    f->outcome = (uint32_t)command->deletion.seq;
     *ret_outcome = &f->outcome;
-    if (command->seq == f->long_seq) {
+    if (command->deletion.seq == f->long_seq) {
         rb_js_group_suspend(&f->group);
     }
 }
@@ -98,7 +98,8 @@ static void end(struct fixture *f)
 
 static enum rb_err propose(struct fixture *f, uint32_t number, struct rb_slice text)
 {
-    struct rb_command command = { .type = RB_COMMAND_DELETE, .seq = number, .text = text };
+    struct rb_command command = { .type = RB_COMMAND_DELETE,
+                                  .deletion = { .seq = number, .previous_total = text } };
     struct waiter *waiter = &f->waiters[number];
     *waiter = (struct waiter){ .waiter = { done }, .fixture = f, .number = number };
     return rb_js_group_propose(&f->group, &command, &waiter->waiter);
@@ -370,38 +371,6 @@ TEST(nothing_is_allocated)
     }
     assert_int_equal(f->pools.allocations, before);
     end(f);
-}
-
-TEST(commands_as_bytes)
-{
-    uint8_t bytes[256];
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .flags = 5,
-                                  .time_ns = 1,
-                                  .seq = UINT64_MAX,
-                                  .value = 3,
-                                  .name = RB_S("n"),
-                                  .subject = RB_S("a.b"),
-                                  .text = RB_S("head-body"),
-                                  .header_len = 4 };
-    size_t len = rb_command_bytes(&command);
-    rb_command_encode(&command, bytes);
-    struct rb_command back;
-    assert_int_equal(rb_command_decode(RB_COMMAND_PUBLISH, rb_slice_of(bytes, len), &back), RB_OK);
-    assert_int_equal(back.flags, 5);
-    assert_int_equal(back.seq, UINT64_MAX);
-    assert_int_equal(back.header_len, 4);
-    assert_true(rb_slice_equal(back.name, command.name));
-    assert_true(rb_slice_equal(back.subject, command.subject));
-    assert_true(rb_slice_equal(back.text, command.text));
-    for (size_t cut = 0; cut < len - 3; cut++) { /* three bytes less: the subject is what is left */
-        enum rb_err err = rb_command_decode(RB_COMMAND_PUBLISH, rb_slice_of(bytes, cut), &back);
-        assert_true(err == RB_ERR_CORRUPT || cut >= len - 3);
-    }
-    assert_int_equal(rb_command_decode(99, rb_slice_of(bytes, len), &back), RB_ERR_CORRUPT);
-    bytes[1] = 2;
-    assert_int_equal(rb_command_decode(RB_COMMAND_PUBLISH, rb_slice_of(bytes, len), &back),
-                     RB_ERR_CORRUPT);
 }
 
 /* A disk that writes `rate` bytes a second, and publishers who offer as much as is taken. The longest wait of the last second. */

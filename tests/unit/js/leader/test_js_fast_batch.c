@@ -177,14 +177,16 @@ TEST(refused_in_checkpoint)
     js_rig_open(rig);
     struct rb_js_stream *stream = js_rig_stream(rig, "F");
     uint64_t refused = stream->group.applied;
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .flags = RB_COMMAND_FAST,
-                                  .seq = 1,
-                                  .subject = RB_S("f.a"),
-                                  .text = RB_S("late") };
+    struct rb_command command = {
+        .type = RB_COMMAND_PUBLISH,
+        .publish = { .flags = RB_PUBLISH_FAST,
+                     .chained = true,
+                     .subject = RB_S("f.a"),
+                     .payload = RB_S("late") },
+    };
     for (uint64_t before = 1; before <= refused; before++) {
         uint64_t stored = messages(rig);
-        command.value = before;
+        command.publish.previous_index = before;
         assert_int_equal(rb_js_stream_propose(stream, &command, NULL), RB_OK);
         js_rig_settle(rig);
         if (messages(rig) == stored) {

@@ -308,7 +308,8 @@ static void answered(struct rb_js_waiter *waiter, enum rb_err err, const void *o
 static void propose(struct world *w)
 {
     struct rb_command command = {
-        .type = RB_COMMAND_PUBLISH, .subject = RB_S("s"), .text = RB_S("x"), .time_ns = 1
+        .type = RB_COMMAND_PUBLISH,
+        .publish = { .subject = RB_S("s"), .payload = RB_S("x"), .time_ns = 1 },
     };
     struct rb_js_waiter *waiter = &publisher.waiter[publisher.proposed++];
     waiter->done = answered;

@@ -13,7 +13,10 @@ static uint8_t bytes[4096];
 static size_t make_frame(uint8_t type, uint32_t entry_count)
 {
     uint8_t body[64];
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH, .text = RB_S("text") };
+    struct rb_command command = {
+        .type = RB_COMMAND_PUBLISH,
+        .publish = { .payload = RB_S("text") },
+    };
     rb_command_encode(&command, body);
     struct rb_writer writer =
         rb_writer_over(bytes + RB_JS_FRAME_HEAD_BYTES, sizeof(bytes) - RB_JS_FRAME_HEAD_BYTES);

@@ -84,7 +84,10 @@ static struct home *other_home(struct world *world, const struct group *leader, 
 
 static enum rb_err publish(struct group *group)
 {
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH, .seq = 60000, .text = RB_S("x") };
+    struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .consumers_max = 60000, .json = RB_S("x") },
+    };
     return rb_js_group_propose(&group->group, &command, NULL);
 }
 
@@ -129,11 +132,12 @@ TEST(a_long_command_arrives)
 {
     struct world *world = make(3, true);
     struct group *leader = leader_of(world);
-    struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                  .seq = 60001,
-                                  .text = rb_slice_of(world->body, 1900000) };
+    struct rb_command command = {
+        .type = RB_COMMAND_CONSUMER,
+        .consumer = { .consumers_max = 60001, .json = rb_slice_of(world->body, 1900000) },
+    };
     assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_OK);
-    command.text.len = RB_WAL_BODY_MAX;
+    command.consumer.json.len = RB_WAL_BODY_MAX;
     assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_ERR_LIMIT);
     group_propose(leader);
     run_for(world, 300);
@@ -181,15 +185,16 @@ TEST(full_disks_refuse_only_growth)
     world->body_max = 8000;
     enum rb_err err = RB_OK;
     for (uint32_t i = 0; i < 3000 && err != RB_ERR_SPACE; i++) {
-        struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                      .seq = 60002,
-                                      .text = rb_slice_of(world->body, 8000) };
+        struct rb_command command = {
+            .type = RB_COMMAND_CONSUMER,
+            .consumer = { .consumers_max = 60002, .json = rb_slice_of(world->body, 8000) },
+        };
         leader = wait_for_leader(world);
         err = rb_js_group_propose(&leader->group, &command, NULL);
         run_for(world, 5);
     }
     assert_int_equal(err, RB_ERR_SPACE);
-    struct rb_command command = { .type = RB_COMMAND_DELETE, .seq = 60003 };
+    struct rb_command command = { .type = RB_COMMAND_DELETE, .deletion.seq = 60003 };
     leader = wait_for_leader(world);
     uint64_t index = leader->group.last + 1;
     assert_int_equal(rb_js_group_propose(&leader->group, &command, NULL), RB_OK);

@@ -252,10 +252,9 @@ TEST(a_counter_is_tried_with_its_total)
     const uint16_t codes[] = { RB_JS_E_INCREMENT_MISSING, RB_JS_E_MSG_SIZE };
     js_rig_make(rig, "{\"name\":\"C\",\"allow_msg_counter\":true,\"max_msg_size\":30}");
     for (uint32_t i = 0; i < 2; i++) {
-        const struct rb_command command = { .type = RB_COMMAND_PUBLISH,
-                                            .subject = RB_S("C"),
-                                            .text = i == 0 ? RB_S("1") : header,
-                                            .header_len = i * (uint32_t)header.len };
+        const struct rb_command_publish command = { .subject = RB_S("C"),
+                                                    .payload = i == 0 ? RB_S("1") : header,
+                                                    .header_len = i * (uint32_t)header.len };
         struct rb_js_outcome outcome = { 0 };
         struct rb_js_trial trial;
         rb_js_publish_try(js_rig_stream(rig, "C"), &command, &outcome, &trial);

@@ -303,9 +303,9 @@ TEST(old_updates_trim)
     js_rig_settle(rig);
     const struct rb_command command = {
         .type = RB_COMMAND_CONFIG,
-        .text = RB_S(
-            "{\"name\":\"N\",\"subjects\":[\"n\"],\"retention\":\"limits\",\"discard\":\"new\","
-            "\"max_msgs\":4}"),
+        .config = { .json = RB_S("{\"name\":\"N\",\"subjects\":[\"n\"],\"retention\":\"limits\","
+                                 "\"discard\":\"new\","
+                                 "\"max_msgs\":4}") },
     };
     assert_int_equal(rb_js_stream_propose(js_rig_stream(rig, "N"), &command, NULL), RB_OK);
     js_rig_settle(rig);
