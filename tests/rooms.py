@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Which room may use which: compares the includes and the calls of each library with its file ROOMS.
+"""Which room may use which: compares the includes and the calls of each library with its file ROOMS. It also refuses a tag that names two things.
 
   rooms.py SOURCE_FOLDER BUILD_FOLDER
 
@@ -9,10 +9,12 @@ import json
 import re
 import subprocess
 import sys
+from collections import defaultdict
 from pathlib import Path
 
 INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
 LIBRARY = re.compile(r"'(src/\w+|storage|transport)'")
+TAG = re.compile(r'\b(?:struct|union|enum) (\w+) \{')
 ADVICE = 'Move the function to a room that both may use, or let the upper room do the calling.'
 
 
@@ -87,6 +89,15 @@ def check_js_accounts(js: Path) -> list[str]:
             if source != js / 'accounts.c' and symbol + '(' in source.read_text()]
 
 
+def check_tags(folders: list[Path]) -> list[str]:
+    """Tags that name two things. The compiler sees one room at a time, but a debugger and a reader see all."""
+    files = defaultdict(list)
+    for file in sorted(file for folder in folders for file in folder.rglob('*.[ch]')):
+        for tag in TAG.findall(file.read_text()):
+            files[tag].append(str(file))
+    return [f'the tag {tag} is defined in {" and ".join(found)}: rename one' for tag, found in files.items() if len(found) > 1]
+
+
 def main() -> None:
     """Checks the libraries that meson.build lists, which is from the bottom up."""
     root, build = (Path(word).resolve() for word in sys.argv[1:3])
@@ -94,7 +105,7 @@ def main() -> None:
     if not libraries:
         sys.exit(f'{root}/meson.build lists no library')
     faults = [fault for library in libraries for fault in check_includes(library)]
-    faults += check_calls(read_symbols(libraries, build)) + check_js_accounts(root / 'src/js')
+    faults += check_calls(read_symbols(libraries, build)) + check_js_accounts(root / 'src/js') + check_tags([root / 'include', *libraries])
     print('\n'.join(faults) or f'{len(libraries)} libraries include and call only downwards')
     sys.exit(1 if faults else 0)
 

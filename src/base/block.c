@@ -16,11 +16,11 @@
 #define TRIM_PAUSE_NS 1000000
 
 /** The beginning of a block that is kept. */
-struct kept {
+struct cached_block {
     struct rb_list link;
     size_t bytes;
-    uint64_t round;    /* in which it was given */
-    struct kept *next; /* once it is dropped */
+    uint64_t round;            /* in which it was given */
+    struct cached_block *next; /* once it is dropped */
 };
 
 static struct {
@@ -38,7 +38,7 @@ static size_t round_up(size_t bytes)
     return (bytes + step - 1) & ~(step - 1);
 }
 
-static void *unlink_kept(struct kept *kept)
+static void *unlink_kept(struct cached_block *kept)
 {
     rb_list_remove(&kept->link);
     cache.bytes -= kept->bytes;
@@ -46,23 +46,25 @@ static void *unlink_kept(struct kept *kept)
     return kept;
 }
 
-static struct kept *oldest(void)
+static struct cached_block *oldest(void)
 {
-    return rb_list_empty(&cache.blocks) ? NULL : RB_CONTAINER(cache.blocks.prev, struct kept, link);
+    return rb_list_empty(&cache.blocks)
+               ? NULL
+               : RB_CONTAINER(cache.blocks.prev, struct cached_block, link);
 }
 
-static void drop_oldest(struct kept **dropped)
+static void drop_oldest(struct cached_block **dropped)
 {
-    struct kept *kept = unlink_kept(oldest());
+    struct cached_block *kept = unlink_kept(oldest());
     kept->next = *dropped;
     *dropped = kept;
 }
 
 /* Freeing unmaps the pages, and other shards must not wait for that. */
-static void unlock_and_free(struct kept *dropped)
+static void unlock_and_free(struct cached_block *dropped)
 {
     (void)pthread_mutex_unlock(&cache.lock);
-    for (struct kept *next; dropped != NULL; dropped = next) {
+    for (struct cached_block *next; dropped != NULL; dropped = next) {
         next = dropped->next;
         free(dropped);
     }
@@ -76,7 +78,7 @@ void *rb_block_take(size_t bytes)
     size_t rounded = round_up(bytes);
     void *block = NULL;
     (void)pthread_mutex_lock(&cache.lock);
-    RB_LIST_EACH (struct kept, kept, &cache.blocks, link) {
+    RB_LIST_EACH (struct cached_block, kept, &cache.blocks, link) {
         if (kept->bytes == rounded) {
             block = unlink_kept(kept);
             break;
@@ -96,14 +98,14 @@ void rb_block_give(void *block, size_t bytes)
         free(block);
         return;
     }
-    struct kept *kept = block;
+    struct cached_block *kept = block;
     kept->bytes = round_up(bytes);
     rb_mem_poison(kept + 1, kept->bytes - sizeof(*kept));
     (void)pthread_mutex_lock(&cache.lock);
     kept->round = cache.round;
     rb_list_prepend(&cache.blocks, &kept->link);
     cache.bytes += kept->bytes;
-    struct kept *surplus = NULL;
+    struct cached_block *surplus = NULL;
     while (cache.bytes > KEPT_BYTES_MAX) {
         drop_oldest(&surplus);
     }
@@ -125,8 +127,8 @@ int64_t rb_block_trim(uint64_t now_ns)
         cache.round_end_ns = now_ns + ROUND_NS;
     }
     size_t freed = 0;
-    struct kept *surplus = NULL;
-    for (const struct kept *kept;
+    struct cached_block *surplus = NULL;
+    for (const struct cached_block *kept;
          freed < TRIM_BYTES_MAX && (kept = oldest()) != NULL && kept->round + 1 < cache.round;) {
         freed += kept->bytes;
         drop_oldest(&surplus);
@@ -139,7 +141,7 @@ int64_t rb_block_trim(uint64_t now_ns)
 
 void rb_block_free_kept(void)
 {
-    struct kept *surplus = NULL;
+    struct cached_block *surplus = NULL;
     (void)pthread_mutex_lock(&cache.lock);
     while (oldest() != NULL) {
         drop_oldest(&surplus);

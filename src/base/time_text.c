@@ -10,11 +10,11 @@
 
 #define ZERO_TEXT "0001-01-01T00:00:00Z"
 
-struct parts {
+struct date_parts {
     int32_t year, month, day, hour, minute, second, fraction_ns, zone_s;
 };
 
-struct walk {
+struct time_parser {
     struct rb_slice whole, left;
     char *error;
 };
@@ -41,7 +41,7 @@ static size_t quote(uint8_t *out, size_t cap, struct rb_slice text)
     return len;
 }
 
-static bool wrong(struct walk *w, struct rb_slice value, const char *element)
+static bool wrong(struct time_parser *w, struct rb_slice value, const char *element)
 {
     uint8_t whole[48], part[48];
     size_t whole_len = quote(whole, sizeof(whole), w->whole);
@@ -53,7 +53,7 @@ static bool wrong(struct walk *w, struct rb_slice value, const char *element)
     return false;
 }
 
-static bool out_of_range(struct walk *w, const char *what)
+static bool out_of_range(struct time_parser *w, const char *what)
 {
     uint8_t whole[64];
     size_t len = quote(whole, sizeof(whole), w->whole);
@@ -63,7 +63,8 @@ static bool out_of_range(struct walk *w, const char *what)
 }
 
 /* Exactly `digits` of them. */
-static bool take_number(struct walk *w, size_t digits, const char *element, int32_t *ret_value)
+static bool take_number(struct time_parser *w, size_t digits, const char *element,
+                        int32_t *ret_value)
 {
     int32_t value = 0;
     for (size_t i = 0; i < digits; i++) {
@@ -77,7 +78,7 @@ static bool take_number(struct walk *w, size_t digits, const char *element, int3
     return true;
 }
 
-static bool take_mark(struct walk *w, char mark)
+static bool take_mark(struct time_parser *w, char mark)
 {
     const char element[2] = { mark, '\0' };
     if (w->left.len == 0 || w->left.ptr[0] != (uint8_t)mark) {
@@ -94,7 +95,7 @@ static int32_t days_in(int32_t year, int32_t month)
     return days[month - 1] + (month == 2 && leap ? 1 : 0);
 }
 
-static bool take_date(struct walk *w, struct parts *p)
+static bool take_date(struct time_parser *w, struct date_parts *p)
 {
     if (!take_number(w, 4, "2006", &p->year) || !take_mark(w, '-') ||
         !take_number(w, 2, "01", &p->month)) {
@@ -107,7 +108,7 @@ static bool take_date(struct walk *w, struct parts *p)
 }
 
 /* A dot or comma with digits may follow the seconds; digits from the tenth on count for nothing. */
-static void take_fraction(struct walk *w, struct parts *p)
+static void take_fraction(struct time_parser *w, struct date_parts *p)
 {
     if (w->left.len < 2 || (w->left.ptr[0] != '.' && w->left.ptr[0] != ',') ||
         !rb_is_digit(w->left.ptr[1])) {
@@ -121,7 +122,7 @@ static void take_fraction(struct walk *w, struct parts *p)
     w->left = rb_slice_of(w->left.ptr + at, w->left.len - at);
 }
 
-static bool take_clock(struct walk *w, struct parts *p)
+static bool take_clock(struct time_parser *w, struct date_parts *p)
 {
     /* Go takes an hour of one digit too. */
     bool one = w->left.len >= 2 && rb_is_digit(w->left.ptr[0]) && !rb_is_digit(w->left.ptr[1]);
@@ -147,7 +148,7 @@ static bool take_clock(struct walk *w, struct parts *p)
     return true;
 }
 
-static bool take_zone(struct walk *w, struct parts *p)
+static bool take_zone(struct time_parser *w, struct date_parts *p)
 {
     if (w->left.len > 0 && w->left.ptr[0] == 'Z') {
         w->left = rb_slice_of(w->left.ptr + 1, w->left.len - 1);
@@ -171,7 +172,7 @@ static bool take_zone(struct walk *w, struct parts *p)
 }
 
 /* Days from 1970-01-01, in the calendar of today for all years. */
-static int64_t days_since_1970(const struct parts *p)
+static int64_t days_since_1970(const struct date_parts *p)
 {
     int64_t year = p->month <= 2 ? p->year - 1 : p->year;
     int64_t era = (year >= 0 ? year : year - 399) / 400;
@@ -182,8 +183,8 @@ static int64_t days_since_1970(const struct parts *p)
 
 bool rb_time_parse(struct rb_slice text, int64_t *ret_ns, char error[RB_TIME_ERROR_MAX])
 {
-    struct walk w = { .whole = text, .left = text, .error = error };
-    struct parts p = { 0 };
+    struct time_parser w = { .whole = text, .left = text, .error = error };
+    struct date_parts p = { 0 };
     if (!take_date(&w, &p) || !take_clock(&w, &p) || !take_zone(&w, &p)) {
         return false;
     }

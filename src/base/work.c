@@ -30,7 +30,7 @@ struct job_list {
     struct rb_job *first, *last;
 };
 
-struct home {
+struct completion_queue {
     pthread_mutex_t lock;
     struct job_list done, waiting; /* `waiting`: invariant 3 */
     _Atomic bool ready;
@@ -45,7 +45,7 @@ struct rb_work {
     _Atomic uint32_t queued_count, finishing;
     uint32_t thread_count, idle_count; /* running; of them waiting for a job */
     pthread_t *threads;
-    struct home homes[];
+    struct completion_queue homes[];
 };
 
 static void list_push(struct job_list *list, struct rb_job *job)
@@ -74,7 +74,7 @@ static void hand_over(struct rb_work *work, struct rb_job *job, bool finished)
 {
     rb_assert(job->home < work->options.home_count);
     uint32_t index = job->home; /* the job is the home's as soon as the lock is given back */
-    struct home *home = &work->homes[index];
+    struct completion_queue *home = &work->homes[index];
     pthread_mutex_lock(&home->lock);
     bool wake = !atomic_load_explicit(&home->ready, memory_order_relaxed);
     list_push(finished ? &home->done : &home->waiting, job);
@@ -156,7 +156,8 @@ static enum rb_err start_threads(struct rb_work *work, uint32_t count)
 enum rb_err rb_work_create(const struct rb_work_options *options, struct rb_work **ret_work)
 {
     rb_assert(options->home_count > 0);
-    struct rb_work *work = calloc(1, sizeof(*work) + options->home_count * sizeof(struct home));
+    struct rb_work *work =
+        calloc(1, sizeof(*work) + options->home_count * sizeof(struct completion_queue));
     if (work == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -207,7 +208,7 @@ void rb_work_destroy(struct rb_work *work)
     }
     rb_assert(work->queue.first == NULL);
     for (uint32_t i = 0; i < work->options.home_count; i++) {
-        struct home *home = &work->homes[i];
+        struct completion_queue *home = &work->homes[i];
         rb_assert(home->done.first == NULL && home->waiting.first == NULL);
         pthread_mutex_destroy(&home->lock);
     }
@@ -256,7 +257,7 @@ void rb_work_finish(struct rb_work *work, struct rb_job *job)
 struct rb_job *rb_work_done(struct rb_work *work, uint32_t home_index)
 {
     rb_assert(home_index < work->options.home_count);
-    struct home *home = &work->homes[home_index];
+    struct completion_queue *home = &work->homes[home_index];
     if (!atomic_load_explicit(&home->ready, memory_order_acquire)) {
         return NULL;
     }

@@ -14,12 +14,12 @@
 #define DAY 86400
 
 /* "M3.5.0/2": the day of a year on which an offset changes, and the second of that day. */
-struct change {
+struct zone_change {
     int32_t month, week, day, second;
 };
-struct rule {
-    int32_t standard, summer; /* seconds east of UTC */
-    struct change begin, end; /* of summer time */
+struct zone_rule {
+    int32_t standard, summer;      /* seconds east of UTC */
+    struct zone_change begin, end; /* of summer time */
     bool given, has_summer;
 };
 struct rb_zone {
@@ -28,7 +28,7 @@ struct rb_zone {
     char name[NAME_MAX_BYTES + 1];
     uint32_t count; /* transitions */
     int32_t first;  /* offset before the first of them */
-    struct rule rule;
+    struct zone_rule rule;
     int64_t *times;
     int32_t *offsets;
 };
@@ -59,7 +59,7 @@ static int64_t year_of(int64_t seconds)
 }
 
 /* Local time of a change in seconds, as if local time had no offset. */
-static int64_t second_of(const struct change *change, int64_t year)
+static int64_t second_of(const struct zone_change *change, int64_t year)
 {
     int64_t first = days_of(year, change->month, 1);
     int64_t weekday = ((first + 4) % 7 + 7) % 7;
@@ -74,12 +74,12 @@ static int64_t second_of(const struct change *change, int64_t year)
 
 /* ---- the rule: "CET-1CEST,M3.5.0,M10.5.0/3" ---- */
 
-struct text {
+struct zone_text {
     const char *at, *end;
     bool good;
 };
 
-static int32_t number(struct text *text)
+static int32_t number(struct zone_text *text)
 {
     int32_t value = 0;
     bool any = false;
@@ -91,14 +91,14 @@ static int32_t number(struct text *text)
     return value;
 }
 
-static bool takes(struct text *text, char wanted)
+static bool takes(struct zone_text *text, char wanted)
 {
     bool there = text->at < text->end && *text->at == wanted;
     text->at += there;
     return there;
 }
 
-static void skip_name(struct text *text)
+static void skip_name(struct zone_text *text)
 {
     bool quoted = takes(text, '<');
     const char *begin = text->at;
@@ -111,7 +111,7 @@ static void skip_name(struct text *text)
 }
 
 /* hh[:mm[:ss]] with a sign, in seconds. */
-static int32_t clock_time(struct text *text)
+static int32_t clock_time(struct zone_text *text)
 {
     bool negative = takes(text, '-');
     if (!negative) {
@@ -123,9 +123,9 @@ static int32_t clock_time(struct text *text)
     return negative ? -value : value;
 }
 
-static struct change read_change(struct text *text)
+static struct zone_change read_change(struct zone_text *text)
 {
-    struct change change = { .second = 7200 };
+    struct zone_change change = { .second = 7200 };
     text->good &= takes(text, ',') && takes(text, 'M');
     change.month = number(text);
     text->good &= takes(text, '.');
@@ -141,10 +141,10 @@ static struct change read_change(struct text *text)
 }
 
 /* Reads the rule. Forms other than M are ignored: then the offset of the last transition stays. */
-static struct rule read_rule(const char *at, const char *end)
+static struct zone_rule read_rule(const char *at, const char *end)
 {
-    struct text text = { at, end, true };
-    struct rule rule = { .given = false };
+    struct zone_text text = { at, end, true };
+    struct zone_rule rule = { .given = false };
     skip_name(&text);
     rule.standard = -clock_time(&text);
     if (text.good && text.at < text.end) {
@@ -161,7 +161,7 @@ static struct rule read_rule(const char *at, const char *end)
     return rule;
 }
 
-static int32_t offset_by_rule(const struct rule *rule, int64_t seconds)
+static int32_t offset_by_rule(const struct zone_rule *rule, int64_t seconds)
 {
     if (!rule->has_summer) {
         return rule->standard;

@@ -12,7 +12,7 @@
 
 #include "base/ascii.h"
 
-struct scan {
+struct json_scan {
     const uint8_t *at, *end;
     char *error;
     uint32_t depth;
@@ -20,19 +20,19 @@ struct scan {
 };
 
 /* The next byte; a blank once behind the end. */
-static uint8_t here(const struct scan *s)
+static uint8_t here(const struct json_scan *s)
 {
     return s->at < s->end ? *s->at : ' ';
 }
 
-static void skip_blanks(struct scan *s)
+static void skip_blanks(struct json_scan *s)
 {
     while (s->at < s->end && rb_is_space(*s->at)) {
         s->at++;
     }
 }
 
-static bool cut(struct scan *s)
+static bool cut(struct json_scan *s)
 {
     (void)snprintf(s->error, RB_GOJSON_ERROR_MAX, "unexpected end of JSON input");
     return false;
@@ -57,7 +57,7 @@ static void quote(uint8_t c, char out[16])
     }
 }
 
-static bool fail(struct scan *s, const char *where)
+static bool fail(struct json_scan *s, const char *where)
 {
     char text[16];
     quote(here(s), text);
@@ -65,7 +65,7 @@ static bool fail(struct scan *s, const char *where)
     return false;
 }
 
-static bool scan_escape(struct scan *s)
+static bool scan_escape(struct json_scan *s)
 {
     if (s->at == s->end) {
         return fail(s, "in string escape code");
@@ -89,7 +89,7 @@ static bool scan_escape(struct scan *s)
 }
 
 /* Behind the opening quote. */
-static bool scan_string(struct scan *s)
+static bool scan_string(struct json_scan *s)
 {
     while (s->at < s->end) {
         uint8_t c = *s->at;
@@ -107,14 +107,14 @@ static bool scan_string(struct scan *s)
     return cut(s);
 }
 
-static void skip_digits(struct scan *s)
+static void skip_digits(struct json_scan *s)
 {
     while (s->at < s->end && rb_is_digit(*s->at)) {
         s->at++;
     }
 }
 
-static bool scan_number(struct scan *s)
+static bool scan_number(struct json_scan *s)
 {
     if (here(s) == '-') {
         s->at++;
@@ -147,7 +147,7 @@ static bool scan_number(struct scan *s)
     return true;
 }
 
-static bool scan_word(struct scan *s, const char *word)
+static bool scan_word(struct json_scan *s, const char *word)
 {
     for (const char *c = word; *c != '\0'; c++, s->at++) {
         if (here(s) != (uint8_t)*c) {
@@ -159,7 +159,7 @@ static bool scan_word(struct scan *s, const char *word)
     return true;
 }
 
-static bool enter_level(struct scan *s, bool object)
+static bool enter_level(struct json_scan *s, bool object)
 {
     if (s->depth == RB_GOJSON_DEPTH_MAX) {
         (void)snprintf(s->error, RB_GOJSON_ERROR_MAX, "exceeded max depth");
@@ -173,13 +173,13 @@ static bool enter_level(struct scan *s, bool object)
     return true;
 }
 
-static bool in_object(const struct scan *s)
+static bool in_object(const struct json_scan *s)
 {
     return (s->object[(s->depth - 1) / 8] >> ((s->depth - 1) % 8) & 1) != 0;
 }
 
 /* "key": */
-static bool scan_key(struct scan *s)
+static bool scan_key(struct json_scan *s)
 {
     skip_blanks(s);
     if (s->at == s->end) {
@@ -204,7 +204,7 @@ static bool scan_key(struct scan *s)
 }
 
 /* One value, or the beginning of an object or array. *ret_open: its first item is to come. */
-static bool scan_value(struct scan *s, bool *ret_open)
+static bool scan_value(struct json_scan *s, bool *ret_open)
 {
     *ret_open = false;
     skip_blanks(s);
@@ -233,7 +233,7 @@ static bool scan_value(struct scan *s, bool *ret_open)
 }
 
 /* Behind a value: closes levels until another item must come. *ret_more: one comes. */
-static bool after_value(struct scan *s, bool *ret_more)
+static bool after_value(struct json_scan *s, bool *ret_more)
 {
     *ret_more = false;
     while (s->depth > 0) {
@@ -257,7 +257,7 @@ static bool after_value(struct scan *s, bool *ret_more)
 }
 
 /* Behind an opening bracket: an empty level is closed. *ret_more: an item comes. */
-static bool first_item(struct scan *s, bool *ret_more)
+static bool first_item(struct json_scan *s, bool *ret_more)
 {
     skip_blanks(s);
     bool object = in_object(s);
@@ -270,7 +270,7 @@ static bool first_item(struct scan *s, bool *ret_more)
     return !object || scan_key(s);
 }
 
-static bool scan_whole(struct scan *s)
+static bool scan_whole(struct json_scan *s)
 {
     bool more = true, opened;
     while (more) {
@@ -283,7 +283,7 @@ static bool scan_whole(struct scan *s)
 
 bool rb_gojson_valid(struct rb_slice text, char error[RB_GOJSON_ERROR_MAX])
 {
-    struct scan s = { .at = text.ptr, .end = text.ptr + text.len, .error = error };
+    struct json_scan s = { .at = text.ptr, .end = text.ptr + text.len, .error = error };
     if (!scan_whole(&s)) {
         return false;
     }
@@ -297,7 +297,7 @@ enum rb_gojson_next rb_gojson_next(struct rb_slice text, size_t *offset, struct 
     if (*offset == text.len) {
         return RB_GOJSON_END; /* also where there is no text at all, and no pointer to it */
     }
-    struct scan s = { .at = text.ptr + *offset, .end = text.ptr + text.len, .error = error };
+    struct json_scan s = { .at = text.ptr + *offset, .end = text.ptr + text.len, .error = error };
     skip_blanks(&s);
     if (s.at == s.end) {
         return RB_GOJSON_END;

@@ -19,9 +19,9 @@
 #define ENTRY_BYTES_MAX 4096
 
 /* A "{{...}}" of an entry. */
-struct place {
+struct placeholder {
     struct rb_slice text;
-    const struct place *first;       /* with the same text */
+    const struct placeholder *first; /* with the same text */
     const struct rb_jwt_texts *tags; /* NULL: the operation has one value */
     struct rb_slice key, value;
     uint32_t tag_at; /* behind the tag that `value` is from */
@@ -47,7 +47,7 @@ static bool has_key(struct rb_slice tag, struct rb_slice key)
 }
 
 /* Takes the next value of the place's tag. False: there is none; the next call takes the first. */
-static bool next_value(struct place *place)
+static bool next_value(struct placeholder *place)
 {
     while (place->tags != NULL && place->tag_at < place->tags->count) {
         struct rb_slice tag = place->tags->items[place->tag_at++];
@@ -73,7 +73,7 @@ static bool is_call(struct rb_slice operation, struct rb_slice name, struct rb_s
 }
 
 /* False: the operation is unknown. */
-static bool read_operation(const struct filling *filling, struct place *place)
+static bool read_operation(const struct filling *filling, struct placeholder *place)
 {
     const struct {
         struct rb_slice name, value;
@@ -122,7 +122,7 @@ static struct rb_slice behind(struct rb_slice text, struct rb_slice part)
 
 /* Finds the places with their first values. False: the entry gives no subject. */
 static bool read_places(struct filling *filling, struct rb_slice entry,
-                        struct place places[PLACES_MAX], uint32_t *ret_count)
+                        struct placeholder places[PLACES_MAX], uint32_t *ret_count)
 {
     uint32_t count = 0;
     bool complete = true;
@@ -132,8 +132,8 @@ static bool read_places(struct filling *filling, struct rb_slice entry,
             rb_jwt_fail(filling->reader, "a template has more than %d operations", PLACES_MAX);
             return false;
         }
-        struct place *place = &places[count++];
-        *place = (struct place){ .text = text, .first = places };
+        struct placeholder *place = &places[count++];
+        *place = (struct placeholder){ .text = text, .first = places };
         while (!rb_slice_equal(place->first->text, text)) {
             place->first++;
         }
@@ -162,7 +162,7 @@ static void add(struct filling *filling, struct rb_slice text)
 }
 
 static void add_combination(struct filling *filling, struct rb_slice entry,
-                            const struct place *places, uint32_t count)
+                            const struct placeholder *places, uint32_t count)
 {
     uint8_t text[ENTRY_BYTES_MAX];
     struct rb_writer out = rb_writer_over(text, sizeof(text));
@@ -187,7 +187,7 @@ static void add_combination(struct filling *filling, struct rb_slice entry,
 }
 
 /* Turns the values like an odometer. False: all combinations have been seen. */
-static bool next_combination(struct place *places, uint32_t count)
+static bool next_combination(struct placeholder *places, uint32_t count)
 {
     for (uint32_t i = count; i-- > 0;) {
         if (places[i].first == &places[i] && places[i].tags != NULL) {
@@ -202,7 +202,7 @@ static bool next_combination(struct place *places, uint32_t count)
 
 static void fill_entry(struct filling *filling, struct rb_slice entry)
 {
-    struct place places[PLACES_MAX];
+    struct placeholder places[PLACES_MAX];
     uint32_t count = 0;
     bool more = read_places(filling, entry, places, &count);
     for (; more && !filling->reader->failed; more = next_combination(places, count)) {

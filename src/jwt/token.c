@@ -15,11 +15,11 @@
 #define BASE64 sodium_base64_VARIANT_URLSAFE_NO_PADDING
 #define HEADER "eyJ0eXAiOiJKV1QiLCJhbGciOiJlZDI1NTE5LW5rZXkifQ" /* "JWT", "ed25519-nkey" */
 
-struct parts {
+struct token_parts {
     struct rb_slice header, claims, signature;
 };
 
-static bool split(struct rb_slice token, struct parts *ret_parts)
+static bool split(struct rb_slice token, struct token_parts *ret_parts)
 {
     return rb_slice_next_part(&token, '.', &ret_parts->header) &&
            rb_slice_next_part(&token, '.', &ret_parts->claims) &&
@@ -99,7 +99,7 @@ static void read_common(struct rb_jwt_reader *reader, struct rb_jwt *jwt)
 bool rb_jwt_open(struct rb_jwt_reader *reader, struct rb_slice token, const char *type,
                  enum rb_nkey_kind issuer, struct rb_jwt *ret_jwt)
 {
-    struct parts parts;
+    struct token_parts parts;
     if (token.len > RB_JWT_BYTES_MAX) {
         rb_jwt_fail(reader, "token size %zu exceeds maximum of %u bytes", token.len,
                     RB_JWT_BYTES_MAX);
@@ -146,7 +146,7 @@ const char *rb_jwt_why_untimely(const struct rb_jwt *jwt, int64_t now_s)
 
 struct rb_slice rb_jwt_peek_claims(struct rb_slice token, uint8_t *out)
 {
-    struct parts parts;
+    struct token_parts parts;
     return split(token, &parts) ? decode(parts.claims, out) : RB_S("");
 }
 

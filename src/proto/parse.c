@@ -40,7 +40,7 @@ struct cursor {
 };
 
 /* Result of a state: continue with the next one, or a result of rb_parse_next. */
-enum step {
+enum parse_step {
     STEP_ON = -1,
     STEP_OP = RB_PARSE_OP,
     STEP_MORE = RB_PARSE_MORE,
@@ -72,7 +72,7 @@ void rb_parser_deinit(struct rb_parser *parser)
 
 /* ---- failing -------------------------------------------------------------------------------- */
 
-__attribute__((cold, noinline)) static enum step
+__attribute__((cold, noinline)) static enum parse_step
 fail(struct rb_parser *parser, enum rb_parse_fail kind, const char *what, struct rb_slice snippet)
 {
     uint8_t quoted[44];
@@ -90,10 +90,10 @@ fail(struct rb_parser *parser, enum rb_parse_fail kind, const char *what, struct
 
 /* An unknown verb: the letters that were right, perhaps of an earlier input, then what followed, up
  * to the first blank, brace or quote: behind a mistyped CONNECT there are secrets. */
-__attribute__((cold, noinline)) static enum step fail_verb(struct rb_parser *parser,
-                                                           enum rb_parse_fail kind,
-                                                           const char *what,
-                                                           const struct cursor *cursor)
+__attribute__((cold, noinline)) static enum parse_step fail_verb(struct rb_parser *parser,
+                                                                 enum rb_parse_fail kind,
+                                                                 const char *what,
+                                                                 const struct cursor *cursor)
 {
     uint8_t text[SNIPPET_MAX];
     size_t known = parser->verb_len;
@@ -214,13 +214,15 @@ static inline void clear_op(struct rb_op *op, enum rb_op_kind kind)
 
 /* ---- payload -------------------------------------------------------------------------------- */
 
-static enum step fail_payload_end(struct rb_parser *parser, const uint8_t *at, const uint8_t *end)
+static enum parse_step fail_payload_end(struct rb_parser *parser, const uint8_t *at,
+                                        const uint8_t *end)
 {
     return fail(parser, RB_FAIL_PROTOCOL, "payload is not followed by CRLF",
                 rb_slice_of(at, (size_t)(end - at)));
 }
 
-static enum step step_payload(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
+static enum parse_step step_payload(struct rb_parser *parser, struct cursor *cursor,
+                                    struct rb_op *op)
 {
     size_t line_len = parser->hold_line_len;
     size_t body_end = line_len + parser->pending.total_len;
@@ -250,8 +252,8 @@ static enum step step_payload(struct rb_parser *parser, struct cursor *cursor, s
 }
 
 /* The control line is done: `op` has all but the payload, its slices lie in `line`. */
-static enum step begin_payload(struct rb_parser *parser, struct rb_slice line,
-                               struct cursor *cursor, struct rb_op *op)
+static enum parse_step begin_payload(struct rb_parser *parser, struct rb_slice line,
+                                     struct cursor *cursor, struct rb_op *op)
 {
     size_t left = (size_t)(cursor->end - cursor->at);
     size_t size = op->total_len;
@@ -283,15 +285,15 @@ static enum step begin_payload(struct rb_parser *parser, struct rb_slice line,
 
 /* ---- whole control lines -------------------------------------------------------------------- */
 
-static enum step fail_args(struct rb_parser *parser, struct rb_slice line, const char *what)
+static enum parse_step fail_args(struct rb_parser *parser, struct rb_slice line, const char *what)
 {
     char text[48];
     snprintf(text, sizeof(text), "%s: %s", verbs[parser->verb].text, what);
     return fail(parser, RB_FAIL_ARGS, text, line);
 }
 
-static enum step finish_pub(struct rb_parser *parser, struct rb_slice line, struct cursor *cursor,
-                            struct rb_op *op)
+static enum parse_step finish_pub(struct rb_parser *parser, struct rb_slice line,
+                                  struct cursor *cursor, struct rb_op *op)
 {
     struct rb_slice args[ARGS_MAX];
     bool with_header = parser->verb == VERB_HPUB;
@@ -328,7 +330,7 @@ static enum step finish_pub(struct rb_parser *parser, struct rb_slice line, stru
     return begin_payload(parser, line, cursor, op);
 }
 
-static enum step finish_sub(struct rb_parser *parser, struct rb_slice line, struct rb_op *op)
+static enum parse_step finish_sub(struct rb_parser *parser, struct rb_slice line, struct rb_op *op)
 {
     struct rb_slice args[ARGS_MAX];
     uint32_t count = split_args(line, true, args);
@@ -346,7 +348,8 @@ static enum step finish_sub(struct rb_parser *parser, struct rb_slice line, stru
     return STEP_OP;
 }
 
-static enum step finish_unsub(struct rb_parser *parser, struct rb_slice line, struct rb_op *op)
+static enum parse_step finish_unsub(struct rb_parser *parser, struct rb_slice line,
+                                    struct rb_op *op)
 {
     struct rb_slice args[ARGS_MAX];
     uint32_t count = split_args(line, true, args);
@@ -362,8 +365,8 @@ static enum step finish_unsub(struct rb_parser *parser, struct rb_slice line, st
     return STEP_OP;
 }
 
-static enum step finish_line(struct rb_parser *parser, struct rb_slice line, struct cursor *cursor,
-                             struct rb_op *op)
+static enum parse_step finish_line(struct rb_parser *parser, struct rb_slice line,
+                                   struct cursor *cursor, struct rb_op *op)
 {
     switch (verbs[parser->verb].kind) {
     case RB_OP_PUB:
@@ -383,7 +386,7 @@ static enum step finish_line(struct rb_parser *parser, struct rb_slice line, str
 
 /* ---- the states ----------------------------------------------------------------------------- */
 
-static enum step step_verb(struct rb_parser *parser, struct cursor *cursor)
+static enum parse_step step_verb(struct rb_parser *parser, struct cursor *cursor)
 {
     while (cursor->at < cursor->end) {
         uint8_t letter = upper(*cursor->at);
@@ -409,7 +412,7 @@ static enum step step_verb(struct rb_parser *parser, struct cursor *cursor)
     return STEP_MORE;
 }
 
-static enum step step_start(struct rb_parser *parser, struct cursor *cursor)
+static enum parse_step step_start(struct rb_parser *parser, struct cursor *cursor)
 {
     parser->verb_len = 0;
     if (parser->require_connect && upper(*cursor->at) != 'C') {
@@ -419,7 +422,7 @@ static enum step step_start(struct rb_parser *parser, struct cursor *cursor)
     return step_verb(parser, cursor);
 }
 
-static enum step step_gap(struct rb_parser *parser, struct cursor *cursor)
+static enum parse_step step_gap(struct rb_parser *parser, struct cursor *cursor)
 {
     if (*cursor->at != ' ' && *cursor->at != '\t') {
         return fail_verb(parser, RB_FAIL_PROTOCOL, "no blank after the verb", cursor);
@@ -429,7 +432,7 @@ static enum step step_gap(struct rb_parser *parser, struct cursor *cursor)
     return STEP_ON;
 }
 
-static enum step step_blanks(struct rb_parser *parser, struct cursor *cursor)
+static enum parse_step step_blanks(struct rb_parser *parser, struct cursor *cursor)
 {
     while (cursor->at < cursor->end && (*cursor->at == ' ' || *cursor->at == '\t')) {
         cursor->at++;
@@ -441,7 +444,7 @@ static enum step step_blanks(struct rb_parser *parser, struct cursor *cursor)
     return STEP_ON;
 }
 
-static enum step step_args(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
+static enum parse_step step_args(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
 {
     size_t held = parser->hold == NULL ? 0 : parser->hold->len;
     const uint8_t *begin = cursor->at;
@@ -475,7 +478,7 @@ static enum step step_args(struct rb_parser *parser, struct cursor *cursor, stru
     return lf == NULL ? STEP_MORE : finish_line(parser, rb_slice_of(begin, counted), cursor, op);
 }
 
-static enum step step_skip(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
+static enum parse_step step_skip(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
 {
     const uint8_t *lf = memchr(cursor->at, '\n', (size_t)(cursor->end - cursor->at));
     if (lf == NULL) {
@@ -488,7 +491,7 @@ static enum step step_skip(struct rb_parser *parser, struct cursor *cursor, stru
     return STEP_OP;
 }
 
-static enum step step_state(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
+static enum parse_step step_state(struct rb_parser *parser, struct cursor *cursor, struct rb_op *op)
 {
     switch ((enum parse_state)parser->state) {
     case STATE_START:
@@ -622,7 +625,7 @@ enum rb_parse_result rb_parse_next(struct rb_parser *parser, struct rb_slice *in
         return RB_PARSE_FAIL;
     }
     struct cursor cursor = { input->ptr, input->len == 0 ? input->ptr : input->ptr + input->len };
-    enum step step = STEP_ON;
+    enum parse_step step = STEP_ON;
     while (step == STEP_ON) {
         step = cursor.at < cursor.end ? step_state(parser, &cursor, op) : STEP_MORE;
     }

@@ -14,7 +14,7 @@
 #include "proto/subject.h"
 #include "proto/transform_inside.h"
 
-struct run {
+struct transform_run {
     const struct rb_transform *transform;
     struct rb_slice subject, rest;
     uint64_t random;
@@ -35,7 +35,7 @@ static bool is_wildcard(struct rb_slice token)
 }
 
 /* Writes one token, or the rest of a subject, as it is. */
-static void put(struct run *run, struct rb_slice token)
+static void put(struct transform_run *run, struct rb_slice token)
 {
     size_t dot = run->len > 0 ? 1 : 0;
     if (token.len == 0 || token.len > run->cap || run->len + dot > run->cap - token.len) {
@@ -50,7 +50,7 @@ static void put(struct run *run, struct rb_slice token)
 }
 
 /* Writes a piece that a function has cut (invariant 2). */
-static void put_piece(struct run *run, struct rb_slice piece)
+static void put_piece(struct transform_run *run, struct rb_slice piece)
 {
     if (is_wildcard(piece)) {
         run->failed = true;
@@ -59,7 +59,7 @@ static void put_piece(struct run *run, struct rb_slice piece)
     put(run, piece);
 }
 
-static void put_number(struct run *run, uint64_t number)
+static void put_number(struct transform_run *run, uint64_t number)
 {
     uint8_t digits[20];
     put(run, rb_slice_of(digits, rb_format_decimal(digits, number)));
@@ -74,7 +74,7 @@ static uint32_t add_hash(uint32_t hash, struct rb_slice bytes)
     return hash;
 }
 
-static void step_partition(struct run *run, const struct rb_transform_step *step)
+static void step_partition(struct transform_run *run, const struct rb_transform_step *step)
 {
     uint32_t hash = UINT32_C(2166136261);
     bool known = true;
@@ -95,7 +95,7 @@ static void step_partition(struct run *run, const struct rb_transform_step *step
     }
 }
 
-static void step_random(struct run *run, const struct rb_transform_step *step)
+static void step_random(struct transform_run *run, const struct rb_transform_step *step)
 {
     if (run->pattern) {
         put(run, RB_S("*"));
@@ -124,7 +124,7 @@ static struct rb_slice skip(struct rb_slice s, size_t len)
 }
 
 /* An empty delimiter splits into characters, as Go's strings.Split does. */
-static void step_split(struct run *run, struct rb_slice token, struct rb_slice delimiter)
+static void step_split(struct transform_run *run, struct rb_slice token, struct rb_slice delimiter)
 {
     size_t before = run->len;
     while (token.len > 0 && !run->failed) {
@@ -138,13 +138,13 @@ static void step_split(struct run *run, struct rb_slice token, struct rb_slice d
     run->failed = run->failed || run->len == before; /* nothing but delimiters */
 }
 
-static void step_cut(struct run *run, struct rb_slice token, size_t at)
+static void step_cut(struct transform_run *run, struct rb_slice token, size_t at)
 {
     put_piece(run, rb_slice_of(token.ptr, at));
     put_piece(run, skip(token, at));
 }
 
-static void step_slices(struct run *run, struct rb_slice token, size_t first, size_t size)
+static void step_slices(struct transform_run *run, struct rb_slice token, size_t first, size_t size)
 {
     for (size_t len = first; token.len > 0 && !run->failed; len = size) {
         len = len < token.len ? len : token.len;
@@ -154,7 +154,7 @@ static void step_slices(struct run *run, struct rb_slice token, size_t first, si
 }
 
 /* Functions of one token and a number; a number that leaves the token whole does just that. */
-static void step_measured(struct run *run, const struct rb_transform_step *step,
+static void step_measured(struct transform_run *run, const struct rb_transform_step *step,
                           struct rb_slice token)
 {
     size_t number = step->number <= 0 ? token.len : (size_t)step->number;
@@ -187,7 +187,7 @@ static void step_measured(struct run *run, const struct rb_transform_step *step,
 }
 
 /* Invariant 4. */
-static void step_unknown(struct run *run, const struct rb_transform_step *step)
+static void step_unknown(struct transform_run *run, const struct rb_transform_step *step)
 {
     if (step->kind == RB_STEP_LEFT || step->kind == RB_STEP_RIGHT) {
         put(run, RB_S("*"));
@@ -196,7 +196,7 @@ static void step_unknown(struct run *run, const struct rb_transform_step *step)
     }
 }
 
-static void step_once(struct run *run, const struct rb_transform_step *step)
+static void step_once(struct transform_run *run, const struct rb_transform_step *step)
 {
     switch (step->kind) {
     case RB_STEP_LITERAL:
@@ -229,7 +229,7 @@ static void step_once(struct run *run, const struct rb_transform_step *step)
 }
 
 /* A token of a pattern may be narrower than the source's, never wider. */
-static bool token_fits(const struct run *run, uint32_t at, struct rb_slice token)
+static bool token_fits(const struct transform_run *run, uint32_t at, struct rb_slice token)
 {
     if (token.len == 0 || (run->pattern && is_char(token, '>'))) {
         return false;
@@ -241,7 +241,7 @@ static bool token_fits(const struct run *run, uint32_t at, struct rb_slice token
            !(run->pattern && is_char(token, '*'));
 }
 
-static bool split_subject(struct run *run)
+static bool split_subject(struct transform_run *run)
 {
     const struct rb_transform *transform = run->transform;
     struct rb_tokens tokens = rb_tokens_over(run->subject);
@@ -271,7 +271,7 @@ static bool split_subject(struct run *run)
     return run->rest.len > 0;
 }
 
-static size_t apply(struct run *run)
+static size_t apply(struct transform_run *run)
 {
     const struct rb_transform *transform = run->transform;
     if (!split_subject(run)) {
@@ -289,7 +289,7 @@ static size_t apply(struct run *run)
 size_t rb_transform_apply(const struct rb_transform *transform, struct rb_slice subject,
                           uint64_t random, uint8_t *out, size_t cap)
 {
-    struct run run; /* field by field: the tokens need no clearing */
+    struct transform_run run; /* field by field: the tokens need no clearing */
     run.transform = transform;
     run.subject = subject;
     run.rest = rb_slice_of(NULL, 0);
@@ -304,7 +304,7 @@ size_t rb_transform_apply(const struct rb_transform *transform, struct rb_slice 
 size_t rb_transform_apply_pattern(const struct rb_transform *transform, struct rb_slice subject,
                                   uint8_t *out, size_t cap)
 {
-    struct run run;
+    struct transform_run run;
     if (!rb_subject_valid_sub(subject)) {
         return 0;
     }

@@ -29,7 +29,7 @@
 
 /* ---------------------------------------------------------------- origins */
 
-struct origin {
+struct web_origin {
     struct rb_slice scheme, host;
     uint32_t port;
 };
@@ -45,10 +45,10 @@ static bool parse_port(struct rb_slice text, uint32_t *ret_port)
 }
 
 /* "host", "host:port", "[v6]", "[v6]:port"; the host may be empty. */
-static bool split_host(struct rb_slice text, uint32_t port_default, struct origin *origin)
+static bool split_host(struct rb_slice text, uint32_t port_default, struct web_origin *origin)
 {
     size_t end = 0;
-    *origin = (struct origin){ .scheme = origin->scheme, .port = port_default };
+    *origin = (struct web_origin){ .scheme = origin->scheme, .port = port_default };
     if (text.len == 0) {
         return true; /* its pointer may be NULL */
     }
@@ -69,7 +69,7 @@ static bool split_host(struct rb_slice text, uint32_t port_default, struct origi
 }
 
 /* "scheme://host[:port]", a path behind it is left out. */
-static bool parse_origin(struct rb_slice text, struct origin *origin)
+static bool parse_origin(struct rb_slice text, struct web_origin *origin)
 {
     const uint8_t *mark = memmem(text.ptr, text.len, "://", 3);
     if (mark == NULL || mark == text.ptr) {
@@ -89,16 +89,16 @@ static bool parse_origin(struct rb_slice text, struct origin *origin)
     return split_host(rb_slice_of(rest.ptr, len), https ? 443 : 80, origin) && origin->host.len > 0;
 }
 
-static bool same_place(const struct origin *a, const struct origin *b)
+static bool same_place(const struct web_origin *a, const struct web_origin *b)
 {
     return a->port == b->port && rb_slice_equal_fold(a->host, b->host) &&
            rb_slice_equal_fold(a->scheme, b->scheme);
 }
 
-static bool origin_listed(const struct rb_ws_options *options, const struct origin *origin)
+static bool origin_listed(const struct rb_ws_options *options, const struct web_origin *origin)
 {
     for (uint32_t i = 0; i < options->origin_count; i++) {
-        struct origin allowed;
+        struct web_origin allowed;
         if (parse_origin(options->origins[i], &allowed) && same_place(origin, &allowed)) {
             return true;
         }
@@ -116,7 +116,7 @@ static struct rb_slice find_host(const struct rb_http_request *request)
 static const char *check_origin(const struct rb_http_request *request,
                                 const struct rb_ws_options *options)
 {
-    struct origin origin, own;
+    struct web_origin origin, own;
     if (!options->same_origin && options->origin_count == 0) {
         return NULL;
     }

@@ -20,18 +20,18 @@
 #define SECURITY_BITS_MIN 80 /* RSA from 1024 bits, and no SHA-1 */
 
 /* A certificate of the chain, and the search for its issuer. */
-struct level {
+struct chain_level {
     X509 *cert;
     STACK_OF(X509) * trusted; /* those with the issuer's name; NULL: none */
     int next;                 /* counts through `trusted`, then through what the peer sent */
 };
 
-struct search {
+struct chain_search {
     X509_STORE_CTX *store;
     const ASN1_TIME *now;
     bool peer_is_server;
     int step_count;
-    struct level levels[DEPTH_MAX + 1]; /* the leaf first */
+    struct chain_level levels[DEPTH_MAX + 1]; /* the leaf first */
 };
 
 /* ---------------------------------------------------------------- one chain */
@@ -49,7 +49,7 @@ static bool has_sound_key(const X509 *cert)
 }
 
 /* What holds for each certificate, also the trusted one. Go does not read a leaf's keyUsage. */
-static int check_cert(const struct search *search, X509 *cert)
+static int check_cert(const struct chain_search *search, X509 *cert)
 {
     const uint32_t flags = X509_get_extension_flags(cert);
     const uint32_t usage = search->peer_is_server ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
@@ -79,7 +79,7 @@ static int check_cert(const struct search *search, X509 *cert)
                : X509_V_ERR_INVALID_PURPOSE;
 }
 
-static int check_host(const struct search *search)
+static int check_host(const struct chain_search *search)
 {
     if (!search->peer_is_server) {
         return X509_V_OK;
@@ -100,7 +100,7 @@ static int check_host(const struct search *search)
 }
 
 /* Whether the certificate at `depth` may vouch for those below it. */
-static int check_issuer(const struct search *search, int depth, bool trusted)
+static int check_issuer(const struct chain_search *search, int depth, bool trusted)
 {
     enum { CA_BY_CONSTRAINTS = 1, CA_VERSION_1_ROOT = 3, EXTENSION_ABSENT = -1 };
     X509 *const cert = search->levels[depth].cert;
@@ -132,9 +132,9 @@ static int check_issuer(const struct search *search, int depth, bool trusted)
 
 /* Checks the levels up to `top`, which is trusted. A chain with true signatures leaves its fault
  * in the store. */
-static bool check_chain(struct search *search, int top)
+static bool check_chain(struct chain_search *search, int top)
 {
-    const struct level *const levels = search->levels;
+    const struct chain_level *const levels = search->levels;
     for (int i = top; i > 0; i--) {
         EVP_PKEY *const key = X509_get0_pubkey(levels[i].cert);
         search->step_count++;
@@ -157,7 +157,7 @@ static bool check_chain(struct search *search, int top)
 }
 
 /* Makes the levels up to `top` the store's verified chain, if they pass. */
-static bool accept_chain(struct search *search, int top)
+static bool accept_chain(struct chain_search *search, int top)
 {
     if (!check_chain(search, top)) {
         return false;
@@ -174,17 +174,17 @@ static bool accept_chain(struct search *search, int top)
 
 /* ---------------------------------------------------------------- the search */
 
-static void begin_level(struct search *search, int depth)
+static void begin_level(struct chain_search *search, int depth)
 {
-    struct level *const level = &search->levels[depth];
+    struct chain_level *const level = &search->levels[depth];
     level->trusted = X509_STORE_CTX_get1_certs(search->store, X509_get_issuer_name(level->cert));
     level->next = 0;
 }
 
 /* The next certificate with the issuer's name that is not in the chain yet; NULL: there is none. */
-static X509 *next_issuer(struct search *search, int depth, bool *ret_trusted)
+static X509 *next_issuer(struct chain_search *search, int depth, bool *ret_trusted)
 {
-    struct level *const level = &search->levels[depth];
+    struct chain_level *const level = &search->levels[depth];
     const STACK_OF(X509) *const sent = X509_STORE_CTX_get0_untrusted(search->store);
     const int trusted_count = level->trusted == NULL ? 0 : sk_X509_num(level->trusted);
     while (level->next < trusted_count + sk_X509_num(sent)) {
@@ -204,7 +204,7 @@ static X509 *next_issuer(struct search *search, int depth, bool *ret_trusted)
     return NULL;
 }
 
-static bool find_authority(struct search *search)
+static bool find_authority(struct chain_search *search)
 {
     bool found = false;
     begin_level(search, 0);
@@ -246,7 +246,7 @@ bool rb_tls_find_chain(X509_STORE_CTX *store, bool peer_is_server)
         X509_STORE_CTX_set_error(store, X509_V_ERR_OUT_OF_MEM);
         return false;
     }
-    struct search search = {
+    struct chain_search search = {
         .store = store, .now = now, .peer_is_server = peer_is_server, .levels[0].cert = leaf
     };
     X509_STORE_CTX_set_error(store, X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY);

@@ -11,13 +11,13 @@
 #include "tls/inside.h"
 #include "tls/status.h"
 
-struct text {
+struct dn_text {
     char *ptr;
     size_t len, cap;
     bool failed; /* no memory; later calls do nothing */
 };
 
-static void add_bytes(struct text *text, const char *bytes, size_t len)
+static void add_bytes(struct dn_text *text, const char *bytes, size_t len)
 {
     if (text->failed) {
         return;
@@ -39,12 +39,12 @@ static void add_bytes(struct text *text, const char *bytes, size_t len)
     text->ptr[text->len] = '\0';
 }
 
-static void add_text(struct text *text, const char *words)
+static void add_text(struct dn_text *text, const char *words)
 {
     add_bytes(text, words, strlen(words));
 }
 
-static void add_escaped(struct text *text, const unsigned char *value, size_t len)
+static void add_escaped(struct dn_text *text, const unsigned char *value, size_t len)
 {
     for (size_t i = 0; i < len; i++) {
         char c = (char)value[i];
@@ -95,7 +95,7 @@ static int entry_value(const X509_NAME_ENTRY *entry, unsigned char **ret_value)
     return ASN1_STRING_to_UTF8(ret_value, X509_NAME_ENTRY_get_data(entry));
 }
 
-static void add_value(struct text *text, const X509_NAME_ENTRY *entry)
+static void add_value(struct dn_text *text, const X509_NAME_ENTRY *entry)
 {
     unsigned char *value = NULL;
     int len = entry_value(entry, &value);
@@ -106,7 +106,7 @@ static void add_value(struct text *text, const X509_NAME_ENTRY *entry)
 }
 
 /* All values of one kind as "OU=a+OU=b". */
-static void add_kind(struct text *text, const X509_NAME *name, size_t kind)
+static void add_kind(struct dn_text *text, const X509_NAME *name, size_t kind)
 {
     bool last_only = kinds[kind].nid == NID_commonName || kinds[kind].nid == NID_serialNumber;
     const X509_NAME_ENTRY *last = NULL;
@@ -146,7 +146,7 @@ static bool go_printable(const unsigned char *value, size_t len)
 }
 
 /* Go encodes a text again, as the simplest type that fits, whatever the certificate's was. */
-static void add_der(struct text *text, const X509_NAME_ENTRY *entry)
+static void add_der(struct dn_text *text, const X509_NAME_ENTRY *entry)
 {
     unsigned char *value = NULL, *der = NULL;
     int len = entry_value(entry, &value), der_len = -1;
@@ -172,7 +172,7 @@ static void add_der(struct text *text, const X509_NAME_ENTRY *entry)
     OPENSSL_free(der);
 }
 
-static void add_fields(struct text *text, const X509_NAME *name)
+static void add_fields(struct dn_text *text, const X509_NAME *name)
 {
     add_bytes(text, "", 0); /* there is a NUL, also in an empty one */
     for (size_t kind = 0; kind < KIND_COUNT; kind++) {
@@ -182,7 +182,7 @@ static void add_fields(struct text *text, const X509_NAME *name)
 
 char *rb_tls_dn_sequence(const X509_NAME *name)
 {
-    struct text text = { 0 };
+    struct dn_text text = { 0 };
     add_fields(&text, name);
     if (text.failed) {
         free(text.ptr);
@@ -193,7 +193,7 @@ char *rb_tls_dn_sequence(const X509_NAME *name)
 
 bool rb_tls_dn_go(const X509_NAME *name, char **ret_text, size_t *ret_len)
 {
-    struct text text = { 0 };
+    struct dn_text text = { 0 };
     add_fields(&text, name);
     for (int i = X509_NAME_entry_count(name) - 1; i >= 0; i--) {
         const X509_NAME_ENTRY *entry = X509_NAME_get_entry(name, i);

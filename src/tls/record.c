@@ -35,7 +35,7 @@
 #define RECORD_BYTES_MAX (HEADER_BYTES + PLAIN_BYTES_MAX + SEALED_EXTRA_MAX)
 #define USELESS_MAX 16 /* as in Go */
 
-enum record_type { TYPE_CHANGE_CIPHER = 20, TYPE_ALERT, TYPE_HANDSHAKE, TYPE_DATA };
+enum tls_record_type { TYPE_CHANGE_CIPHER = 20, TYPE_ALERT, TYPE_HANDSHAKE, TYPE_DATA };
 enum { LEVEL_WARNING = 1, LEVEL_FATAL = 2 };
 enum {
     ALERT_CLOSE_NOTIFY = 0,
@@ -176,7 +176,7 @@ static size_t make_covered(const struct rb_tls_records *records, const struct rb
 
 /* Writes a record to `out` (room for RECORD_BYTES_MAX). Returns its length, 0 when OpenSSL
  * refuses. */
-static size_t seal(struct rb_tls_records *records, enum record_type type, struct rb_slice plain,
+static size_t seal(struct rb_tls_records *records, enum tls_record_type type, struct rb_slice plain,
                    uint8_t *out)
 {
     struct rb_tls_half *half = &records->write;
@@ -232,7 +232,7 @@ static bool open_body(struct rb_tls_records *records, struct rb_slice body, uint
 
 /* ---------------------------------------------------------------- sending */
 
-static bool send_record(struct rb_tls_records *records, enum record_type type,
+static bool send_record(struct rb_tls_records *records, enum tls_record_type type,
                         struct rb_slice plain, const struct rb_tls_flow *flow)
 {
     uint8_t record[RECORD_BYTES_MAX];

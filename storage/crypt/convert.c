@@ -60,7 +60,7 @@ enum convert_step {
     NO_STEP,
 };
 
-struct names {
+struct file_names {
     char *bytes;
     uint32_t cap, len, at;
 };
@@ -78,7 +78,7 @@ struct rb_convert {
     bool marked, settled; /* there is a mark; nothing is to be written */
     bool stops;
     struct handle mark, source, copy;
-    struct names streams, files;
+    struct file_names streams, files;
     bool log_seen;
     char directory[32], name[RB_DISK_NAME_MAX + 1], copy_name[64];
     uint64_t stored_bytes, content_bytes;   /* of the file `name` */
@@ -128,7 +128,7 @@ static enum convert_step fail(struct rb_convert *c, const char *why)
 
 /* ---- the walk ---- */
 
-static const char *next_name(struct names *names)
+static const char *next_name(struct file_names *names)
 {
     const char *name = names->at < names->len ? names->bytes + names->at : NULL;
     names->at += name == NULL ? 0 : (uint32_t)strlen(name) + 1;
@@ -190,7 +190,7 @@ static enum convert_step next_file(struct rb_convert *c)
     return converts(c) ? DIRECTORY_SYNC : next_directory(c);
 }
 
-static enum convert_step listed(struct rb_convert *c, struct names *names)
+static enum convert_step listed(struct rb_convert *c, struct file_names *names)
 {
     if (c->op.err == RB_ERR_FULL) {
         char *larger = names->cap < NAMES_BYTES_MAX ? realloc(names->bytes, 2 * names->cap) : NULL;
@@ -510,8 +510,8 @@ enum rb_err rb_convert_create(const struct rb_convert_options *options,
     c->options = *options;
     c->options.piece_bytes = options->piece_bytes == 0 ? PIECE_BYTES_DEFAULT : options->piece_bytes;
     c->buffer = rb_disk_alloc(options->plain, c->options.piece_bytes);
-    c->streams = (struct names){ .bytes = malloc(NAMES_BYTES), .cap = NAMES_BYTES };
-    c->files = (struct names){ .bytes = malloc(NAMES_BYTES), .cap = NAMES_BYTES };
+    c->streams = (struct file_names){ .bytes = malloc(NAMES_BYTES), .cap = NAMES_BYTES };
+    c->files = (struct file_names){ .bytes = malloc(NAMES_BYTES), .cap = NAMES_BYTES };
     if (c->buffer == NULL || c->streams.bytes == NULL || c->files.bytes == NULL) {
         rb_convert_destroy(c);
         return RB_ERR_MEMORY;

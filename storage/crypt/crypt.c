@@ -118,9 +118,9 @@ static bool advance(struct crypt_disk *d, struct request *r)
 {
     bool moved = false;
     while (r->pending_count == 0 && r->step != STEP_DONE) {
-        enum step next = r->step == STEP_BEGIN ? rb_crypt_begin(d, r)
-                         : r->step < STEP_READ ? rb_crypt_file_step(d, r)
-                                               : rb_crypt_pages_step(d, r);
+        enum crypt_step next = r->step == STEP_BEGIN ? rb_crypt_begin(d, r)
+                               : r->step < STEP_READ ? rb_crypt_file_step(d, r)
+                                                     : rb_crypt_pages_step(d, r);
         if (next == r->step) {
             return moved;
         }

@@ -88,7 +88,7 @@ void rb_crypt_close(struct rb_disk *disk, struct rb_disk_file *handle)
     free(file);
 }
 
-static enum step begin_open(struct crypt_disk *d, struct request *r)
+static enum crypt_step begin_open(struct crypt_disk *d, struct request *r)
 {
     struct crypt_file *file = calloc(1, sizeof(*file));
     if (file == NULL) {
@@ -106,7 +106,7 @@ static enum step begin_open(struct crypt_disk *d, struct request *r)
 }
 
 /* `r->main.size` is that of the inner file. */
-static enum step end_open(struct crypt_disk *d, struct request *r)
+static enum crypt_step end_open(struct crypt_disk *d, struct request *r)
 {
     struct crypt_file *file = r->file;
     if (r->err != RB_OK) {
@@ -120,7 +120,7 @@ static enum step end_open(struct crypt_disk *d, struct request *r)
     return STEP_DONE;
 }
 
-static enum step header_read(struct crypt_disk *d, struct request *r)
+static enum crypt_step header_read(struct crypt_disk *d, struct request *r)
 {
     if (r->err == RB_OK) {
         r->err = take_header(d, r->file, rb_slice_of(r->buffer, r->side.size));
@@ -135,7 +135,7 @@ static enum step header_read(struct crypt_disk *d, struct request *r)
 
 /* ---- founding ---- */
 
-static enum step found(struct crypt_disk *d, struct request *r)
+static enum crypt_step found(struct crypt_disk *d, struct request *r)
 {
     struct crypt_file *file = r->file;
     if (file->founded) {
@@ -157,7 +157,7 @@ static enum step found(struct crypt_disk *d, struct request *r)
 
 /* ---- steps ---- */
 
-enum step rb_crypt_begin(struct crypt_disk *d, struct request *r)
+enum crypt_step rb_crypt_begin(struct crypt_disk *d, struct request *r)
 {
     const struct rb_disk_op *op = r->op;
     if ((op->kind == RB_DISK_WRITE || op->kind == RB_DISK_RESIZE) && !r->file->founded) {
@@ -181,7 +181,7 @@ enum step rb_crypt_begin(struct crypt_disk *d, struct request *r)
     return op->kind == RB_DISK_PREALLOCATE ? STEP_ALLOCATED : STEP_PASSED;
 }
 
-enum step rb_crypt_file_step(struct crypt_disk *d, struct request *r)
+enum crypt_step rb_crypt_file_step(struct crypt_disk *d, struct request *r)
 {
     struct crypt_file *file = r->file;
     switch (r->step) {

@@ -61,7 +61,7 @@ struct piece {
  *        --read--> READ --> PIECE_READ --more--> READ
  *        --write--> WRITE --> LOAD_SEALS <--> SEALS_LOADED
  *                             `--> SEAL --> PIECE_WRITTEN <--> WRITE_SEALS --more--> WRITE */
-enum step {
+enum crypt_step {
     STEP_BEGIN,
     STEP_PASSED,
     STEP_OPENED,
@@ -89,7 +89,7 @@ struct request {
     struct crypt_file *file;
     struct rb_disk_op main, side; /* on the inner disk; `side` is for seals that lie apart */
     uint32_t pending_count, tries;
-    enum step step;
+    enum crypt_step step;
     enum rb_err err; /* the first */
     uint32_t done_pages;
     struct piece piece;
@@ -138,14 +138,14 @@ static inline uint32_t rb_crypt_now_pages(const struct crypt_disk *d)
 }
 
 /* crypt_file.c */
-enum step rb_crypt_begin(struct crypt_disk *d, struct request *r);
-enum step rb_crypt_file_step(struct crypt_disk *d, struct request *r);
+enum crypt_step rb_crypt_begin(struct crypt_disk *d, struct request *r);
+enum crypt_step rb_crypt_file_step(struct crypt_disk *d, struct request *r);
 /** Makes `now_file` the file of that name. Errors: those of rb_disk_read_now, RB_ERR_UNSUPPORTED. */
 RB_MUST_CHECK enum rb_err rb_crypt_find_now(struct crypt_disk *d, const char *name);
 void rb_crypt_close(struct rb_disk *disk, struct rb_disk_file *handle);
 
 /* crypt_pages.c */
-enum step rb_crypt_pages_step(struct crypt_disk *d, struct request *r);
+enum crypt_step rb_crypt_pages_step(struct crypt_disk *d, struct request *r);
 RB_MUST_CHECK enum rb_err rb_crypt_read_now(struct rb_disk *disk, const char *name, uint64_t offset,
                                             void *bytes, uint32_t len, uint64_t *ret_size);
 /** Drops a file's pages of seals from memory, of the groups `from` to before `end`. */

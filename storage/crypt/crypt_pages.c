@@ -122,7 +122,7 @@ static enum rb_err open_piece(struct crypt_disk *d, const struct crypt_file *fil
     return RB_OK;
 }
 
-static enum step read_piece(struct crypt_disk *d, struct request *r)
+static enum crypt_step read_piece(struct crypt_disk *d, struct request *r)
 {
     if (!take_piece(d, r, NEAR_PAGES)) {
         return STEP_READ;
@@ -134,7 +134,7 @@ static enum step read_piece(struct crypt_disk *d, struct request *r)
     return STEP_PIECE_READ;
 }
 
-static enum step piece_read(struct crypt_disk *d, struct request *r)
+static enum crypt_step piece_read(struct crypt_disk *d, struct request *r)
 {
     uint32_t whole = r->done_pages + r->piece.count;
     if (r->err == RB_OK) {
@@ -241,7 +241,7 @@ static struct seals *to_load(const struct request *r)
                                                  : NULL;
 }
 
-static enum step load_seals(struct crypt_disk *d, struct request *r)
+static enum crypt_step load_seals(struct crypt_disk *d, struct request *r)
 {
     struct seals *seals = to_load(r);
     if (seals == NULL) {
@@ -255,7 +255,7 @@ static enum step load_seals(struct crypt_disk *d, struct request *r)
     return STEP_SEALS_LOADED;
 }
 
-static enum step seals_loaded(struct crypt_disk *d, struct request *r)
+static enum crypt_step seals_loaded(struct crypt_disk *d, struct request *r)
 {
     struct seals *seals = to_load(r);
     seals->in_flight = false;
@@ -284,7 +284,7 @@ static void seals_written(struct seals *seals, const struct rb_disk_op *op)
 
 /* ---- writing ---- */
 
-static enum step write_piece(struct crypt_disk *d, struct request *r)
+static enum crypt_step write_piece(struct crypt_disk *d, struct request *r)
 {
     if (!take_piece(d, r, 0)) {
         return STEP_WRITE;
@@ -355,7 +355,7 @@ static void write_head(struct crypt_disk *d, struct request *r)
     transfer_seals(d, r, RB_DISK_WRITE, r->piece.first);
 }
 
-static enum step seal(struct crypt_disk *d, struct request *r)
+static enum crypt_step seal(struct crypt_disk *d, struct request *r)
 {
     struct crypt_file *file = r->file;
     uint32_t n = file->header.group_pages;
@@ -382,7 +382,7 @@ static enum step seal(struct crypt_disk *d, struct request *r)
     return STEP_PIECE_WRITTEN;
 }
 
-static enum step piece_written(struct request *r)
+static enum crypt_step piece_written(struct request *r)
 {
     if (r->writes_tail) {
         seals_written(r->tail, &r->main);
@@ -394,7 +394,7 @@ static enum step piece_written(struct request *r)
     return STEP_WRITE_SEALS;
 }
 
-static enum step write_seals(struct crypt_disk *d, struct request *r)
+static enum crypt_step write_seals(struct crypt_disk *d, struct request *r)
 {
     if (r->err == RB_OK && r->head != NULL && r->head->written < r->head_version) {
         if (r->head->in_flight) {
@@ -408,7 +408,7 @@ static enum step write_seals(struct crypt_disk *d, struct request *r)
     return r->err == RB_OK && r->done_pages < r->op->len / PAGE ? STEP_WRITE : STEP_DONE;
 }
 
-enum step rb_crypt_pages_step(struct crypt_disk *d, struct request *r)
+enum crypt_step rb_crypt_pages_step(struct crypt_disk *d, struct request *r)
 {
     switch (r->step) {
     case STEP_READ:

@@ -24,11 +24,11 @@
 #define PAGE RB_DISK_ALIGN
 #define SPACE_BYTES (UINT64_C(1) << 40) /* nobody is to save room */
 
-enum node_kind { NODE_FILE, NODE_DIRECTORY, NODE_GONE };
+enum shadow_kind { NODE_FILE, NODE_DIRECTORY, NODE_GONE };
 
 struct node {
     struct rb_disk_file file; /* all its handles are this one; `fd` is the original, or -1 */
-    enum node_kind kind;
+    enum shadow_kind kind;
     bool changed, named;
     uint32_t handle_count;
     uint64_t size, original_bytes;
@@ -132,7 +132,7 @@ static enum rb_err set_name(struct shadow *d, struct node *node, const char *nam
     return node->named ? RB_OK : fail(d, name, ENOMEM);
 }
 
-static enum rb_err add(struct shadow *d, const char *name, enum node_kind kind,
+static enum rb_err add(struct shadow *d, const char *name, enum shadow_kind kind,
                        struct node **ret_node)
 {
     struct node *const node = calloc(1, sizeof(*node));

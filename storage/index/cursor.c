@@ -34,7 +34,7 @@
 #define PAUSED UINT64_MAX
 #define LOOK_COST 4u /* checking a message costs as much as walking so many leaves */
 
-struct verdict {
+struct leaf_match {
     uint64_t epoch;
     uint32_t leaf;
     bool matches;
@@ -63,7 +63,7 @@ struct rb_index_cursor {
     /* before the first walk: from rb_index_estimate, which checks each filter */
     uint64_t guess_leaves, guess_messages;
     uint32_t guess_uses; /* how often this estimate is still used */
-    struct verdict verdicts[VERDICTS];
+    struct leaf_match verdicts[VERDICTS];
 };
 
 enum rb_err rb_index_cursor_create(struct rb_index *index, const struct rb_slice *filters,
@@ -117,7 +117,7 @@ void rb_index_cursor_destroy(struct rb_index_cursor *cursor)
     rb_free(budget, cursor, sizeof(*cursor));
 }
 
-static struct verdict *verdict_of(struct rb_index_cursor *cursor, uint32_t leaf)
+static struct leaf_match *verdict_of(struct rb_index_cursor *cursor, uint32_t leaf)
 {
     return &cursor->verdicts[(leaf * 2654435761u >> 16) & (VERDICTS - 1)];
 }
@@ -125,10 +125,10 @@ static struct verdict *verdict_of(struct rb_index_cursor *cursor, uint32_t leaf)
 static bool leaf_matches(struct rb_index_cursor *cursor, uint32_t leaf)
 {
     const struct rb_index *index = cursor->index;
-    struct verdict *verdict = verdict_of(cursor, leaf);
+    struct leaf_match *verdict = verdict_of(cursor, leaf);
     if (verdict->leaf != leaf || verdict->epoch != index->epoch) {
         bool matches = rb_index_leaf_matches(index, &cursor->all, leaf);
-        *verdict = (struct verdict){ index->epoch, leaf, matches };
+        *verdict = (struct leaf_match){ index->epoch, leaf, matches };
     }
     return verdict->matches;
 }
@@ -142,7 +142,7 @@ void rb_index_cursor_hint(struct rb_index_cursor *cursor, uint64_t seq)
     RB_PAGES_ENTER(&index->pages)
     const struct rb_sequences_entry *entry = rb_sequences_find(&index->pages, &index->table, seq);
     if (entry != NULL) {
-        *verdict_of(cursor, entry->leaf) = (struct verdict){ index->epoch, entry->leaf, true };
+        *verdict_of(cursor, entry->leaf) = (struct leaf_match){ index->epoch, entry->leaf, true };
     }
 }
 

@@ -13,12 +13,12 @@
 #define LOOK_COST 4u        /* checking a message costs as much as walking so many leaves */
 #define SCAN_LOOK_MAX 2048u /* messages checked before the leaves are walked */
 
-enum stage { BEGIN, MESSAGES, LEAVES, DONE };
+enum scan_stage { BEGIN, MESSAGES, LEAVES, DONE };
 
 struct rb_index_scan {
     const struct rb_index *index;
     enum rb_msgstore_question question;
-    enum stage stage;
+    enum scan_stage stage;
     struct rb_filters filters; /* items: with their bytes behind them */
     size_t items_bytes;
     uint64_t bound, answer;

@@ -129,7 +129,7 @@ static struct rb_frames_region *find_region(struct rb_frames *frames, uint32_t c
     return NULL;
 }
 
-bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, struct rb_frame *ret_frame)
+bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, struct rb_store_frame *ret_frame)
 {
     rb_assert(bytes > 0 && bytes % PAGE == 0 && bytes <= RB_FRAMES_BYTES_MAX);
     const uint32_t count = bytes / PAGE;
@@ -161,12 +161,12 @@ bool rb_frames_take(struct rb_frames *frames, uint32_t bytes, struct rb_frame *r
         rb_list_remove(&region->open);
     }
     frames->used_bytes += bytes;
-    *ret_frame = (struct rb_frame){ region->bytes + (size_t)at * PAGE, region };
+    *ret_frame = (struct rb_store_frame){ region->bytes + (size_t)at * PAGE, region };
     rb_mem_unpoison(ret_frame->bytes, bytes);
     return true;
 }
 
-void rb_frames_give(struct rb_frames *frames, struct rb_frame frame, uint32_t bytes)
+void rb_frames_give(struct rb_frames *frames, struct rb_store_frame frame, uint32_t bytes)
 {
     struct rb_frames_region *const region = frame.region;
     const uint32_t at = (uint32_t)((size_t)(frame.bytes - region->bytes) / PAGE);

@@ -20,7 +20,7 @@ struct rb_frames {
     uint64_t spare_bytes; /* free pages that have memory */
 };
 
-struct rb_frame {
+struct rb_store_frame {
     uint8_t *bytes;
     struct rb_frames_region *region;
 };
@@ -28,8 +28,8 @@ struct rb_frame {
 void rb_frames_init(struct rb_frames *frames, struct rb_budget *budget);
 /** Takes whole pages, at most RB_FRAMES_BYTES_MAX; not zeroed. False: refused. */
 RB_MUST_CHECK bool rb_frames_take(struct rb_frames *frames, uint32_t bytes,
-                                  struct rb_frame *ret_frame);
+                                  struct rb_store_frame *ret_frame);
 /** The pages become spare. */
-void rb_frames_give(struct rb_frames *frames, struct rb_frame frame, uint32_t bytes);
+void rb_frames_give(struct rb_frames *frames, struct rb_store_frame frame, uint32_t bytes);
 /** Returns the spare pages of the oldest region with some to the system. After the last, nothing is left. */
 void rb_frames_trim(struct rb_frames *frames);

@@ -13,7 +13,7 @@
 /** Makes the checksum of a run differ from that of a record at the same place. */
 #define RUN_KEY UINT64_C(0x52424E5572756E73)
 
-struct run {
+struct packed_run {
     /* size of the replaced pages; size of the data after the header */
     uint32_t bytes, packed_bytes;
 };
@@ -51,7 +51,7 @@ uint32_t rb_store_pack(struct rb_slice pages, uint64_t seed, uint64_t serial, ui
 
 /* Reads the header of a run. False: uncompressed pages begin here. */
 static bool read_run_header(struct rb_slice bytes, uint64_t seed, uint64_t serial, uint64_t offset,
-                            struct run *ret_run)
+                            struct packed_run *ret_run)
 {
     struct rb_reader reader = rb_reader_over(bytes);
     uint64_t checksum = rb_read_u64(&reader);
@@ -74,7 +74,7 @@ uint64_t rb_store_unpacked_bytes(struct rb_slice bytes, uint64_t seed, uint64_t 
     *ret_holes = 0;
     while (at < bytes.len) {
         struct rb_slice rest = rb_slice_of(bytes.ptr + at, bytes.len - at);
-        struct run run;
+        struct packed_run run;
         if (read_run_header(rest, seed, serial, offset + at, &run)) {
             at += run.bytes;
             *ret_holes += run.bytes - rb_disk_pad(STORE_RUN_HEADER_BYTES + run.packed_bytes);
@@ -91,7 +91,7 @@ void rb_store_unpack(struct rb_slice bytes, uint64_t seed, uint64_t serial, uint
     uint64_t at = 0;
     while (at < len && at < bytes.len) {
         struct rb_slice rest = rb_slice_of(bytes.ptr + at, bytes.len - at);
-        struct run run;
+        struct packed_run run;
         uint64_t room = len - at;
         if (read_run_header(rest, seed, serial, offset + at, &run) && run.bytes <= room) {
             int got = LZ4_decompress_safe((const char *)rest.ptr + STORE_RUN_HEADER_BYTES,

@@ -53,11 +53,11 @@ static uint64_t spare_excess(const struct store_cache *cache)
 }
 
 bool rb_store_cache_take(struct rb_msgstore_home *home, uint32_t bytes, size_t heap_bytes,
-                         struct rb_frame *ret_frame)
+                         struct rb_store_frame *ret_frame)
 {
     struct store_cache *const cache = &home->cache;
     if (bytes > RB_FRAMES_BYTES_MAX) {
-        *ret_frame = (struct rb_frame){ .bytes = rb_store_memory_take(home, bytes) };
+        *ret_frame = (struct rb_store_frame){ .bytes = rb_store_memory_take(home, bytes) };
         cache->heap_bytes += ret_frame->bytes == NULL ? 0 : bytes + heap_bytes;
         return ret_frame->bytes != NULL;
     }
@@ -66,7 +66,7 @@ bool rb_store_cache_take(struct rb_msgstore_home *home, uint32_t bytes, size_t h
     return taken;
 }
 
-void rb_store_cache_give(struct rb_msgstore_home *home, struct rb_frame frame, uint32_t bytes,
+void rb_store_cache_give(struct rb_msgstore_home *home, struct rb_store_frame frame, uint32_t bytes,
                          size_t heap_bytes)
 {
     home->cache.heap_bytes -= heap_bytes + (frame.region == NULL ? bytes : 0);

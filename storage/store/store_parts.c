@@ -37,7 +37,7 @@ struct store_part {
     enum part_state state;
     uint32_t ahead; /* see rb_store_end_ahead() */
     bool failed;    /* the pages cannot be read */
-    struct rb_frame frame;
+    struct rb_store_frame frame;
     struct rb_msgstore_wait *waits;
     struct rb_disk_op op;
 };

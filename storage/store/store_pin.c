@@ -11,7 +11,7 @@
 #define KEPT_FIRST 64u
 #define ROOM_PARTS 8u /* of the budget, of which one stays free */
 
-struct kept {
+struct pinned_message {
     uint64_t seq;
     struct store_segment *segment;
     uint32_t place, bytes;
@@ -21,16 +21,16 @@ struct rb_msgpin {
     struct rb_list link; /* in store->pins while it keeps messages */
     struct rb_msgstore *store;
     struct rb_budget *budget;
-    uint64_t seq, last_seq; /* the unread range */
-    uint64_t live_seq;      /* the index has no unread message below it */
-    struct kept *heap;      /* the lowest sequence first */
+    uint64_t seq, last_seq;      /* the unread range */
+    uint64_t live_seq;           /* the index has no unread message below it */
+    struct pinned_message *heap; /* the lowest sequence first */
     uint32_t count, cap;
     bool broken;
 };
 
 /* ---- the heap ---- */
 
-static bool push(struct rb_msgpin *pin, struct kept kept)
+static bool push(struct rb_msgpin *pin, struct pinned_message kept)
 {
     if (pin->count == RB_MSGPIN_KEPT_MAX || !rb_budget_has_room(pin->budget, ROOM_PARTS) ||
         (pin->count == pin->cap && !RB_GROW(pin->budget, pin->heap, pin->cap, KEPT_FIRST))) {
@@ -55,7 +55,7 @@ static void unpin(struct store_segment *segment)
 static void pop(struct rb_msgpin *pin)
 {
     unpin(pin->heap[0].segment);
-    const struct kept last = pin->heap[--pin->count];
+    const struct pinned_message last = pin->heap[--pin->count];
     uint32_t at = 0;
     for (uint32_t child = 1; child < pin->count; at = child, child = 2 * at + 1) {
         child += child + 1 < pin->count && pin->heap[child + 1].seq < pin->heap[child].seq;
@@ -103,7 +103,8 @@ void rb_store_pins_keep(struct store_segment *segment, const struct rb_index_mes
         }
         if (erase) {
             pin->broken = pin->broken || is_replaced(pin, entry->seq);
-        } else if (!push(pin, (struct kept){ entry->seq, segment, entry->place, entry->bytes })) {
+        } else if (!push(pin, (struct pinned_message){ entry->seq, segment, entry->place,
+                                                       entry->bytes })) {
             let_go(pin);
         }
     }
@@ -146,7 +147,7 @@ void rb_msgpin_destroy(struct rb_msgpin *pin)
 static enum rb_err take_kept(struct rb_msgpin *pin, struct rb_msgstore_wait *wait,
                              struct rb_message *ret_message)
 {
-    const struct kept kept = pin->heap[0];
+    const struct pinned_message kept = pin->heap[0];
     const struct rb_index_message entry = { .seq = kept.seq,
                                             .place = kept.place,
                                             .bytes = kept.bytes };

@@ -84,7 +84,7 @@ static size_t checked_bytes(uint32_t cap)
 /* Allocates the bytes and the bitmap of a block that will be read. */
 static uint8_t *take_loaded(struct rb_msgstore_home *home, struct store_block *block, uint32_t cap)
 {
-    struct rb_frame frame;
+    struct rb_store_frame frame;
     block->checked = rb_alloc(home->budget, checked_bytes(cap));
     if (block->checked == NULL ||
         !rb_store_cache_take(home, cap, sizeof(*block) + checked_bytes(cap), &frame)) {
@@ -129,7 +129,7 @@ void rb_store_block_free(struct rb_msgstore_home *home, struct store_block *bloc
         rb_rest_unmap(bytes, block->cap);
         rb_budget_give(home->budget, block->cap);
     } else if (block->checked != NULL) {
-        rb_store_cache_give(home, (struct rb_frame){ bytes, block->region }, block->cap,
+        rb_store_cache_give(home, (struct rb_store_frame){ bytes, block->region }, block->cap,
                             sizeof(*block) + checked_bytes(block->cap));
         rb_free(home->budget, block->checked, checked_bytes(block->cap));
     } else {

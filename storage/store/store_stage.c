@@ -15,7 +15,7 @@
 
 #include "storage/store/store_inside.h"
 
-enum fate { WAITS, TAKEN, VOID };
+enum staged_fate { WAITS, TAKEN, VOID };
 
 struct rb_msgstage {
     struct rb_list link; /* in a list of its store_stage */
@@ -23,7 +23,7 @@ struct rb_msgstage {
     struct rb_message message; /* its slices are compared, never read */
     uint64_t checksum;
     uint32_t offset;
-    enum fate fate;
+    enum staged_fate fate;
     enum rb_msgstage_state state;
 };
 
@@ -215,7 +215,7 @@ struct rb_msgstage_place rb_msgstage_place(const struct rb_msgstage *staged)
 
 /* ---- taking, or not ---- */
 
-static void decide(struct store_stage *stage, struct rb_msgstage *staged, enum fate fate)
+static void decide(struct store_stage *stage, struct rb_msgstage *staged, enum staged_fate fate)
 {
     staged->fate = fate;
     rb_list_remove(&staged->link);

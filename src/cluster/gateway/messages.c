@@ -11,7 +11,7 @@
 #define SOME_LEAF RB_S("*")
 
 /* Clusters that get the same line, and whose connections one shard has. */
-struct target {
+struct gateway_target {
     struct rb_gateways *gateways;
     struct rb_account *account;
     uint64_t clusters;
@@ -23,7 +23,7 @@ static uint32_t first_of(uint64_t clusters)
     return (uint32_t)__builtin_ctzll(clusters);
 }
 
-static bool write_msg(const struct target *to, const struct rb_msg *msg)
+static bool write_msg(const struct gateway_target *to, const struct rb_msg *msg)
 {
     bool sent = false;
     for (uint64_t rest = to->clusters; rest != 0; rest &= rest - 1) {
@@ -39,7 +39,7 @@ static bool write_msg(const struct target *to, const struct rb_msg *msg)
 
 static bool send_to(void *ctx, const struct rb_msg *msg)
 {
-    const struct target *to = ctx;
+    const struct gateway_target *to = ctx;
     const struct rb_core *core = to->gateways->core;
     uint32_t shard = to->gateways->slots[first_of(to->clusters)].shard;
     if (shard == core->options.shard_index) {
@@ -56,17 +56,18 @@ static void send_mailed(void *ctx, const struct rb_forward *forward, struct rb_a
                         const struct rb_msg *msg, const struct rb_slice *queues,
                         uint32_t queue_count)
 {
-    const struct target to = { ctx,
-                               account,
-                               forward->number,
-                               { .origin = forward->mark,
-                                 .account = account->name,
-                                 .queues = queues,
-                                 .queue_count = queue_count } };
+    const struct gateway_target to = { ctx,
+                                       account,
+                                       forward->number,
+                                       { .origin = forward->mark,
+                                         .account = account->name,
+                                         .queues = queues,
+                                         .queue_count = queue_count } };
     (void)write_msg(&to, msg);
 }
 
-__attribute__((noinline, cold)) static bool send_traced(struct target *to, const struct rb_msg *msg)
+__attribute__((noinline, cold)) static bool send_traced(struct gateway_target *to,
+                                                        const struct rb_msg *msg)
 {
     const struct rb_gateway_about *remote = &to->gateways->slots[first_of(to->clusters)].about;
     struct rb_peer_about about = { .kind = RB_TRACE_GATEWAY,
@@ -115,7 +116,8 @@ static uint64_t choose(struct rb_gateways *gateways, const struct rb_match *matc
 }
 
 /* Lists the groups that a cluster was chosen for, as far as its line has room. */
-static void list_groups(struct target *to, const struct rb_match *match, const struct rb_msg *msg)
+static void list_groups(struct gateway_target *to, const struct rb_match *match,
+                        const struct rb_msg *msg)
 {
     struct rb_gateways *gateways = to->gateways;
     uint32_t count = 0;
@@ -132,7 +134,7 @@ static void list_groups(struct target *to, const struct rb_match *match, const s
 /* The core's hook */
 
 /* `chosen`: the clusters for which `match` has groups. */
-static bool send_all(struct target to, uint64_t clusters, uint64_t chosen,
+static bool send_all(struct gateway_target to, uint64_t clusters, uint64_t chosen,
                      const struct rb_match *match, const struct rb_msg *msg)
 {
     struct rb_msg named, mapped;
@@ -167,11 +169,11 @@ static bool send_msg(void *ctx, struct rb_account *account, const struct rb_msg 
                      const struct rb_way *way)
 {
     struct rb_gateways *gateways = ctx;
-    const struct target to = { gateways,
-                               account,
-                               0,
-                               { .origin = way->origin.len > 0 ? SOME_LEAF : RB_S(""),
-                                 .account = account->name } };
+    const struct gateway_target to = { gateways,
+                                       account,
+                                       0,
+                                       { .origin = way->origin.len > 0 ? SOME_LEAF : RB_S(""),
+                                         .account = account->name } };
     if (rb_reply_is_mapped(msg->subject)) {
         return send_all(to, rb_gateways_named_by(gateways, msg->subject), 0, NULL, msg);
     }

@@ -29,7 +29,7 @@
 /* The kinds of connections that are told the same, as bits. */
 enum { VIEW_SPOKE = 1, VIEW_ISOLATED = 2, VIEWS = 4 };
 
-struct change {
+struct interest_update {
     struct rb_leaf_origin *but; /* holds a count; NULL: for all origins */
     uint32_t subject_len, queue_len;
     uint8_t views; /* a set */
@@ -48,7 +48,7 @@ struct rb_leaf_audience {
     uint32_t settled_count; /* the account's, when its mappings were announced */
     char loop_subject[RB_LEAF_LOOP_SUBJECT_LEN + 1];
     /* Invariant 3. */
-    struct change **log;
+    struct interest_update **log;
     uint32_t log_len, log_cap;
     uint64_t first; /* number of log[0] */
     uint8_t due;    /* views with changes that no pass has begun with */
@@ -57,13 +57,13 @@ struct rb_leaf_audience {
     uint64_t pass_end;             /* changes before it are sent when the pass ends */
 };
 
-enum part { PART_EXTRAS, PART_CLUSTER, PART_GATEWAYS, PART_LEAFS, PART_END };
+enum announce_part { PART_EXTRAS, PART_CLUSTER, PART_GATEWAYS, PART_LEAFS, PART_END };
 
 struct rb_leaf_replay {
     struct rb_list item;
     struct rb_leaf *leaf;
     struct rb_sublist_walk walk;
-    enum part part;
+    enum announce_part part;
 };
 
 static uint32_t view_of(const struct rb_leaf *leaf)
@@ -116,8 +116,9 @@ static uint32_t peers_weight(struct rb_sublist *sublist, struct rb_slice subject
       rb_queue_name(RB_QUEUE_LOCAL) }
 
 /* Sums what the view sees in the parts before `end`, of which none is PART_LEAFS. */
-static uint32_t weight_before(const struct rb_leaf_audience *audience, uint32_t view, enum part end,
-                              struct rb_slice subject, struct rb_slice queue)
+static uint32_t weight_before(const struct rb_leaf_audience *audience, uint32_t view,
+                              enum announce_part end, struct rb_slice subject,
+                              struct rb_slice queue)
 {
     const struct rb_slice groups[] = OWN_GROUPS;
     const struct rb_account *account = audience->account;
@@ -176,7 +177,7 @@ void rb_leaf_catch_up(struct rb_leaf *leaf)
     }
     for (uint64_t at = leaf->told > audience->first ? leaf->told : audience->first;
          at < log_end(audience); at++) {
-        const struct change *change = audience->log[at - audience->first];
+        const struct interest_update *change = audience->log[at - audience->first];
         struct rb_slice subject = rb_slice_of(change->text, change->subject_len);
         struct rb_slice queue = rb_slice_of(change->text + change->subject_len, change->queue_len);
         if ((change->views >> view_of(leaf) & 1) != 0 && change->but != leaf->end.origin) {
@@ -191,7 +192,7 @@ static void drop_changes(struct rb_leaf_audience *audience, uint64_t end)
 {
     uint32_t count = (uint32_t)(end - audience->first);
     for (uint32_t i = 0; i < count; i++) {
-        struct change *change = audience->log[i];
+        struct interest_update *change = audience->log[i];
         if (change->but != NULL) {
             rb_leaf_origin_release(audience->account, change->but);
         }
@@ -201,7 +202,8 @@ static void drop_changes(struct rb_leaf_audience *audience, uint64_t end)
     audience->first = end;
     audience->log_len -= count;
     if (count > 0) {
-        memmove(audience->log, audience->log + count, audience->log_len * sizeof(struct change *));
+        memmove(audience->log, audience->log + count,
+                audience->log_len * sizeof(struct interest_update *));
     }
 }
 
@@ -262,17 +264,17 @@ static void log_change(struct rb_leaf_audience *audience, uint32_t views,
     }
     bool room = audience->log_len < audience->log_cap ||
                 RB_GROW(core->budget, audience->log, audience->log_cap, 16);
-    struct change *change =
+    struct interest_update *change =
         room ? rb_alloc(core->budget, sizeof(*change) + news->subject.len + news->queue.len) : NULL;
     if (change == NULL) {
         lose_change(audience, views);
         return;
     }
-    *change = (struct change){ .but = news->entry == NULL ? NULL : news->entry->origin,
-                               .subject_len = (uint32_t)news->subject.len,
-                               .queue_len = (uint32_t)news->queue.len,
-                               .views = (uint8_t)views,
-                               .added = news->added };
+    *change = (struct interest_update){ .but = news->entry == NULL ? NULL : news->entry->origin,
+                                        .subject_len = (uint32_t)news->subject.len,
+                                        .queue_len = (uint32_t)news->queue.len,
+                                        .views = (uint8_t)views,
+                                        .added = news->added };
     struct rb_writer out = rb_writer_over(change->text, news->subject.len + news->queue.len);
     rb_write_slice(&out, news->subject);
     rb_write_slice(&out, news->queue);
@@ -452,7 +454,7 @@ static void replay_one(void *ctx, struct rb_slice subject, struct rb_slice queue
     }
 }
 
-static struct rb_sublist *sublist_of(const struct rb_leaf *leaf, enum part part)
+static struct rb_sublist *sublist_of(const struct rb_leaf *leaf, enum announce_part part)
 {
     const struct rb_account *account = leaf->audience->account;
     return part == PART_EXTRAS     ? leaf->audience->extras
@@ -583,7 +585,7 @@ static void free_audience(struct rb_leaf_audience *audience)
     rb_account_unfollow(audience->account);
     rb_chore_cancel(&audience->chore);
     drop_changes(audience, log_end(audience));
-    rb_free(budget, audience->log, audience->log_cap * sizeof(struct change *));
+    rb_free(budget, audience->log, audience->log_cap * sizeof(struct interest_update *));
     rb_sublist_destroy(audience->extras);
     rb_free(budget, audience, sizeof(*audience));
 }

@@ -9,13 +9,13 @@
 #include "cluster/leaf/leaf_inside.h"
 #include "core/account/mapping.h"
 
-struct names {
+struct lead_names {
     struct rb_slice subject, queue;
 };
 
 /* An item of leaf->leads. That with an empty subject stands for its group. */
-struct entry {
-    struct names names;
+struct lead_entry {
+    struct lead_names names;
     struct rb_list link;     /* in the group's `subjects`; a group is in leaf->lead_groups */
     struct rb_list subjects; /* of a group, like the next */
     uint32_t own_count;
@@ -25,17 +25,17 @@ struct entry {
 
 static uint64_t hash_entry(const void *item)
 {
-    const struct names *const names = item;
+    const struct lead_names *const names = item;
     return rb_leaf_hash_names(names->subject, names->queue);
 }
 
 static bool has_names(const void *item, struct rb_slice key)
 {
-    const struct names *const a = item, *const b = (const void *)key.ptr;
+    const struct lead_names *const a = item, *const b = (const void *)key.ptr;
     return rb_slice_equal(a->subject, b->subject) && rb_slice_equal(a->queue, b->queue);
 }
 
-static void drop(struct rb_leaf *leaf, struct entry *entry)
+static void drop(struct rb_leaf *leaf, struct lead_entry *entry)
 {
     (void)rb_map_remove(&leaf->leads, hash_entry(entry), entry);
     rb_list_remove(&entry->link);
@@ -44,11 +44,11 @@ static void drop(struct rb_leaf *leaf, struct entry *entry)
 }
 
 /* Finds the entry, or adds it to `list`. NULL: memory was refused, and the connection ends. */
-static struct entry *need(struct rb_leaf *leaf, struct rb_list *list, struct names names)
+static struct lead_entry *need(struct rb_leaf *leaf, struct rb_list *list, struct lead_names names)
 {
     const uint64_t hash = hash_entry(&names);
     const size_t len = names.subject.len + names.queue.len;
-    struct entry *entry = rb_map_find(&leaf->leads, hash, rb_slice_of(&names, sizeof(names)));
+    struct lead_entry *entry = rb_map_find(&leaf->leads, hash, rb_slice_of(&names, sizeof(names)));
     if (entry == NULL && (entry = rb_alloc(leaf->leads.budget, sizeof(*entry) + len)) != NULL) {
         struct rb_writer out = rb_writer_over(entry->text, len);
         rb_write_slice(&out, names.subject);
@@ -68,43 +68,44 @@ static struct entry *need(struct rb_leaf *leaf, struct rb_list *list, struct nam
     return entry;
 }
 
-static void drop_group(struct rb_leaf *leaf, struct entry *group)
+static void drop_group(struct rb_leaf *leaf, struct lead_entry *group)
 {
-    RB_LIST_EACH_SAFE (struct entry, entry, &group->subjects, link) {
+    RB_LIST_EACH_SAFE (struct lead_entry, entry, &group->subjects, link) {
         rb_leaf_send_interest(leaf, entry->names.subject, entry->names.queue, 0);
         drop(leaf, entry);
     }
     drop(leaf, group);
 }
 
-struct search {
+struct lead_search {
     struct rb_leaf *leaf;
-    struct entry *group;
+    struct lead_entry *group;
 };
 
 static void add_source(void *ctx, struct rb_slice source)
 {
-    const struct search *const search = ctx;
-    const struct names names = { source, search->group->names.queue };
-    struct entry *const entry = need(search->leaf, &search->group->subjects, names);
+    const struct lead_search *const search = ctx;
+    const struct lead_names names = { source, search->group->names.queue };
+    struct lead_entry *const entry = need(search->leaf, &search->group->subjects, names);
     if (entry != NULL && !entry->is_source) {
         entry->is_source = true;
         rb_leaf_send_interest(search->leaf, source, names.queue, 1);
     }
 }
 
-static void add_sources(struct rb_leaf *leaf, struct entry *group, struct rb_slice subject)
+static void add_sources(struct rb_leaf *leaf, struct lead_entry *group, struct rb_slice subject)
 {
     rb_mappings_visit_sources(leaf->link.conn.account->mappings, subject, add_source,
-                              &(struct search){ leaf, group });
+                              &(struct lead_search){ leaf, group });
 }
 
 void rb_leaf_leads_announce(struct rb_leaf *leaf, struct rb_slice subject, struct rb_slice queue,
                             bool wanted)
 {
-    struct entry *const group = need(leaf, &leaf->lead_groups, (struct names){ RB_S(""), queue });
-    struct entry *const entry =
-        group == NULL ? NULL : need(leaf, &group->subjects, (struct names){ subject, queue });
+    struct lead_entry *const group =
+        need(leaf, &leaf->lead_groups, (struct lead_names){ RB_S(""), queue });
+    struct lead_entry *const entry =
+        group == NULL ? NULL : need(leaf, &group->subjects, (struct lead_names){ subject, queue });
     if (entry == NULL) {
         return;
     }
@@ -123,8 +124,8 @@ void rb_leaf_leads_announce(struct rb_leaf *leaf, struct rb_slice subject, struc
 
 void rb_leaf_leads_remap(struct rb_leaf *leaf)
 {
-    RB_LIST_EACH (struct entry, group, &leaf->lead_groups, link) {
-        RB_LIST_EACH (const struct entry, entry, &group->subjects, link) {
+    RB_LIST_EACH (struct lead_entry, group, &leaf->lead_groups, link) {
+        RB_LIST_EACH (const struct lead_entry, entry, &group->subjects, link) {
             if (entry->is_own) {
                 add_sources(leaf, group, entry->names.subject);
             }
@@ -140,7 +141,7 @@ void rb_leaf_leads_begin(struct rb_leaf *leaf)
 
 void rb_leaf_leads_end(struct rb_leaf *leaf)
 {
-    RB_LIST_EACH_SAFE (struct entry, group, &leaf->lead_groups, link) {
+    RB_LIST_EACH_SAFE (struct lead_entry, group, &leaf->lead_groups, link) {
         drop_group(leaf, group);
     }
     rb_map_deinit(&leaf->leads);

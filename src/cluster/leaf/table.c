@@ -12,7 +12,7 @@
 #define BARRED_MAX 64
 
 /* The connections of one account to one origin. */
-struct group {
+struct seat_group {
     struct rb_leaf_seat *seats; /* at least one */
 };
 
@@ -40,13 +40,13 @@ static uint64_t seat_hash(const struct rb_leaf_seat *seat)
 
 static uint64_t group_hash(const void *item)
 {
-    return seat_hash(((const struct group *)item)->seats);
+    return seat_hash(((const struct seat_group *)item)->seats);
 }
 
 /* `key` is a seat. */
 static bool group_equal(const void *item, struct rb_slice key)
 {
-    const struct rb_leaf_seat *own = ((const struct group *)item)->seats,
+    const struct rb_leaf_seat *own = ((const struct seat_group *)item)->seats,
                               *seat = (const void *)key.ptr;
     return own->account == seat->account && rb_slice_equal(own->origin, seat->origin);
 }
@@ -92,14 +92,15 @@ void rb_leaf_table_destroy(struct rb_leaf_table *table)
 
 /* Connections */
 
-static struct group *find_group(const struct rb_leaf_table *table, const struct rb_leaf_seat *seat)
+static struct seat_group *find_group(const struct rb_leaf_table *table,
+                                     const struct rb_leaf_seat *seat)
 {
     return rb_map_find(&table->groups, seat_hash(seat), rb_slice_of(seat, sizeof(*seat)));
 }
 
 static enum rb_leaf_join add_group(struct rb_leaf_table *table, struct rb_leaf_seat *seat)
 {
-    struct group *group = rb_alloc(NULL, sizeof(*group));
+    struct seat_group *group = rb_alloc(NULL, sizeof(*group));
     if (group != NULL) {
         group->seats = seat;
         if (rb_map_insert(&table->groups, seat_hash(seat), group) == RB_OK) {
@@ -110,7 +111,7 @@ static enum rb_leaf_join add_group(struct rb_leaf_table *table, struct rb_leaf_s
     return RB_LEAF_NO_MEMORY;
 }
 
-static enum rb_leaf_join join_group(struct rb_leaf_table *table, struct group *group,
+static enum rb_leaf_join join_group(struct rb_leaf_table *table, struct seat_group *group,
                                     struct rb_leaf_seat *seat)
 {
     enum rb_leaf_join result = RB_LEAF_JOINED;
@@ -142,7 +143,7 @@ enum rb_leaf_join rb_leaf_table_join(struct rb_leaf_table *table, struct rb_leaf
     rb_list_init(&seat->replaced);
     seat->next = NULL;
     pthread_mutex_lock(&table->lock);
-    struct group *group = find_group(table, seat);
+    struct seat_group *group = find_group(table, seat);
     enum rb_leaf_join result =
         group == NULL ? add_group(table, seat) : join_group(table, group, seat);
     pthread_mutex_unlock(&table->lock);
@@ -152,7 +153,7 @@ enum rb_leaf_join rb_leaf_table_join(struct rb_leaf_table *table, struct rb_leaf
 void rb_leaf_table_leave(struct rb_leaf_table *table, struct rb_leaf_seat *seat)
 {
     pthread_mutex_lock(&table->lock);
-    struct group *group = find_group(table, seat);
+    struct seat_group *group = find_group(table, seat);
     if (group->seats == seat && seat->next == NULL) {
         (void)rb_map_remove(&table->groups, seat_hash(seat), group);
         rb_free(NULL, group, sizeof(*group));

@@ -17,13 +17,13 @@
 #include "json/tree.h"
 #include "proto/subject.h"
 
-enum kind { EXEMPT, EVENT, REQUEST };
+enum subject_kind { EXEMPT, EVENT, REQUEST };
 
 /* Subjects whose messages concern one account. */
 struct scope {
     struct rb_slice pattern;
     uint32_t position; /* of the name among the tokens, from 1; 0: only the document has it */
-    enum kind kind;
+    enum subject_kind kind;
     bool opaque; /* the body is an application's */
 };
 
@@ -110,8 +110,8 @@ static bool is_of_operator(const struct rb_msg *msg)
 }
 
 /* Invariants 1 to 3. Empty: the message does not cross. */
-static struct rb_slice name_beyond(const struct crossing *c, struct rb_slice name, enum kind kind,
-                                   char text[RB_UNBOUND_NAME_MAX])
+static struct rb_slice name_beyond(const struct crossing *c, struct rb_slice name,
+                                   enum subject_kind kind, char text[RB_UNBOUND_NAME_MAX])
 {
     const struct rb_slice bound = rb_leaf_bound_name(c->leaf, name, c->out);
     if (is_token(bound) || rb_slice_equal(bound, name)) {
@@ -128,7 +128,7 @@ static struct rb_slice name_beyond(const struct crossing *c, struct rb_slice nam
 /* The parts of a message. Each function returns false if the message does not cross. */
 
 static bool translate_member(const struct crossing *c, json_t *object, const char *key,
-                             enum kind kind, bool *changed)
+                             enum subject_kind kind, bool *changed)
 {
     char text[RB_UNBOUND_NAME_MAX];
     const struct rb_slice name = rb_slice_text(json_string_value(json_object_get(object, key)));
@@ -164,7 +164,7 @@ static bool set_body(const struct crossing *c, const json_t *root)
     return take_buf(c->to, buf) && len > 0;
 }
 
-static bool translate_body(const struct crossing *c, enum kind kind)
+static bool translate_body(const struct crossing *c, enum subject_kind kind)
 {
     const struct rb_slice body = rb_msg_body(&c->to->msg);
     json_t *const root = rb_json_load(body);

@@ -175,16 +175,16 @@ bool rb_discovery_is_shared(struct rb_members *members, const struct rb_endpoint
     return shared;
 }
 
-struct verdict {
+struct discovery_result {
     bool complete;
     bool others; /* it has led to another server */
     bool shared; /* to several at one address */
     bool alone;  /* it waits for another server (invariant 4) */
 };
 
-static struct verdict assess(const struct rb_members *members, const struct target *target)
+static struct discovery_result assess(const struct rb_members *members, const struct target *target)
 {
-    struct verdict verdict = { .complete = false };
+    struct discovery_result verdict = { .complete = false };
     const struct rb_discovered *first = NULL;
     bool several = false, untried = false, waits = false, listener = true;
     bool has[2] = { false, false }, lacks[2] = { false, false }; /* IPv4, IPv6 */
@@ -230,7 +230,7 @@ bool rb_discovery_founders(struct rb_members *members, void (*visit)(void *ctx, 
     pthread_mutex_lock(&members->lock);
     for (uint32_t i = 0; i < members->target_count; i++) {
         const struct target *target = &members->targets[i];
-        struct verdict verdict = assess(members, target);
+        struct discovery_result verdict = assess(members, target);
         complete &= verdict.complete;
         others |= verdict.others;
         shared |= verdict.shared;
@@ -272,7 +272,7 @@ void rb_discovery_missing(struct rb_members *members, char *out, size_t cap)
     pthread_mutex_lock(&members->lock);
     for (uint32_t i = 0; i < members->target_count; i++) {
         const struct target *target = &members->targets[i];
-        struct verdict verdict = assess(members, target);
+        struct discovery_result verdict = assess(members, target);
         size_t len = strlen(out);
         if (target->why[0] != '\0') {
             say(out, cap, target, NULL, target->why);

@@ -8,7 +8,7 @@
 #include "cluster/link/options.h"
 #include "proto/info.h"
 
-struct remote {
+struct remote_cluster {
     struct rb_gateway_about about;
     uint64_t order;                     /* of its last change that others are told of */
     _Atomic uint64_t msgs[2], bytes[2]; /* inbound, outbound */
@@ -25,7 +25,7 @@ struct rb_gateway_table {
     struct rb_login_mark mark;
     bool demands_mark;
     uint64_t order;
-    struct remote remotes[RB_GATEWAYS_MAX];
+    struct remote_cluster remotes[RB_GATEWAYS_MAX];
     struct rb_gateway_shared shared;
 };
 
@@ -70,9 +70,9 @@ void rb_gateway_table_notify(struct rb_gateway_table *table)
 }
 
 /* Takes the lock, and returns the cluster; NULL: it is gone. */
-static struct remote *lock(struct rb_gateway_table *table, struct rb_gateway_ref ref)
+static struct remote_cluster *lock(struct rb_gateway_table *table, struct rb_gateway_ref ref)
 {
-    struct remote *remote = &table->remotes[ref.number];
+    struct remote_cluster *remote = &table->remotes[ref.number];
     pthread_mutex_lock(&table->lock);
     return remote->about.ref.generation == ref.generation ? remote : NULL;
 }
@@ -87,7 +87,7 @@ static void unlock(struct rb_gateway_table *table, bool changed)
 
 struct rb_gateway_about rb_gateway_table_get(struct rb_gateway_table *table, uint32_t number)
 {
-    const struct remote *remote = &table->remotes[number];
+    const struct remote_cluster *remote = &table->remotes[number];
     pthread_mutex_lock(&table->lock);
     struct rb_gateway_about about = remote->about;
     pthread_mutex_unlock(&table->lock);
@@ -133,7 +133,7 @@ bool rb_gateway_endpoint(struct rb_slice url, struct rb_endpoint *ret_endpoint)
     return rb_endpoint_parse(rb_slice_text(text), ret_endpoint);
 }
 
-static void add_url(struct remote *remote, struct rb_slice url)
+static void add_url(struct remote_cluster *remote, struct rb_slice url)
 {
     struct rb_endpoint endpoint;
     if (remote->url_count == RB_GATEWAY_URLS_MAX ||
@@ -152,14 +152,14 @@ static void add_url(struct remote *remote, struct rb_slice url)
     remote->url_count++;
 }
 
-static void add_urls(struct remote *remote, const struct rb_info *info)
+static void add_urls(struct remote_cluster *remote, const struct rb_info *info)
 {
     for (uint32_t i = 0; i < info->gateway_urls.count && i < RB_GATEWAY_URLS_MAX; i++) {
         add_url(remote, info->gateway_urls.items[i]);
     }
 }
 
-static void keep_urls(struct remote *remote, uint32_t count)
+static void keep_urls(struct remote_cluster *remote, uint32_t count)
 {
     remote->url_bytes = 0;
     for (remote->url_count = 0; remote->url_count < count; remote->url_count++) {
@@ -167,7 +167,7 @@ static void keep_urls(struct remote *remote, uint32_t count)
     }
 }
 
-static void copy_urls(const struct remote *remote, struct rb_gateway_urls *urls)
+static void copy_urls(const struct remote_cluster *remote, struct rb_gateway_urls *urls)
 {
     memcpy(urls->name, remote->about.name, sizeof(urls->name));
     memcpy(urls->text, remote->urls, remote->url_bytes);
@@ -189,15 +189,15 @@ void rb_gateway_table_urls(struct rb_gateway_table *table, uint32_t number,
 /* Clusters come and go */
 
 /* Returns the cluster of that name, which gets a number if `may_add`; NULL: it has none. */
-static struct remote *find_cluster(struct rb_gateway_table *table, struct rb_slice name,
-                                   bool may_add)
+static struct remote_cluster *find_cluster(struct rb_gateway_table *table, struct rb_slice name,
+                                           bool may_add)
 {
-    struct remote *unused = NULL;
+    struct remote_cluster *unused = NULL;
     if (!is_word(name) || rb_is_text(table->name, name)) {
         return NULL;
     }
     for (uint32_t i = RB_GATEWAYS_MAX; i-- > 0;) {
-        struct remote *remote = &table->remotes[i];
+        struct remote_cluster *remote = &table->remotes[i];
         if (rb_is_text(remote->about.name, name)) {
             return remote;
         }
@@ -211,7 +211,7 @@ static struct remote *find_cluster(struct rb_gateway_table *table, struct rb_sli
     return unused;
 }
 
-static void clear(struct remote *remote)
+static void clear(struct remote_cluster *remote)
 {
     remote->about = (struct rb_gateway_about){ .ref = remote->about.ref };
     remote->about.ref.generation++;
@@ -229,7 +229,7 @@ bool rb_gateway_table_configure(struct rb_gateway_table *table, const char *name
     struct rb_gateway_urls before;
     char text[RB_ENDPOINT_TEXT_MAX];
     pthread_mutex_lock(&table->lock);
-    struct remote *remote = find_cluster(table, rb_slice_text(name), true);
+    struct remote_cluster *remote = find_cluster(table, rb_slice_text(name), true);
     if (remote != NULL) {
         copy_urls(remote, &before);
         keep_urls(remote, 0);
@@ -249,7 +249,7 @@ bool rb_gateway_table_configure(struct rb_gateway_table *table, const char *name
 
 void rb_gateway_table_remove(struct rb_gateway_table *table, struct rb_gateway_ref ref)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     if (remote != NULL) {
         clear(remote);
     }
@@ -258,7 +258,7 @@ void rb_gateway_table_remove(struct rb_gateway_table *table, struct rb_gateway_r
 
 bool rb_gateway_table_forget(struct rb_gateway_table *table, struct rb_gateway_ref ref)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     bool goes = remote != NULL && !remote->about.configured && remote->about.inbound_count == 0;
     if (goes) {
         clear(remote);
@@ -269,7 +269,7 @@ bool rb_gateway_table_forget(struct rb_gateway_table *table, struct rb_gateway_r
 
 void rb_gateway_table_drop_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     if (remote != NULL) {
         keep_urls(remote, remote->configured_count);
     }
@@ -292,9 +292,10 @@ uint64_t rb_gateway_table_logins(const struct rb_gateway_table *table)
     return count - (count > 0);
 }
 
-static struct remote *learn(struct rb_gateway_table *table, const struct rb_info *info)
+static struct remote_cluster *learn(struct rb_gateway_table *table, const struct rb_info *info)
 {
-    struct remote *remote = find_cluster(table, info->gateway, !table->options.reject_unknown);
+    struct remote_cluster *remote =
+        find_cluster(table, info->gateway, !table->options.reject_unknown);
     if (remote != NULL && remote->about.outbound.cid == 0) { /* else its server knows better */
         add_urls(remote, info);
     }
@@ -305,17 +306,17 @@ void rb_gateway_table_learn(struct rb_gateway_table *table, const struct rb_info
 {
     pthread_mutex_lock(&table->lock);
     const bool ignored = table->demands_mark && rb_login_mark_differs(&table->mark, info->nonce);
-    const struct remote *remote = ignored ? NULL : learn(table, info);
+    const struct remote_cluster *remote = ignored ? NULL : learn(table, info);
     unlock(table, remote != NULL && remote->about.outbound.cid == 0);
 }
 
 bool rb_gateway_table_gossip(struct rb_gateway_table *table, uint64_t *after,
                              struct rb_gateway_urls *urls, struct rb_info *info)
 {
-    const struct remote *next = NULL;
+    const struct remote_cluster *next = NULL;
     pthread_mutex_lock(&table->lock);
     for (uint32_t i = 0; i < RB_GATEWAYS_MAX && *after < table->order; i++) {
-        const struct remote *remote = &table->remotes[i];
+        const struct remote_cluster *remote = &table->remotes[i];
         if (remote->about.outbound.cid != 0 && remote->order > *after &&
             (next == NULL || remote->order < next->order)) {
             next = remote;
@@ -340,7 +341,7 @@ bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_inf
                              struct rb_gateway_ref *ret_ref)
 {
     pthread_mutex_lock(&table->lock);
-    struct remote *remote = learn(table, info);
+    struct remote_cluster *remote = learn(table, info);
     if (remote != NULL) {
         struct rb_gateway_about *about = &remote->about;
         about->inbound_count++;
@@ -362,7 +363,7 @@ bool rb_gateway_table_arrive(struct rb_gateway_table *table, const struct rb_inf
 
 void rb_gateway_table_depart(struct rb_gateway_table *table, struct rb_gateway_ref ref)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     if (remote != NULL) {
         remote->about.inbound_count--;
     }
@@ -372,7 +373,7 @@ void rb_gateway_table_depart(struct rb_gateway_table *table, struct rb_gateway_r
 void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gateway_ref ref,
                                    const struct rb_gateway_outbound *outbound)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     if (remote != NULL) {
         remote->order = remote->about.outbound.cid == 0 ? ++table->order : remote->order;
         remote->about.outbound = *outbound;
@@ -383,7 +384,7 @@ void rb_gateway_table_set_outbound(struct rb_gateway_table *table, struct rb_gat
 void rb_gateway_table_set_urls(struct rb_gateway_table *table, struct rb_gateway_ref ref,
                                const struct rb_info *info)
 {
-    struct remote *remote = lock(table, ref);
+    struct remote_cluster *remote = lock(table, ref);
     bool sets = remote != NULL && info->gateway_urls.count > 0;
     if (sets) {
         keep_urls(remote, remote->configured_count);
@@ -410,7 +411,7 @@ void rb_gateway_table_set_shared(struct rb_gateway_table *table,
 void rb_gateway_table_count(struct rb_gateway_table *table, uint32_t number, bool outbound,
                             uint64_t msgs, uint64_t bytes)
 {
-    struct remote *remote = &table->remotes[number];
+    struct remote_cluster *remote = &table->remotes[number];
     atomic_fetch_add_explicit(&remote->msgs[outbound], msgs, memory_order_relaxed);
     atomic_fetch_add_explicit(&remote->bytes[outbound], bytes, memory_order_relaxed);
 }

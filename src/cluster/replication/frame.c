@@ -44,17 +44,17 @@ void rb_frame_reader_deinit(struct rb_frame_reader *reader)
     }
 }
 
-struct head {
+struct frame_head {
     uint64_t checksum;
     uint32_t len;
     uint8_t version, kind;
     uint16_t home;
 };
 
-static struct head read_head(const uint8_t *frame)
+static struct frame_head read_head(const uint8_t *frame)
 {
     struct rb_reader in = rb_reader_over(rb_slice_of(frame, RB_FRAME_HEAD_BYTES));
-    struct head head = { .checksum = rb_read_u64(&in) };
+    struct frame_head head = { .checksum = rb_read_u64(&in) };
     head.len = rb_read_u32(&in);
     head.version = rb_read_u8(&in);
     head.kind = rb_read_u8(&in);
@@ -65,7 +65,7 @@ static struct head read_head(const uint8_t *frame)
 /* Returns the bytes of the frame; 0: its head is wrong. */
 static size_t frame_bytes(struct rb_frame_reader *reader, const uint8_t *frame)
 {
-    struct head head = read_head(frame);
+    struct frame_head head = read_head(frame);
     if (head.version != RB_FRAME_VERSION) {
         reader->wrong = "unknown version";
     } else if (head.len > RB_REPLICATION_FRAME_MAX) {
@@ -79,7 +79,7 @@ static size_t frame_bytes(struct rb_frame_reader *reader, const uint8_t *frame)
 static enum rb_frame_read check_frame(struct rb_frame_reader *reader, const uint8_t *frame,
                                       struct rb_frame *ret_frame)
 {
-    struct head head = read_head(frame);
+    struct frame_head head = read_head(frame);
     if (head.checksum !=
         checksum_of(frame, RB_FRAME_HEAD_BYTES + (size_t)head.len, reader->place)) {
         reader->wrong = "wrong checksum";

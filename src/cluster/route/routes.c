@@ -12,7 +12,7 @@
 
 #define SWEEP_STEPS 16u /* between two looks at the mail */
 
-struct lost {
+struct lost_route {
     struct rb_list item;
     struct rb_joined joined;
 };
@@ -21,7 +21,7 @@ struct lost {
 
 void rb_routes_lose(struct rb_routes *routes, const struct rb_joined *joined)
 {
-    struct lost *lost = rb_alloc(routes->core->budget, sizeof(*lost));
+    struct lost_route *lost = rb_alloc(routes->core->budget, sizeof(*lost));
     if (lost == NULL) { /* at once: the worst result is a message without subscribers */
         rb_members_lose(routes->members, joined);
         return;
@@ -120,7 +120,7 @@ static void update_peers(struct rb_routes *routes)
 bool rb_routes_update(struct rb_routes *routes)
 {
     for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
-        struct lost *lost = RB_CONTAINER(item, struct lost, item);
+        struct lost_route *lost = RB_CONTAINER(item, struct lost_route, item);
         rb_members_lose(routes->members, &lost->joined);
         rb_free(routes->core->budget, lost, sizeof(*lost));
     }
@@ -265,7 +265,8 @@ void rb_routes_deinit(struct rb_routes *routes)
 {
     rb_chore_cancel(&routes->sweep);
     for (struct rb_list *item; (item = rb_list_pop(&routes->lost)) != NULL;) {
-        rb_free(routes->core->budget, RB_CONTAINER(item, struct lost, item), sizeof(struct lost));
+        rb_free(routes->core->budget, RB_CONTAINER(item, struct lost_route, item),
+                sizeof(struct lost_route));
     }
     rb_routes_drop_urls(routes);
     rb_routes_drop_permissions(routes);

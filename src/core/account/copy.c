@@ -18,7 +18,7 @@
 #define FEW_STEPS 16    /* between two looks at the leaf nodes' log */
 #define KEY_STEPS 4
 
-enum stage { CHECKS_CLUSTER, CHECKS_GATEWAYS, CHECKS_LEAFS, COPIES, DONE };
+enum copy_stage { CHECKS_CLUSTER, CHECKS_GATEWAYS, CHECKS_LEAFS, COPIES, DONE };
 _Static_assert((int)CHECKS_GATEWAYS == RB_OF_GATEWAYS && (int)CHECKS_LEAFS == RB_OF_LEAFS,
                "a stage that checks is the kind of its keys");
 
@@ -27,7 +27,7 @@ struct rb_account_copy {
     struct rb_chore chore;
     struct rb_sublist_walk own;
     struct rb_interest_walk shared;
-    enum stage stage;
+    enum copy_stage stage;
     bool follows, with_leafs;
 };
 

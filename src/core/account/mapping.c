@@ -21,14 +21,14 @@
 
 #define SOURCE_MAX 1024 /* a longer pattern is not narrowed */
 
-struct choice {
+struct weighted_transform {
     struct rb_transform *transform;
     uint32_t until; /* of 100; cumulative */
 };
 
 struct mapping {
     struct rb_transform *original; /* the source mapped to itself */
-    struct choice *choices;
+    struct weighted_transform *choices;
     uint32_t choice_count, index;
     bool loses; /* invariant 2 */
 };
@@ -147,7 +147,7 @@ static enum rb_err make_mapping(const struct rb_mapping *from, struct rb_slice c
             continue;
         }
         until += target->weight;
-        mapping->choices[mapping->choice_count++] = (struct choice){ transform, until };
+        mapping->choices[mapping->choice_count++] = (struct weighted_transform){ transform, until };
     }
     return RB_OK;
 }

@@ -29,34 +29,34 @@
 #define END UINT32_MAX
 #define DEEP 63 /* depths from here on share a bit */
 
-struct key {
+struct prefix_key {
     uint32_t hash, next;
     uint32_t prefix_len;
 };
 
 struct list {
     const struct rb_perm_entry *entries;
-    struct key *keys;
+    struct prefix_key *keys;
     uint32_t *slots;
     uint32_t count, slot_mask;
     bool set, has_literal;
     uint64_t depths; /* bit n: an entry has n literal tokens before its first wildcard */
 };
 
-struct answer {
+struct cached_permission {
     uint32_t tag;
     uint16_t len; /* 0: empty */
     bool allowed;
     uint8_t text[CACHE_TEXT_MAX];
 };
-_Static_assert(sizeof(struct answer) == 128, "an answer is two cache lines");
+_Static_assert(sizeof(struct cached_permission) == 128, "an answer is two cache lines");
 
 struct rb_perms {
     struct rb_budget *budget;
     uint32_t ref_count;
     bool publish_all;
     struct list publish_allow, publish_deny, subscribe_allow, subscribe_deny;
-    struct answer *answers;
+    struct cached_permission *answers;
     uint32_t answer_mask, replaced, retry_wait;
     size_t bytes;
     struct rb_permissions source;
@@ -123,7 +123,7 @@ static void file_entry(struct list *list, uint32_t index)
         list->depths |= UINT64_C(1) << (depth < DEEP ? depth : DEEP);
     }
     struct rb_slice prefix = rb_slice_of(subject.ptr, len);
-    struct key *key = &list->keys[index];
+    struct prefix_key *key = &list->keys[index];
     key->hash = hash_of(prefix);
     key->prefix_len = (uint32_t)len;
     uint32_t *slot = find_slot(list, key->hash, prefix);
@@ -207,7 +207,7 @@ static uint32_t slots_for(uint32_t count)
 static size_t list_bytes(const struct rb_perm_list *from)
 {
     size_t bytes = align8(from->count * sizeof(struct rb_perm_entry)) +
-                   align8(from->count * sizeof(struct key)) +
+                   align8(from->count * sizeof(struct prefix_key)) +
                    align8(slots_for(from->count) * sizeof(uint32_t));
     for (uint32_t i = 0; i < from->count; i++) {
         bytes += align8(from->entries[i].subject.len + from->entries[i].queue.len);
@@ -242,7 +242,7 @@ static void make_list(struct list *list, struct rb_perm_list *copy, const struct
     uint32_t slots = slots_for(from->count);
     struct rb_perm_entry *entries = take(at, from->count * sizeof(*entries));
     list->entries = entries;
-    list->keys = take(at, from->count * sizeof(struct key));
+    list->keys = take(at, from->count * sizeof(struct prefix_key));
     list->slots = take(at, slots * sizeof(uint32_t));
     list->slot_mask = slots - 1;
     list->count = from->count;
@@ -292,7 +292,7 @@ struct rb_perms *rb_perms_hold(struct rb_perms *perms)
 
 static size_t cache_bytes(uint32_t answer_mask)
 {
-    return ((size_t)answer_mask + 1) * sizeof(struct answer);
+    return ((size_t)answer_mask + 1) * sizeof(struct cached_permission);
 }
 
 void rb_perms_release(struct rb_perms *perms)
@@ -326,13 +326,13 @@ static void grow_cache(struct rb_perms *perms)
     uint32_t old_cap = perms->answers == NULL ? 0 : perms->answer_mask + 1;
     uint32_t cap = old_cap == 0 ? CACHE_MIN : 2 * old_cap;
     perms->replaced = 0;
-    struct answer *answers = rb_alloc(perms->budget, cache_bytes(cap - 1));
+    struct cached_permission *answers = rb_alloc(perms->budget, cache_bytes(cap - 1));
     if (answers == NULL) {
         perms->retry_wait = RETRY;
         return;
     }
     for (uint32_t i = 0; i < old_cap; i++) {
-        const struct answer *answer = &perms->answers[i];
+        const struct cached_permission *answer = &perms->answers[i];
         if (answer->len > 0) {
             answers[answer->tag & (cap - 1)] = *answer;
         }
@@ -353,7 +353,7 @@ static void remember(struct rb_perms *perms, uint32_t tag, struct rb_slice subje
     if (perms->answers == NULL) {
         return;
     }
-    struct answer *answer = &perms->answers[tag & perms->answer_mask];
+    struct cached_permission *answer = &perms->answers[tag & perms->answer_mask];
     perms->replaced += answer->len > 0 ? 1 : 0;
     answer->tag = tag;
     answer->len = (uint16_t)subject.len;
@@ -371,7 +371,7 @@ bool rb_perms_publish(struct rb_perms *perms, struct rb_slice subject)
     }
     uint32_t tag = hash_of(subject);
     if (perms->answers != NULL) {
-        const struct answer *answer = &perms->answers[tag & perms->answer_mask];
+        const struct cached_permission *answer = &perms->answers[tag & perms->answer_mask];
         if (answer->tag == tag && answer->len == subject.len &&
             memcmp(answer->text, subject.ptr, subject.len) == 0) {
             return answer->allowed;

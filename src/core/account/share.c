@@ -374,7 +374,7 @@ void rb_account_unwatch(struct rb_account *account, struct rb_slice subject)
 
 /* Walks */
 
-struct visitor {
+struct share_visitor {
     const struct rb_core *core;
     rb_interest_visit visit;
     void *ctx;
@@ -383,7 +383,7 @@ struct visitor {
 static void visit_own(void *ctx, struct rb_slice subject, struct rb_slice queue, uint32_t local,
                       const uint32_t *remote_weight)
 {
-    const struct visitor *visitor = ctx;
+    const struct share_visitor *visitor = ctx;
     if (rb_queue_kind(queue) == RB_QUEUE_SERVER) {
         visitor->visit(visitor->ctx,
                        &(struct rb_interest_key){ .subject = subject, .queue = queue },
@@ -398,7 +398,7 @@ bool rb_account_walk_on(struct rb_account *account, struct rb_account_walk *walk
         if (walk->own.sublist == NULL && account->sublist != NULL) {
             rb_sublist_walk_begin(&walk->own, account->sublist);
         }
-        struct visitor visitor = { account->core, visit, ctx };
+        struct share_visitor visitor = { account->core, visit, ctx };
         if (rb_sublist_walk_on(&walk->own, visit_own, &visitor, steps)) {
             return true;
         }

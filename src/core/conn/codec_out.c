@@ -256,7 +256,7 @@ static bool pack_output(struct rb_conn *conn)
 
 /* WebSocket frames */
 
-struct frame {
+struct ws_frame {
     uint8_t opcode;
     bool continues, more, compressed;
     size_t bytes;
@@ -278,7 +278,7 @@ static bool put_record(struct rb_conn *conn, struct rb_slice record)
 }
 
 /* Copies a frame to the wire, a record at a time; `slices` have frame.bytes together. */
-static bool put_frame(struct rb_conn *conn, struct frame frame, const struct rb_slice *slices,
+static bool put_frame(struct rb_conn *conn, struct ws_frame frame, const struct rb_slice *slices,
                       uint32_t count)
 {
     uint8_t record[RECORD_BYTES], mask[4];
@@ -314,7 +314,8 @@ bool rb_codec_put_control(struct rb_conn *conn, uint8_t opcode, uint16_t code, s
     uint8_t unmasked[RB_WS_HEADER_MAX + 125];
     size_t len = rb_ws_control(unmasked, opcode, code, body);
     struct rb_slice payload = rb_slice_of(unmasked + HEAD_BYTES, len - HEAD_BYTES);
-    return put_frame(conn, (struct frame){ .opcode = opcode, .bytes = payload.len }, &payload, 1);
+    return put_frame(conn, (struct ws_frame){ .opcode = opcode, .bytes = payload.len }, &payload,
+                     1);
 }
 
 /* Sends the first `bytes` of output as one deflated message. */
@@ -336,11 +337,11 @@ static bool compress_output(struct rb_conn *conn, uint64_t bytes)
     for (uint32_t at = 0; put && at < packed->len;) {
         uint32_t len = packed->len - at < frame_max ? packed->len - at : frame_max;
         struct rb_slice payload = rb_slice_of(packed->data + at, len);
-        struct frame frame = { .opcode = RB_WS_OP_BINARY,
-                               .continues = at > 0,
-                               .more = at + len < packed->len,
-                               .compressed = true,
-                               .bytes = len };
+        struct ws_frame frame = { .opcode = RB_WS_OP_BINARY,
+                                  .continues = at > 0,
+                                  .more = at + len < packed->len,
+                                  .compressed = true,
+                                  .bytes = len };
         put = put_frame(conn, frame, &payload, 1);
         at += len;
     }
@@ -353,7 +354,7 @@ static bool copy_output(struct rb_conn *conn, uint64_t bytes)
 {
     struct front front;
     find_front(conn, bytes, &front);
-    bool put = put_frame(conn, (struct frame){ .opcode = RB_WS_OP_BINARY, .bytes = front.bytes },
+    bool put = put_frame(conn, (struct ws_frame){ .opcode = RB_WS_OP_BINARY, .bytes = front.bytes },
                          front.slices, front.count);
     take_front(conn, front.bytes);
     return put;

@@ -9,7 +9,7 @@
 #define REFUSALS_MAX 8192u /* nats.go has at most 4,000 publishes in flight */
 
 /* nats.go repeats after 250 ms. On a thin line the repeat of a chunk waits behind megabytes of later ones. */
-enum kind { PLAIN, OF_OBJECT, KIND_COUNT };
+enum refusal_kind { PLAIN, OF_OBJECT, KIND_COUNT };
 static const uint64_t lifetimes_ns[KIND_COUNT] = { 5 * RB_SECOND_NS, 3600 * RB_SECOND_NS };
 
 struct refusal {
@@ -65,7 +65,7 @@ static bool has_order(const struct rb_msg *msg)
            !rb_slice_starts(msg->subject, RB_S("$SYS."));
 }
 
-static enum kind kind_of(const struct rb_msg *msg)
+static enum refusal_kind kind_of(const struct rb_msg *msg)
 {
     return rb_slice_starts(msg->subject, RB_S("$O.")) ? OF_OBJECT : PLAIN;
 }
@@ -104,7 +104,7 @@ static void trim(struct rb_conn *conn, uint32_t count_max)
 }
 
 /* Finds or adds an entry, and makes it the newest. NULL: memory was refused. */
-static struct refusal *renew(struct rb_conn *conn, uint64_t key, enum kind kind)
+static struct refusal *renew(struct rb_conn *conn, uint64_t key, enum refusal_kind kind)
 {
     struct refusal *entry = find(conn, key);
     if (entry != NULL) {
@@ -173,7 +173,7 @@ bool rb_refusals_add(struct rb_conn *conn, const struct rb_account *account,
         rb_list_init(&conn->refusals->by_age[OF_OBJECT]);
     }
     /* Chunks take at most half of the room, so that trim() displaces none of them. */
-    const enum kind kind = kind_of(msg);
+    const enum refusal_kind kind = kind_of(msg);
     if (kind == OF_OBJECT && conn->refusals->entries.count >= REFUSALS_MAX / 2) {
         return false;
     }

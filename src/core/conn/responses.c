@@ -13,7 +13,7 @@
 
 #define ENTRIES_MAX 16384
 
-struct entry {
+struct response_entry {
     struct rb_list link;
     uint64_t since_ns;
     int64_t used;
@@ -28,17 +28,17 @@ struct rb_responses {
 
 static bool entry_equal(const void *item, struct rb_slice key)
 {
-    const struct entry *entry = item;
+    const struct response_entry *entry = item;
     return rb_slice_equal(rb_slice_of(entry->reply, entry->reply_len), key);
 }
 
 static uint64_t entry_hash(const void *item)
 {
-    const struct entry *entry = item;
+    const struct response_entry *entry = item;
     return rb_slice_hash(rb_slice_of(entry->reply, entry->reply_len));
 }
 
-static void remove_entry(struct rb_conn *conn, struct entry *entry)
+static void remove_entry(struct rb_conn *conn, struct response_entry *entry)
 {
     bool found = rb_map_remove(&conn->responses->map, entry_hash(entry), entry);
     rb_assert(found);
@@ -46,7 +46,7 @@ static void remove_entry(struct rb_conn *conn, struct entry *entry)
     rb_free(conn->core->budget, entry, sizeof(*entry) + entry->reply_len);
 }
 
-static bool expired(const struct rb_conn *conn, const struct entry *entry, int64_t ttl_ns)
+static bool expired(const struct rb_conn *conn, const struct response_entry *entry, int64_t ttl_ns)
 {
     return ttl_ns >= 0 && conn->core->now_ns >= entry->since_ns + (uint64_t)ttl_ns;
 }
@@ -55,7 +55,8 @@ static void prune(struct rb_conn *conn, int64_t ttl_ns)
 {
     struct rb_responses *responses = conn->responses;
     while (!rb_list_empty(&responses->order)) {
-        struct entry *oldest = RB_CONTAINER(responses->order.next, struct entry, link);
+        struct response_entry *oldest =
+            RB_CONTAINER(responses->order.next, struct response_entry, link);
         if (!expired(conn, oldest, ttl_ns) && responses->map.count < ENTRIES_MAX) {
             return;
         }
@@ -85,7 +86,7 @@ void rb_conn_allow_response(struct rb_conn *conn, struct rb_slice reply)
     }
     prune(conn, ttl_ns);
     struct rb_responses *responses = conn->responses;
-    struct entry *entry = rb_map_find(&responses->map, rb_slice_hash(reply), reply);
+    struct response_entry *entry = rb_map_find(&responses->map, rb_slice_hash(reply), reply);
     if (entry == NULL) {
         entry = rb_alloc(conn->core->budget, sizeof(*entry) + reply.len);
         if (entry == NULL) {
@@ -111,7 +112,8 @@ bool rb_conn_use_response(struct rb_conn *conn, struct rb_slice subject)
     if (conn->responses == NULL || !rb_perms_responses(conn->perms, &max, &ttl_ns)) {
         return false;
     }
-    struct entry *entry = rb_map_find(&conn->responses->map, rb_slice_hash(subject), subject);
+    struct response_entry *entry =
+        rb_map_find(&conn->responses->map, rb_slice_hash(subject), subject);
     if (entry == NULL) {
         return false;
     }
@@ -130,7 +132,7 @@ void rb_conn_drop_responses(struct rb_conn *conn)
         return;
     }
     while (!rb_list_empty(&responses->order)) {
-        remove_entry(conn, RB_CONTAINER(responses->order.next, struct entry, link));
+        remove_entry(conn, RB_CONTAINER(responses->order.next, struct response_entry, link));
     }
     rb_map_deinit(&responses->map);
     rb_free(conn->core->budget, responses, sizeof(*responses));

@@ -88,7 +88,7 @@ static struct rb_slice name_of(const struct rb_conn *conn)
 }
 
 /* A message that requests a trace, and its origin. */
-struct origin {
+struct trace_origin {
     struct rb_conn *conn;
     struct rb_account *account;
     enum rb_trace_kind kind;
@@ -97,7 +97,8 @@ struct origin {
 };
 
 /* Writes the members of the ingress event. An error may still be added (rb_trace_violation). */
-static bool write_ingress(struct rb_trace *trace, const struct origin *from, struct rb_slice error)
+static bool write_ingress(struct rb_trace *trace, const struct trace_origin *from,
+                          struct rb_slice error)
 {
     struct rb_out *const out = &trace->ingress;
     set_type(trace, out, "in");
@@ -248,7 +249,7 @@ static bool says_yes(struct rb_slice value)
            rb_slice_equal_fold(value, RB_S("on"));
 }
 
-static struct rb_trace *make_trace(const struct origin *from, struct rb_slice header,
+static struct rb_trace *make_trace(const struct trace_origin *from, struct rb_slice header,
                                    struct rb_slice error, const struct rb_trace_wish *wish,
                                    bool only)
 {
@@ -271,7 +272,7 @@ static struct rb_trace *make_trace(const struct origin *from, struct rb_slice he
     return trace;
 }
 
-static bool may_publish(const struct origin *from, struct rb_slice destination)
+static bool may_publish(const struct trace_origin *from, struct rb_slice destination)
 {
     struct rb_perms *perms = from->conn->perms;
     if (rb_slice_starts(destination, RB_S("_GR_.")) ||
@@ -292,7 +293,8 @@ static void log_refusal(struct rb_conn *conn, const char *what, struct rb_slice 
 
 /* traceparent: reads destination and sampling from the account; only the server on which the
  * message was published samples. */
-static enum rb_trace_verdict read_account(const struct origin *from, struct rb_trace_wish *wish)
+static enum rb_trace_verdict read_account(const struct trace_origin *from,
+                                          struct rb_trace_wish *wish)
 {
     const struct rb_policy_account *policy = from->account->policy;
     if (policy == NULL || policy->trace_destination.len == 0) {
@@ -305,7 +307,7 @@ static enum rb_trace_verdict read_account(const struct origin *from, struct rb_t
     return sampled ? RB_TRACE_YES : RB_TRACE_DISABLE;
 }
 
-static enum rb_trace_verdict begin(const struct origin *from, struct rb_slice header,
+static enum rb_trace_verdict begin(const struct trace_origin *from, struct rb_slice header,
                                    struct rb_slice error, struct rb_trace **ret_trace)
 {
     struct rb_conn *conn = from->conn;
@@ -354,12 +356,12 @@ enum rb_trace_verdict rb_trace_begin(struct rb_conn *conn, const struct rb_op *o
                                      struct rb_slice header, struct rb_slice error,
                                      struct rb_trace **ret_trace)
 {
-    struct origin from = { .conn = conn,
-                           .account = conn->account,
-                           .kind = RB_TRACE_CLIENT,
-                           .name = name_of(conn),
-                           .subject = op->subject,
-                           .msg_bytes = op->total_len };
+    struct trace_origin from = { .conn = conn,
+                                 .account = conn->account,
+                                 .kind = RB_TRACE_CLIENT,
+                                 .name = name_of(conn),
+                                 .subject = op->subject,
+                                 .msg_bytes = op->total_len };
     return begin(&from, header, error, ret_trace);
 }
 
@@ -367,14 +369,14 @@ enum rb_trace_verdict rb_trace_begin_inbound(struct rb_conn *link, struct rb_sli
                                              struct rb_account *account, const struct rb_msg *msg,
                                              struct rb_trace **ret_trace)
 {
-    struct origin from = { .conn = link,
-                           .account = account,
-                           .kind = link->type == RB_TYPE_ROUTE     ? RB_TRACE_ROUTE
-                                   : link->type == RB_TYPE_GATEWAY ? RB_TRACE_GATEWAY
-                                                                   : RB_TRACE_LEAF,
-                           .name = peer_name,
-                           .subject = msg->subject,
-                           .msg_bytes = (uint32_t)msg->payload.len };
+    struct trace_origin from = { .conn = link,
+                                 .account = account,
+                                 .kind = link->type == RB_TYPE_ROUTE     ? RB_TRACE_ROUTE
+                                         : link->type == RB_TYPE_GATEWAY ? RB_TRACE_GATEWAY
+                                                                         : RB_TRACE_LEAF,
+                                 .name = peer_name,
+                                 .subject = msg->subject,
+                                 .msg_bytes = (uint32_t)msg->payload.len };
     return begin(&from, rb_slice_of(msg->payload.ptr, msg->header_len), RB_S(""), ret_trace);
 }
 

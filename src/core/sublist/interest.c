@@ -11,7 +11,7 @@
 #include "core/sublist/sublist_inside.h"
 
 /* A key, and where its nodes are. */
-struct place {
+struct interest_position {
     struct rb_interest_user *user;
     const struct rb_interest_table *table;
     const struct rb_interest_key *key;
@@ -19,10 +19,12 @@ struct place {
     uint64_t hash; /* of the subject */
 };
 
-static struct place place_of(struct rb_interest_user *user, const struct rb_interest_table *table,
-                             const struct rb_interest_key *key)
+static struct interest_position place_of(struct rb_interest_user *user,
+                                         const struct rb_interest_table *table,
+                                         const struct rb_interest_key *key)
 {
-    struct place place = { user, table, key, rb_subject_has_wildcard(key->subject), ROOT_HASH };
+    struct interest_position place = { user, table, key, rb_subject_has_wildcard(key->subject),
+                                       ROOT_HASH };
     if (!place.wildcard) {
         place.hash = rb_slice_hash(key->subject);
     }
@@ -46,7 +48,7 @@ static enum node_part head_part(struct rb_slice queue)
 
 /* Finding */
 
-static struct shared_node *find_subject(const struct place *place, enum node_part part)
+static struct shared_node *find_subject(const struct interest_position *place, enum node_part part)
 {
     struct probe probe =
         rb_interest_probe(place->table, place->wildcard, (uint32_t)(place->hash >> 32));
@@ -58,7 +60,7 @@ static struct shared_node *find_subject(const struct place *place, enum node_par
     return node;
 }
 
-static uint32_t item_hash(const struct place *place)
+static uint32_t item_hash(const struct interest_position *place)
 {
     const struct rb_interest_key *key = place->key;
     return (uint32_t)((place->hash ^ rb_slice_hash(key->queue) * 127 ^
@@ -81,7 +83,7 @@ static bool key_equal(struct rb_interest_key a, const struct rb_interest_key *b)
            rb_slice_equal(a.queue, b->queue) && rb_slice_equal(a.origin, b->origin);
 }
 
-static struct shared_node *find_item(const struct place *place)
+static struct shared_node *find_item(const struct interest_position *place)
 {
     struct probe probe = rb_interest_probe(place->table, place->wildcard, item_hash(place));
     struct shared_node *node;
@@ -120,7 +122,7 @@ struct rb_interest_sum rb_interest_get(struct rb_interest_user *user,
     if (!rb_interest_has_kind(table, key->kind)) {
         return sum;
     }
-    const struct place place = place_of(user, table, key);
+    const struct interest_position place = place_of(user, table, key);
     rb_interest_read_begin(user);
     if (has_item(key)) {
         add_up(find_item(&place), dest, &sum);
@@ -140,7 +142,7 @@ uint32_t rb_interest_count_leafs(struct rb_interest_user *user,
         return 0;
     }
     const struct rb_interest_key key = { .subject = subject, .kind = RB_OF_LEAFS };
-    const struct place place = place_of(user, table, &key);
+    const struct interest_position place = place_of(user, table, &key);
     uint32_t count = 0;
     rb_interest_read_begin(user);
     const struct shared_node *head = find_subject(&place, head_part(queue));
@@ -157,7 +159,7 @@ bool rb_interest_reply_prefix(struct rb_interest_user *user, const struct rb_int
                               struct rb_slice subject, uint8_t *out, size_t len)
 {
     const struct rb_interest_key key = { .subject = subject, .kind = RB_OF_REPLIES };
-    const struct place place = place_of(user, table, &key);
+    const struct interest_position place = place_of(user, table, &key);
     rb_interest_read_begin(user);
     const struct shared_node *head = find_subject(&place, PART_ORIGINS);
     const uint64_t first = head == NULL ? 0 : atomic_load(&head->word);
@@ -176,8 +178,8 @@ static size_t shared_bytes(size_t len)
 }
 
 /* Returns a node that no slot has yet; NULL: memory refused. */
-static struct shared_node *make_node(const struct place *place, enum node_part part, uint32_t hash,
-                                     size_t len)
+static struct shared_node *make_node(const struct interest_position *place, enum node_part part,
+                                     uint32_t hash, size_t len)
 {
     struct shared_node *node =
         len >> 26 != 0 ? NULL : rb_interest_take(place->user, shared_bytes(len), false);
@@ -191,8 +193,8 @@ static struct shared_node *make_node(const struct place *place, enum node_part p
 }
 
 /* Inserts a node, which may be NULL, or frees it and returns NULL. */
-static struct shared_node *insert(struct rb_interest_table *table, const struct place *place,
-                                  struct shared_node *node)
+static struct shared_node *insert(struct rb_interest_table *table,
+                                  const struct interest_position *place, struct shared_node *node)
 {
     if (node != NULL && !rb_interest_insert(place->user, table, place->wildcard, node)) {
         rb_interest_give(place->user, node, shared_bytes(node->len));
@@ -201,7 +203,7 @@ static struct shared_node *insert(struct rb_interest_table *table, const struct 
     return node;
 }
 
-static void drop(struct rb_interest_table *table, const struct place *place,
+static void drop(struct rb_interest_table *table, const struct interest_position *place,
                  struct shared_node *node)
 {
     rb_interest_remove(place->user, table, place->wildcard, node);
@@ -210,8 +212,8 @@ static void drop(struct rb_interest_table *table, const struct place *place,
 
 /* Counts a wildcard in or out of the levels that end before `end`. Returns where it has stopped for
  * lack of memory, else `end`. */
-static size_t count_levels(struct rb_interest_table *table, const struct place *place, size_t end,
-                           bool in)
+static size_t count_levels(struct rb_interest_table *table, const struct interest_position *place,
+                           size_t end, bool in)
 {
     uint64_t hash = ROOT_HASH;
     for (size_t offset = 0; place->wildcard && offset < end;) {
@@ -242,8 +244,8 @@ static size_t count_levels(struct rb_interest_table *table, const struct place *
 }
 
 /* Makes a node with the word 0; NULL: memory refused. */
-static struct shared_node *add_subject(struct rb_interest_table *table, const struct place *place,
-                                       enum node_part part)
+static struct shared_node *add_subject(struct rb_interest_table *table,
+                                       const struct interest_position *place, enum node_part part)
 {
     const struct rb_slice subject = place->key->subject;
     const size_t counted = count_levels(table, place, subject.len, true);
@@ -262,8 +264,8 @@ static struct shared_node *add_subject(struct rb_interest_table *table, const st
     return node;
 }
 
-static void drop_subject_if_empty(struct rb_interest_table *table, const struct place *place,
-                                  struct shared_node *node)
+static void drop_subject_if_empty(struct rb_interest_table *table,
+                                  const struct interest_position *place, struct shared_node *node)
 {
     if (atomic_load(&node->word) != 0) {
         return;
@@ -276,7 +278,8 @@ static void drop_subject_if_empty(struct rb_interest_table *table, const struct 
 }
 
 /* Makes an item with the word 0; NULL: memory refused. */
-static struct shared_node *add_item(struct rb_interest_table *table, const struct place *place)
+static struct shared_node *add_item(struct rb_interest_table *table,
+                                    const struct interest_position *place)
 {
     const struct rb_interest_key *key = place->key;
     struct shared_node *head = find_subject(place, head_part(key->queue));
@@ -310,7 +313,7 @@ static struct shared_node *add_item(struct rb_interest_table *table, const struc
     return node;
 }
 
-static void drop_item(struct rb_interest_table *table, const struct place *place,
+static void drop_item(struct rb_interest_table *table, const struct interest_position *place,
                       struct shared_node *node)
 {
     const struct item *item = item_of(node);
@@ -364,7 +367,7 @@ enum rb_err rb_interest_set(struct rb_interest_user *user, struct rb_interest_ta
                             struct rb_interest_sum *ret_before)
 {
     rb_assert(dest < RB_DESTS_MAX && (has_item(key) || weight <= 1));
-    const struct place place = place_of(user, table, key);
+    const struct interest_position place = place_of(user, table, key);
     const enum node_part part = dest < RB_DEST_PEERS ? PART_SHARDS : PART_PEERS;
     struct shared_node *node = has_item(key) ? find_item(&place) : find_subject(&place, part);
     *ret_before = (struct rb_interest_sum){ 0 };
@@ -399,7 +402,7 @@ enum rb_err rb_interest_set(struct rb_interest_user *user, struct rb_interest_ta
 
 /* The whole table */
 
-struct visitor {
+struct interest_visitor {
     rb_interest_visit visit;
     void *ctx;
     uint32_t steps;
@@ -407,7 +410,7 @@ struct visitor {
 
 static void visit_node(void *ctx, struct shared_node *node)
 {
-    struct visitor *visitor = ctx;
+    struct interest_visitor *visitor = ctx;
     struct rb_interest_sum sum = { 0 };
     visitor->steps++;
     if (node->kind < RB_OF_WATCHERS && (node->part <= PART_PEERS || node->part == PART_ITEM)) {
@@ -423,7 +426,7 @@ bool rb_interest_walk_on(struct rb_interest_user *user, const struct rb_interest
                          struct rb_interest_walk *walk, rb_interest_visit visit, void *ctx,
                          uint32_t *steps)
 {
-    struct visitor visitor = { visit, ctx, 0 };
+    struct interest_visitor visitor = { visit, ctx, 0 };
     rb_interest_read_begin(user);
     for (; walk->part < 2 && visitor.steps < *steps; visitor.steps++) {
         walk->cursor = rb_interest_scan(table, walk->part, walk->cursor, visit_node, &visitor);

@@ -25,7 +25,7 @@ void rb_js_api_info(struct rb_js_request *request)
 /* ---- purge ---- */
 
 /* A stream to be removed by a purge. */
-struct purge {
+struct account_purge {
     struct rb_list link; /* in api->purges, until the stream is removed */
     struct rb_js_change change;
     struct rb_js_proposal proposal; /* in a cluster */
@@ -34,7 +34,7 @@ struct purge {
     struct rb_slice name;
 };
 
-static void free_purge(struct purge *purge)
+static void free_purge(struct account_purge *purge)
 {
     rb_free(purge->js->budget, purge, sizeof(*purge) + purge->name.len);
 }
@@ -42,16 +42,16 @@ static void free_purge(struct purge *purge)
 static void account_stream_purged(struct rb_js_change *change, struct rb_js_stream *stream,
                                   const struct rb_js_outcome *outcome)
 {
-    free_purge(RB_CONTAINER(change, struct purge, change));
+    free_purge(RB_CONTAINER(change, struct account_purge, change));
 }
 
 static void was_decided(struct rb_js_proposal *proposal, enum rb_err err)
 {
-    free_purge(RB_CONTAINER(proposal, struct purge, proposal));
+    free_purge(RB_CONTAINER(proposal, struct account_purge, proposal));
 }
 
 /* In a cluster: all servers are told to remove the stream. */
-static void propose_end(struct rb_js_account *account, struct purge *purge)
+static void propose_end(struct rb_js_account *account, struct account_purge *purge)
 {
     const struct rb_js_assignment *assignment = rb_js_assignment_find(account, purge->name);
     enum rb_err err = RB_ERR_MISSING;
@@ -79,7 +79,7 @@ static bool purge_some(struct rb_chore *chore, uint32_t steps)
         if (link == NULL) {
             return false;
         }
-        struct purge *purge = RB_CONTAINER(link, struct purge, link);
+        struct account_purge *purge = RB_CONTAINER(link, struct account_purge, link);
         if (rb_js_in_cluster(purge->js)) {
             propose_end(api->account, purge);
             continue;
@@ -105,14 +105,14 @@ void rb_js_purges_end(struct rb_js_api *api)
 {
     rb_chore_cancel(&api->purging);
     for (struct rb_list *link; (link = rb_list_pop(&api->purges)) != NULL;) {
-        free_purge(RB_CONTAINER(link, struct purge, link));
+        free_purge(RB_CONTAINER(link, struct account_purge, link));
     }
 }
 
 static void note_purge(struct rb_js_api *api, struct rb_slice name, uint64_t created_ns)
 {
     struct rb_js *js = api->account->js;
-    struct purge *purge = rb_alloc(js->budget, sizeof(*purge) + name.len);
+    struct account_purge *purge = rb_alloc(js->budget, sizeof(*purge) + name.len);
     rb_steps_take(1);
     if (purge == NULL) {
         rb_log_err(js->text_log, "memory budget spent: the purge leaves stream \"%.*s\" in place",
@@ -120,10 +120,10 @@ static void note_purge(struct rb_js_api *api, struct rb_slice name, uint64_t cre
         return;
     }
     memcpy(purge + 1, name.ptr, name.len);
-    *purge = (struct purge){ .change = { .done = account_stream_purged },
-                             .js = js,
-                             .created_ns = created_ns,
-                             .name = rb_slice_of(purge + 1, name.len) };
+    *purge = (struct account_purge){ .change = { .done = account_stream_purged },
+                                     .js = js,
+                                     .created_ns = created_ns,
+                                     .name = rb_slice_of(purge + 1, name.len) };
     rb_list_append(&api->purges, &purge->link);
 }
 

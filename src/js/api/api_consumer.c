@@ -73,11 +73,11 @@ static const struct rb_doc_type reset_type =
 
 /* ---- create ---- */
 
-enum form { FORM_LEGACY, FORM_DURABLE, FORM_NAMED };
+enum create_form { FORM_LEGACY, FORM_DURABLE, FORM_NAMED };
 
 /* Checks that the names in subject and document agree; 0: they do. */
 static uint16_t check_names(const struct rb_js_request *request, const struct create_request *doc,
-                            enum form form)
+                            enum create_form form)
 {
     const struct rb_js_consumer_config *config = &doc->config;
     bool durable = config->durable_name.len > 0;
@@ -242,7 +242,7 @@ static bool check_letters(struct rb_js_request *request, const struct rb_js_cons
     return false;
 }
 
-static void create(struct rb_js_request *request, enum form form)
+static void create(struct rb_js_request *request, enum create_form form)
 {
     struct create_request *doc = rb_js_request_take(request, sizeof(*doc));
     if (doc == NULL || !rb_js_request_read(request, &create_type, false, doc) ||

@@ -31,7 +31,7 @@ static const struct rb_doc_type list_request_type =
     RB_DOC_TYPE("JSApiStreamListRequest", struct stream_list_request, list_request_fields);
 
 /* Progress of the list. Names on the page are in the request's first text. */
-struct walk {
+struct list_walk {
     struct rb_slice subject; /* empty: all streams */
     bool infos;
     uint64_t offset, total, written;
@@ -43,7 +43,7 @@ struct walk {
 };
 
 /* Compares the subjects of a stream with the request's. False: the slice ended first. */
-static bool compare(struct walk *walk, const struct rb_doc_strings *subjects, uint32_t *steps,
+static bool compare(struct list_walk *walk, const struct rb_doc_strings *subjects, uint32_t *steps,
                     bool *ret_matches)
 {
     if (walk->compared != subjects) {
@@ -63,7 +63,7 @@ static bool compare(struct walk *walk, const struct rb_doc_strings *subjects, ui
     return true;
 }
 
-static void add_name(struct rb_js_request *request, struct walk *walk, struct rb_slice name)
+static void add_name(struct rb_js_request *request, struct list_walk *walk, struct rb_slice name)
 {
     struct rb_out *out = &request->lists[0];
     const uint8_t len = (uint8_t)name.len;
@@ -80,7 +80,7 @@ static void add_name(struct rb_js_request *request, struct walk *walk, struct rb
     }
 }
 
-static void answer_list(struct rb_js_request *request, const struct walk *walk)
+static void answer_list(struct rb_js_request *request, const struct list_walk *walk)
 {
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -100,7 +100,7 @@ static void answer_list(struct rb_js_request *request, const struct walk *walk)
 static bool continue_list(struct rb_chore *chore, uint32_t steps)
 {
     struct rb_js_request *request = RB_CONTAINER(chore, struct rb_js_request, chore);
-    struct walk *walk = request->state;
+    struct list_walk *walk = request->state;
     const struct rb_js_assignment *assignment;
     while ((assignment = rb_js_assignment_after(request->account,
                                                 rb_slice_of(walk->name, walk->name_len))) != NULL) {
@@ -132,13 +132,13 @@ static void list_streams(struct rb_js_request *request, const struct rb_doc_type
     if (!rb_js_request_read_optional(request, type, &doc)) {
         return;
     }
-    struct walk *walk = rb_js_request_take(request, sizeof(*walk));
+    struct list_walk *walk = rb_js_request_take(request, sizeof(*walk));
     if (walk == NULL) {
         return;
     }
-    *walk = (struct walk){ .subject = doc.subject,
-                           .infos = type == &list_request_type,
-                           .offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset };
+    *walk = (struct list_walk){ .subject = doc.subject,
+                                .infos = type == &list_request_type,
+                                .offset = doc.paged.offset < 0 ? 0 : (uint64_t)doc.paged.offset };
     request->state = walk;
     rb_js_request_in_slices(request, "listing streams", continue_list);
 }

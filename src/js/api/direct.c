@@ -53,7 +53,7 @@ struct get {
     size_t bytes;       /* of this allocation; 0: on the stack */
 };
 
-enum step { STEP_DONE, STEP_BODY, STEP_LATER, STEP_SLICE };
+enum get_step { STEP_DONE, STEP_BODY, STEP_LATER, STEP_SLICE };
 
 /* ---- answers ---- */
 
@@ -207,7 +207,7 @@ static void send_none(struct get *get)
                 RB_S(""));
 }
 
-static enum step run_single(struct get *get)
+static enum get_step run_single(struct get *get)
 {
     struct rb_message message;
     enum rb_err err = get->at == 0 ? RB_ERR_MISSING : get_body(get, get->at, &message);
@@ -224,7 +224,7 @@ static enum step run_single(struct get *get)
     return STEP_DONE;
 }
 
-static enum step run_batch(struct get *get)
+static enum get_step run_batch(struct get *get)
 {
     uint64_t sent_bytes = 0;
     uint32_t steps = get->api->account->js->core->chores.slice_steps;
@@ -272,7 +272,7 @@ static bool ask_store(struct get *get)
 }
 
 /* Finds the sequences to send. */
-static enum step find_seqs(struct get *get)
+static enum get_step find_seqs(struct get *get)
 {
     uint32_t steps = get->api->account->js->core->chores.slice_steps;
     switch (rb_js_multi_go_on(get->multi, get->stream->store, steps)) {
@@ -296,7 +296,7 @@ static enum step find_seqs(struct get *get)
     return run_batch(get);
 }
 
-static enum step run(struct get *get)
+static enum get_step run(struct get *get)
 {
     if (get->scan != NULL && !ask_store(get)) {
         return STEP_SLICE;
@@ -307,7 +307,7 @@ static enum step run(struct get *get)
 }
 
 /* Makes a get wait according to `step`, or ends it. */
-static void wait_for(struct get *get, enum step step)
+static void wait_for(struct get *get, enum get_step step)
 {
     struct rb_js *js = get->api->account->js;
     switch (step) {
@@ -334,7 +334,7 @@ static void continue_get(struct get *get)
 static bool get_slice(struct rb_chore *chore, uint32_t steps)
 {
     struct get *get = RB_CONTAINER(chore, struct get, chore);
-    enum step step = run(get);
+    enum get_step step = run(get);
     if (step != STEP_SLICE) {
         wait_for(get, step);
     }
@@ -362,7 +362,7 @@ static void make_cursor(struct get *get)
 
 /* Makes a get wait. `get` is on the caller's stack and points into the request, so this makes a
  * lasting copy. */
-static void put_aside(struct get *get, enum step step)
+static void put_aside(struct get *get, enum get_step step)
 {
     struct rb_js_api *api = get->api;
     struct rb_js *js = api->account->js;
@@ -399,7 +399,7 @@ static void put_aside(struct get *get, enum step step)
 
 static void begin(struct get *get)
 {
-    enum step step = run(get);
+    enum get_step step = run(get);
     if (step == STEP_DONE) {
         free_get(get);
     } else {

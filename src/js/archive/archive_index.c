@@ -116,13 +116,13 @@ size_t rb_archive_index_feed(struct rb_archive_index *index, struct rb_slice byt
     return index->listed || index->bad ? bytes.len : bytes.len - left.len;
 }
 
-struct block {
+struct index_block {
     uint64_t first, last;
     struct rb_slice nodes;
     uint32_t words;
 };
 
-static bool take_set(struct rb_slice *from, struct block *block)
+static bool take_set(struct rb_slice *from, struct index_block *block)
 {
     struct rb_reader reader = rb_reader_over(*from);
     uint8_t magic = rb_read_u8(&reader), version = rb_read_u8(&reader);
@@ -134,10 +134,10 @@ static bool take_set(struct rb_slice *from, struct block *block)
     return rb_reader_ok(&reader) && magic == SET_MAGIC && (version == 1 || version == 2);
 }
 
-static bool take_block(struct rb_slice *from, uint8_t version, struct block *ret_block)
+static bool take_block(struct rb_slice *from, uint8_t version, struct index_block *ret_block)
 {
     uint64_t numbers[9];
-    *ret_block = (struct block){ 0 };
+    *ret_block = (struct index_block){ 0 };
     if (take_numbers(from, numbers, version >= 3 ? 9 : 6u + version) != 1) {
         return false;
     }
@@ -149,7 +149,7 @@ static bool take_block(struct rb_slice *from, uint8_t version, struct block *ret
 bool rb_archive_index_end(struct rb_archive_index *index)
 {
     struct rb_slice at = rb_out_slice(&index->blocks);
-    struct block last;
+    struct index_block last;
     uint64_t count;
     if (index->bad || !index->listed || rb_varint_take(&at, &count) != 1) {
         return false;
@@ -200,7 +200,7 @@ static bool next_run(struct rb_archive_index *index, uint64_t *ret_first, uint64
 bool rb_archive_index_next(struct rb_archive_index *index, uint64_t *ret_first, uint64_t *ret_last)
 {
     for (;;) {
-        struct block block = { .first = index->last_seq + 1, .last = index->last_seq };
+        struct index_block block = { .first = index->last_seq + 1, .last = index->last_seq };
         while (index->nodes.len > 0) {
             if (next_run(index, ret_first, ret_last)) {
                 return true;

@@ -165,21 +165,21 @@ static enum rb_archive_next read_block(struct rb_archive_old *old, struct rb_sli
 
 /* ---- small files ---- */
 
-struct meta {
+struct archive_meta {
     struct rb_slice name;
 };
 static const struct rb_doc_field meta_fields[] = {
-    { "name", RB_DOC_STRING, 0, offsetof(struct meta, name) },
+    { "name", RB_DOC_STRING, 0, offsetof(struct archive_meta, name) },
 };
-static const struct rb_doc_type meta_type = { "FileStreamInfo", sizeof(struct meta), meta_fields,
-                                              1 };
+static const struct rb_doc_type meta_type = { "FileStreamInfo", sizeof(struct archive_meta),
+                                              meta_fields, 1 };
 
 static enum rb_archive_next take_stream(struct rb_archive_old *old,
                                         struct rb_archive_entry *ret_entry)
 {
     char why[RB_DOC_ERROR_MAX] = "it is empty";
     struct rb_arena *arena;
-    struct meta meta = { .name = { 0 } };
+    struct archive_meta meta = { .name = { 0 } };
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return bad_old_archive(old, "not enough memory");
     }

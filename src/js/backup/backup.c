@@ -42,12 +42,12 @@ static const struct rb_doc_field backup_request_fields[] = {
 static const struct rb_doc_type backup_request_type =
     RB_DOC_TYPE("JSApiStreamSnapshotRequest", struct backup_request, backup_request_fields);
 
-enum phase { PHASE_WAIT, PHASE_MAKES, PHASE_TAIL };
+enum backup_phase { PHASE_WAIT, PHASE_MAKES, PHASE_TAIL };
 
 struct backup {
     struct rb_js_transfer transfer;
     struct rb_js_body_wait wait;
-    enum phase phase;
+    enum backup_phase phase;
     struct rb_slice deliver; /* allocated behind the struct */
     char nuid[RB_NUID_LEN];
     size_t chunk_bytes;

@@ -323,11 +323,11 @@ static bool sort_files(struct rb_js_restore *restore)
     return false;
 }
 
-enum piece { PIECE, PIECE_MORE, PIECE_LATER, PIECE_BAD };
+enum piece_result { PIECE, PIECE_MORE, PIECE_LATER, PIECE_BAD };
 
 /* The next bytes of the archive. */
-static enum piece next_piece(struct rb_js_restore *restore, struct rb_slice *ret_piece,
-                             const char **ret_why)
+static enum piece_result next_piece(struct rb_js_restore *restore, struct rb_slice *ret_piece,
+                                    const char **ret_why)
 {
     if (restore->sort == NULL) {
         enum rb_s2_next next = rb_s2_read(&restore->s2, ret_piece);

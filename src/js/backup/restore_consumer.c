@@ -19,17 +19,17 @@
 
 #define SEQ_MAX (UINT64_MAX / 2)
 
-struct place {
+struct sequence_pair {
     uint64_t consumer_seq, stream_seq;
 };
 static const struct rb_doc_field place_fields[] = {
-    { "consumer_seq", RB_DOC_U64, 0, offsetof(struct place, consumer_seq) },
-    { "stream_seq", RB_DOC_U64, 0, offsetof(struct place, stream_seq) },
+    { "consumer_seq", RB_DOC_U64, 0, offsetof(struct sequence_pair, consumer_seq) },
+    { "stream_seq", RB_DOC_U64, 0, offsetof(struct sequence_pair, stream_seq) },
 };
 static const struct rb_doc_type place_type =
-    RB_DOC_TYPE("SequencePair", struct place, place_fields);
+    RB_DOC_TYPE("SequencePair", struct sequence_pair, place_fields);
 struct consumer_state {
-    struct place delivered, ack_floor;
+    struct sequence_pair delivered, ack_floor;
     struct rb_slice pending, redelivered, held; /* as JSON text; empty: none */
 };
 static const struct rb_doc_field consumer_state_fields[] = {
@@ -43,19 +43,20 @@ static const struct rb_doc_field consumer_state_fields[] = {
 };
 static const struct rb_doc_type consumer_state_type =
     RB_DOC_TYPE("ConsumerState", struct consumer_state, consumer_state_fields);
-struct entry {
+struct archived_consumer {
     struct rb_js_consumer_config config;
     struct consumer_state state, *by_key;
 };
 static const struct rb_doc_field entry_fields[] = {
-    { "config", RB_DOC_INLINE, 0, offsetof(struct entry, config), NULL,
+    { "config", RB_DOC_INLINE, 0, offsetof(struct archived_consumer, config), NULL,
       &rb_js_consumer_config_type },
-    { "state", RB_DOC_INLINE, 0, offsetof(struct entry, state), NULL, &consumer_state_type },
-    { "state_by_key", RB_DOC_OBJECT, 0, offsetof(struct entry, by_key), NULL,
+    { "state", RB_DOC_INLINE, 0, offsetof(struct archived_consumer, state), NULL,
+      &consumer_state_type },
+    { "state_by_key", RB_DOC_OBJECT, 0, offsetof(struct archived_consumer, by_key), NULL,
       &consumer_state_type },
 };
 static const struct rb_doc_type entry_type =
-    RB_DOC_TYPE("ConsumerEntry", struct entry, entry_fields);
+    RB_DOC_TYPE("ConsumerEntry", struct archived_consumer, entry_fields);
 struct pending {
     uint64_t sequence;
     int64_t timestamp;
@@ -269,7 +270,8 @@ static uint64_t last_before(const struct rb_msgstore *store,
 
 /* nats-server 2.10 stores no place before the first delivery, and none stores the list of last messages. False: the
  * deliver policy decides. Those that look at the stream's end would skip the messages since the consumer's creation. */
-static bool find_place(const struct rb_msgstore *store, struct entry *entry, uint64_t created_ns)
+static bool find_place(const struct rb_msgstore *store, struct archived_consumer *entry,
+                       uint64_t created_ns)
 {
     const uint8_t policy = entry->config.deliver_policy;
     struct consumer_state *state = &entry->state;
@@ -308,7 +310,7 @@ bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena 
                              char why[RB_DOC_ERROR_MAX])
 {
     const struct rb_msgstore *store = stream->store;
-    struct entry entry;
+    struct archived_consumer entry;
     struct unacked unacked = { .arena = arena }, spent = unacked, held = unacked;
     if (!rb_doc_read(arena, &entry_type, payload, false, &entry, why)) {
         return false;
@@ -319,7 +321,7 @@ bool rb_js_archived_consumer(const struct rb_js_stream *stream, struct rb_arena 
             return refuse(why, "its held messages are no numbers");
         }
     }
-    const struct place *delivered = &entry.state.delivered, *floor = &entry.state.ack_floor;
+    const struct sequence_pair *delivered = &entry.state.delivered, *floor = &entry.state.ack_floor;
     bool waits = entry.config.ack_policy != RB_JS_ACK_NONE;
     if (delivered->stream_seq > SEQ_MAX || delivered->consumer_seq > SEQ_MAX ||
         floor->stream_seq > delivered->stream_seq ||

@@ -2,20 +2,21 @@
 #include "js/backup/transfer_inside.h"
 #include "js/stream/rules.h"
 
-struct lost {
+struct lost_data {
     uint64_t bytes;
 };
 static const struct rb_doc_field lost_fields[] = {
     { "msgs", RB_DOC_U64S },
-    { "bytes", RB_DOC_U64, 0, offsetof(struct lost, bytes) },
+    { "bytes", RB_DOC_U64, 0, offsetof(struct lost_data, bytes) },
 };
-static const struct rb_doc_type lost_type = RB_DOC_TYPE("LostStreamData", struct lost, lost_fields);
-struct state {
+static const struct rb_doc_type lost_type =
+    RB_DOC_TYPE("LostStreamData", struct lost_data, lost_fields);
+struct archived_state {
     uint64_t messages, bytes, first_seq, last_seq;
     int64_t first_ts, last_ts, num_subjects, num_deleted, consumer_count;
-    struct lost *lost;
+    struct lost_data *lost;
 };
-#define STATE(field) offsetof(struct state, field)
+#define STATE(field) offsetof(struct archived_state, field)
 static const struct rb_doc_field state_fields[] = {
     { "messages", RB_DOC_U64, 0, STATE(messages) },
     { "bytes", RB_DOC_U64, 0, STATE(bytes) },
@@ -30,10 +31,11 @@ static const struct rb_doc_field state_fields[] = {
     { "lost", RB_DOC_OBJECT, 0, STATE(lost), NULL, &lost_type },
     { "consumer_count", RB_DOC_INT, 0, STATE(consumer_count) },
 };
-static const struct rb_doc_type state_type = RB_DOC_TYPE("StreamState", struct state, state_fields);
+static const struct rb_doc_type state_type =
+    RB_DOC_TYPE("StreamState", struct archived_state, state_fields);
 struct restore_request {
     struct rb_js_stream_config config;
-    struct state state;
+    struct archived_state state;
 };
 static const struct rb_doc_field request_fields[] = {
     { "config", RB_DOC_INLINE, 0, offsetof(struct restore_request, config), NULL,
@@ -46,7 +48,7 @@ static const struct rb_doc_type request_type =
 bool rb_js_restore_read_state(struct rb_arena *arena, struct rb_slice text, uint64_t *ret_last_seq,
                               char why[RB_DOC_ERROR_MAX])
 {
-    struct state state;
+    struct archived_state state;
     if (!rb_doc_read(arena, &state_type, text, false, &state, why)) {
         return false;
     }

@@ -10,7 +10,7 @@
 #include "js/stream/tiers.h"
 
 /* A consumer of the archive that is created later. */
-struct kept {
+struct kept_entry {
     struct rb_list link;
     struct rb_slice name, payload;
     size_t bytes;
@@ -18,7 +18,7 @@ struct kept {
 };
 
 /* A command under way that adds or removes a message. */
-struct message {
+struct restored_message {
     struct rb_js_change change;
     struct rb_js_restore *restore;
     uint64_t seq;
@@ -34,7 +34,7 @@ static void fail_at_message(struct rb_js_restore *restore, uint64_t seq, const c
 static void message_done(struct rb_js_change *change, struct rb_js_stream *stream,
                          const struct rb_js_outcome *outcome)
 {
-    struct message *message = RB_CONTAINER(change, struct message, change);
+    struct restored_message *message = RB_CONTAINER(change, struct restored_message, change);
     struct rb_js_restore *restore = message->restore;
     uint64_t seq = message->seq;
     rb_free(restore->js->budget, message, sizeof(*message));
@@ -106,8 +106,8 @@ static bool keep_consumer(struct rb_js_restore *restore, const struct rb_archive
             restore, "consumers/: the name of a consumer is missing, or longer than 255 bytes");
         return false;
     }
-    size_t bytes = sizeof(struct kept) + name.len + entry->payload.len;
-    struct kept *kept = rb_alloc(restore->js->budget, bytes);
+    size_t bytes = sizeof(struct kept_entry) + name.len + entry->payload.len;
+    struct kept_entry *kept = rb_alloc(restore->js->budget, bytes);
     if (kept == NULL) {
         rb_js_restore_fail(restore, "not enough memory");
         return false;
@@ -125,13 +125,13 @@ static bool keep_consumer(struct rb_js_restore *restore, const struct rb_archive
 void rb_js_restore_drop_consumers(struct rb_js_restore *restore)
 {
     for (struct rb_list *link; (link = rb_list_pop(&restore->consumers)) != NULL;) {
-        struct kept *kept = RB_CONTAINER(link, struct kept, link);
+        struct kept_entry *kept = RB_CONTAINER(link, struct kept_entry, link);
         rb_free(restore->js->budget, kept, kept->bytes);
     }
 }
 
 static void create_consumer(struct rb_js_restore *restore, struct rb_arena *arena,
-                            const struct kept *kept)
+                            const struct kept_entry *kept)
 {
     struct rb_js_consumer_config config;
     struct rb_out state;
@@ -160,7 +160,7 @@ bool rb_js_restore_next_consumer(struct rb_js_restore *restore)
     if (link == NULL) {
         return false;
     }
-    struct kept *kept = RB_CONTAINER(link, struct kept, link);
+    struct kept_entry *kept = RB_CONTAINER(link, struct kept_entry, link);
     struct rb_arena *arena;
     if (rb_arena_create(2048, &arena) == RB_OK) {
         create_consumer(restore, arena, kept);
@@ -173,9 +173,9 @@ bool rb_js_restore_next_consumer(struct rb_js_restore *restore)
 }
 
 /* Begins a command for a message. NULL: the restore has failed. */
-static struct message *begin_message(struct rb_js_restore *restore, uint64_t seq)
+static struct restored_message *begin_message(struct rb_js_restore *restore, uint64_t seq)
 {
-    struct message *message = rb_alloc(restore->js->budget, sizeof(*message));
+    struct restored_message *message = rb_alloc(restore->js->budget, sizeof(*message));
     if (message == NULL) {
         rb_js_restore_fail(restore, "not enough memory");
         return NULL;
@@ -193,7 +193,7 @@ static bool put_message(struct rb_js_restore *restore, const struct rb_archive_e
         fail_at_message(restore, entry->seq, "it stands behind one with a higher sequence");
         return false;
     }
-    struct message *message = begin_message(restore, entry->seq);
+    struct restored_message *message = begin_message(restore, entry->seq);
     if (message == NULL) {
         return false;
     }
@@ -215,7 +215,7 @@ static bool put_message(struct rb_js_restore *restore, const struct rb_archive_e
 /* Removes a message. False: not possible now. */
 static bool remove_message(struct rb_js_restore *restore, uint64_t seq)
 {
-    struct message *message = begin_message(restore, seq);
+    struct restored_message *message = begin_message(restore, seq);
     if (message == NULL) {
         return false;
     }

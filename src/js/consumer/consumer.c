@@ -24,7 +24,7 @@
 
 #define SUBJECT_BYTES (2 * RB_JS_NAME_MAX + 300)
 
-struct block {
+struct consumer_block {
     struct rb_js_consumer consumer;
     struct rb_js_consumer_inside inside;
     uint8_t name[];
@@ -164,14 +164,14 @@ static void count_consumer(struct rb_js_consumer *consumer, int32_t by)
 
 static void free_block(struct rb_js *js, struct rb_js_consumer *consumer)
 {
-    rb_free(js->budget, consumer, sizeof(struct block) + consumer->name.len);
+    rb_free(js->budget, consumer, sizeof(struct consumer_block) + consumer->name.len);
 }
 
 struct rb_js_consumer *rb_js_consumer_make(struct rb_js_stream *stream, struct rb_slice name,
                                            struct rb_js_coming *coming)
 {
     struct rb_js *js = stream->account->js;
-    struct block *block = rb_alloc(js->budget, sizeof(*block) + name.len);
+    struct consumer_block *block = rb_alloc(js->budget, sizeof(*block) + name.len);
     if (block == NULL) {
         return NULL;
     }

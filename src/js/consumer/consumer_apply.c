@@ -25,7 +25,7 @@ void rb_js_consumer_give_up(struct rb_js_consumer *consumer)
 /* Finds the last message of each subject, in slices. Meanwhile the consumer delivers nothing and
  * the stream applies no other command, so the list shows a single moment. */
 #define LISTED_MAX 64u
-struct rb_js_listing {
+struct rb_js_last_listing {
     struct rb_msgstore_subjects at;
     uint32_t filter; /* index in `subjects` of the filter being walked */
     uint64_t from;   /* older messages are left out */
@@ -45,7 +45,7 @@ void rb_js_consumer_end_listing(struct rb_js_consumer *consumer)
 static enum rb_js_starts_sorted list_some(struct rb_js_consumer *consumer, uint32_t steps)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_listing *listing = in->listing;
+    struct rb_js_last_listing *listing = in->listing;
     struct rb_msgstore_subject subjects[LISTED_MAX];
     while (listing->filter < in->filter_slots) {
         uint32_t count, before = steps;

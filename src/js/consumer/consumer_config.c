@@ -85,7 +85,7 @@ const struct rb_doc_type rb_js_consumer_config_type = {
     sizeof(config_fields) / sizeof(config_fields[0])
 };
 
-struct check {
+struct consumer_check {
     struct rb_js_stream *stream;
     struct rb_js_consumer_config *config;
     struct rb_arena *arena;
@@ -95,13 +95,13 @@ struct check {
     bool pin_timeout; /* the request has a timeout */
 };
 
-static bool refuse_config(struct check *c, uint16_t code, const char *detail)
+static bool refuse_config(struct consumer_check *c, uint16_t code, const char *detail)
 {
     return rb_js_error_set(c->error, code, detail);
 }
 
 /* Replaces another value of the request by `value`; for pedantic requests that is an error. */
-static bool settle(struct check *c, int64_t *field, int64_t value, const char *text)
+static bool settle(struct consumer_check *c, int64_t *field, int64_t value, const char *text)
 {
     if (c->pedantic) {
         return refuse_config(c, RB_JS_E_PEDANTIC, text);
@@ -111,7 +111,7 @@ static bool settle(struct check *c, int64_t *field, int64_t value, const char *t
 }
 
 /* Raises fields to their minimum. */
-static bool settle_low(struct check *c)
+static bool settle_low(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     const struct {
@@ -142,7 +142,7 @@ static int64_t smaller_limit(int64_t value, int64_t limit)
     return limit > 0 && limit < value ? limit : value;
 }
 
-static bool fill_acks(struct check *c)
+static bool fill_acks(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
@@ -169,7 +169,7 @@ static bool fill_acks(struct check *c)
     return true;
 }
 
-static bool fill_in(struct check *c)
+static bool fill_in(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
@@ -214,7 +214,7 @@ static bool fill_in(struct check *c)
     return true;
 }
 
-static bool check_names(struct check *c)
+static bool check_names(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (config->name.len > 0 && !rb_js_name_valid(config->name)) {
@@ -228,7 +228,7 @@ static bool check_names(struct check *c)
     return true;
 }
 
-static bool check_replicas(struct check *c)
+static bool check_replicas(struct consumer_check *c)
 {
     int64_t wanted = c->config->num_replicas, of_stream = c->stream->next_config->num_replicas;
     const struct rb_js_rule rules[] = {
@@ -240,7 +240,7 @@ static bool check_replicas(struct check *c)
     return RB_JS_RULES_HOLD(rules, c->error);
 }
 
-static bool check_acks(struct check *c)
+static bool check_acks(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     for (uint32_t i = 0; i < config->backoff.count; i++) {
@@ -266,7 +266,7 @@ static bool check_acks(struct check *c)
     return RB_JS_RULES_HOLD(rules, c->error);
 }
 
-static bool forms_cycle(const struct check *c)
+static bool forms_cycle(const struct consumer_check *c)
 {
     const struct rb_doc_strings *subjects = &c->stream->next_config->subjects;
     for (uint32_t i = 0; i < subjects->count; i++) {
@@ -277,7 +277,7 @@ static bool forms_cycle(const struct check *c)
     return false;
 }
 
-static bool check_push(struct check *c)
+static bool check_push(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     if (rb_subject_has_wildcard(config->deliver_subject)) {
@@ -301,7 +301,7 @@ static bool check_push(struct check *c)
     return true;
 }
 
-static bool within(struct check *c, int64_t value, int64_t limit, uint16_t code)
+static bool within(struct consumer_check *c, int64_t value, int64_t limit, uint16_t code)
 {
     if (limit <= 0 || value <= limit) {
         return true;
@@ -311,7 +311,7 @@ static bool within(struct check *c, int64_t value, int64_t limit, uint16_t code)
     return refuse_config(c, code, text);
 }
 
-static bool check_pull(struct check *c)
+static bool check_pull(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     int64_t max_batch = c->stream->account->js->settings->max_request_batch;
@@ -328,7 +328,7 @@ static bool check_pull(struct check *c)
            within(c, config->max_batch, max_batch, RB_JS_E_MAX_BATCH_LIMIT);
 }
 
-static bool check_limits(struct check *c)
+static bool check_limits(struct consumer_check *c)
 {
     const struct rb_js_account *account = c->stream->account;
     const struct rb_js_consumer_limits *limits = &c->stream->next_config->consumer_limits;
@@ -369,7 +369,7 @@ static uint16_t check_overlap(const struct rb_doc_strings *filters, struct rb_su
     return 0;
 }
 
-static bool check_filters(struct check *c)
+static bool check_filters(struct consumer_check *c)
 {
     struct rb_js_consumer_config *config = c->config;
     const struct rb_doc_strings *filters = &config->filter_subjects;
@@ -400,14 +400,14 @@ static bool check_filters(struct check *c)
            refuse_config(c, code, code == RB_JS_E_STREAM_CONFIG ? "invalid subject" : NULL);
 }
 
-static bool refuse_start(struct check *c, const char *policy, const char *but)
+static bool refuse_start(struct consumer_check *c, const char *policy, const char *but)
 {
     return rb_js_error_format(c->error, RB_JS_E_DELIVER_POLICY,
                               "consumer delivery policy is deliver %s, but optional %s", policy,
                               but);
 }
 
-static bool check_start(struct check *c)
+static bool check_start(struct consumer_check *c)
 {
     static const char *const names[] = { "all",           "last",
                                          "new",           "by start sequence",
@@ -441,7 +441,7 @@ int32_t rb_js_sample_percent(struct rb_slice freq)
     return rb_slice_decimal(freq, 9, &percent) ? (int32_t)percent : -1;
 }
 
-static bool check_sampling(struct check *c)
+static bool check_sampling(struct consumer_check *c)
 {
     struct rb_slice freq = c->config->sample_freq;
     if (freq.len == 0 || rb_js_sample_percent(freq) >= 0) {
@@ -477,7 +477,7 @@ bool rb_js_group_name_valid(struct rb_slice name)
     return true;
 }
 
-static bool check_priority(struct check *c)
+static bool check_priority(struct consumer_check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     const struct rb_doc_strings *groups = &config->priority_groups;
@@ -505,7 +505,7 @@ static bool check_priority(struct check *c)
     return true;
 }
 
-static bool check_rest(struct check *c)
+static bool check_rest(struct consumer_check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     if (config->flow_control && config->idle_heartbeat == 0) {
@@ -524,7 +524,7 @@ static bool check_rest(struct check *c)
     return check_priority(c);
 }
 
-static bool check_rules(struct check *c)
+static bool check_rules(struct consumer_check *c)
 {
     const struct rb_js_consumer_config *config = c->config;
     if (!check_names(c) || !check_replicas(c) || !check_acks(c)) {
@@ -593,7 +593,7 @@ bool rb_js_same_filters(const struct rb_js_consumer_config *a,
 
 /* Held messages are known only by key and filters. Apply does not check this, because logs of release 0.2.0 may have
  * such updates. */
-static bool check_order_stays(struct check *c, const struct rb_js_consumer_config *was)
+static bool check_order_stays(struct consumer_check *c, const struct rb_js_consumer_config *was)
 {
     uint64_t tokens = rb_js_consumer_settings(c->stream->name, c->config).order_tokens;
     const struct rb_js_rule rules[] = {
@@ -635,7 +635,7 @@ bool rb_js_consumer_config_check(struct rb_js_stream *stream, struct rb_js_consu
     bool stays =
         existing != NULL && ((!updates && stream->account->js->meta == NULL) ||
                              existing->durable_name.len > 0 || existing->inactive_threshold == 0);
-    struct check c = {
+    struct consumer_check c = {
         stream, config, arena, error, pedantic, stays, config->priority_timeout != 0
     };
     if (!fill_in(&c) || !check_rules(&c) ||

@@ -58,26 +58,26 @@ static void fail(struct rb_js_consumer *consumer, struct rb_slice why)
 
 /* ---- answers ---- */
 
-struct answer_error {
+struct letter_error {
     uint64_t code;
     struct rb_slice description;
 };
 static const struct rb_doc_field error_fields[] = {
-    { "err_code", RB_DOC_U64, 0, offsetof(struct answer_error, code) },
-    { "description", RB_DOC_STRING, 0, offsetof(struct answer_error, description) },
+    { "err_code", RB_DOC_U64, 0, offsetof(struct letter_error, code) },
+    { "description", RB_DOC_STRING, 0, offsetof(struct letter_error, description) },
 };
 static const struct rb_doc_type error_type =
-    RB_DOC_TYPE("ApiError", struct answer_error, error_fields);
-struct answer {
-    struct answer_error *error;
+    RB_DOC_TYPE("ApiError", struct letter_error, error_fields);
+struct letter_answer {
+    struct letter_error *error;
     bool success;
 };
 static const struct rb_doc_field answer_fields[] = {
-    { "error", RB_DOC_OBJECT, 0, offsetof(struct answer, error), NULL, &error_type },
-    { "success", RB_DOC_BOOL, 0, offsetof(struct answer, success) },
+    { "error", RB_DOC_OBJECT, 0, offsetof(struct letter_answer, error), NULL, &error_type },
+    { "success", RB_DOC_BOOL, 0, offsetof(struct letter_answer, success) },
 };
 static const struct rb_doc_type answer_type =
-    RB_DOC_TYPE("DeadLetterResponse", struct answer, answer_fields);
+    RB_DOC_TYPE("DeadLetterResponse", struct letter_answer, answer_fields);
 
 static void stored(struct rb_js_consumer *consumer, uint64_t seq)
 {
@@ -127,7 +127,7 @@ static bool take_answer(void *ctx, struct rb_slice tag, const struct rb_msg *msg
     const struct rb_slice body = rb_msg_body(msg);
     char why[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
-    struct answer answer;
+    struct letter_answer answer;
     uint64_t seq = 0;
     (void)rb_slice_decimal(tag, 19, &seq);
     const struct rb_js_pending_entry *entry = rb_js_pending_find(&consumer->inside->acks, seq);

@@ -25,7 +25,7 @@
 #define UNLOGGED_BYTES_MAX 4096
 #define PAYLOAD_MAX (1 << 20) /* burst of the rate limit if the stream has no max_msg_size */
 
-struct run {
+struct delivery_run {
     struct rb_js_consumer *consumer;
     struct rb_js *js;
     bool push;
@@ -37,10 +37,15 @@ struct run {
     struct rb_msgstore_head head; /* of the message at hand, with headers_only */
 };
 
-enum step { STEP_SENT, STEP_AGAIN, STEP_STOP, STEP_NOBODY /* no request may get the message */ };
+enum delivery_step {
+    STEP_SENT,
+    STEP_AGAIN,
+    STEP_STOP,
+    STEP_NOBODY /* no request may get the message */
+};
 
 /* The message to deliver. `entry` NULL: for the first time. */
-struct choice {
+struct next_delivery {
     uint64_t seq;
     struct rb_js_pending_entry *entry;
 };
@@ -64,7 +69,7 @@ size_t rb_js_consumer_scope(const struct rb_js_consumer *consumer, uint8_t out[R
     return (size_t)(at - out);
 }
 
-static void begin(struct run *run, struct rb_js_consumer *consumer)
+static void begin(struct delivery_run *run, struct rb_js_consumer *consumer)
 {
     const struct rb_js_stream *stream = consumer->stream;
     run->consumer = consumer;
@@ -83,7 +88,7 @@ static void begin(struct run *run, struct rb_js_consumer *consumer)
     run->head_len = (uint32_t)(at - run->reply);
 }
 
-static struct rb_slice ack_subject(struct run *run, uint64_t count, uint64_t seq,
+static struct rb_slice ack_subject(struct delivery_run *run, uint64_t count, uint64_t seq,
                                    uint64_t consumer_seq, uint64_t time_ns, uint64_t pending)
 {
     uint8_t *at = run->reply + run->head_len;
@@ -130,9 +135,9 @@ static uint64_t next_new(struct rb_js_consumer *consumer)
     return seq;
 }
 
-static struct choice choose(struct rb_js_consumer *consumer)
+static struct next_delivery choose(struct rb_js_consumer *consumer)
 {
-    struct choice choice = { .entry = rb_js_pending_queue_peek(&consumer->inside->acks) };
+    struct next_delivery choice = { .entry = rb_js_pending_queue_peek(&consumer->inside->acks) };
     if (choice.entry != NULL) {
         choice.seq = choice.entry->seq;
     } else if (!pending_full(consumer) && consumer->inside->again_from == 0) {
@@ -154,7 +159,7 @@ static void pass(struct rb_js_consumer *consumer, uint64_t seq)
 }
 
 /* Passes over a message without delivering it. */
-static void skip(struct rb_js_consumer *consumer, const struct choice *choice)
+static void skip(struct rb_js_consumer *consumer, const struct next_delivery *choice)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     if (choice->entry != NULL) {
@@ -170,7 +175,7 @@ static void skip(struct rb_js_consumer *consumer, const struct choice *choice)
 
 /* Wait of the rate limit. Stores the time when the bucket will be full again; a message adds the
  * time that its bytes take at the configured rate. */
-static uint64_t rate_wait(struct run *run, uint64_t bytes)
+static uint64_t rate_wait(struct delivery_run *run, uint64_t bytes)
 {
     struct rb_js_consumer_inside *in = run->consumer->inside;
     uint64_t bits_per_second = run->consumer->config->rate_limit_bps, now_ns = run->js->now_ns;
@@ -189,7 +194,7 @@ static uint64_t rate_wait(struct run *run, uint64_t bytes)
 
 /* When a message with replay policy original is due: as long after the previous one as when both
  * were stored. 0: now. */
-static uint64_t replay_wait(struct run *run, const struct rb_message *message)
+static uint64_t replay_wait(struct delivery_run *run, const struct rb_message *message)
 {
     const struct rb_js_consumer_inside *in = run->consumer->inside;
     if (message->seq > in->replay_until || in->replay_time_ns == 0 ||
@@ -200,7 +205,8 @@ static uint64_t replay_wait(struct run *run, const struct rb_message *message)
     return due_ns > run->js->now_ns ? due_ns : 0;
 }
 
-static bool must_wait(struct run *run, const struct rb_message *message, uint64_t bytes, bool again)
+static bool must_wait(struct delivery_run *run, const struct rb_message *message, uint64_t bytes,
+                      bool again)
 {
     struct rb_js_consumer *consumer = run->consumer;
     uint64_t due_ns = 0;
@@ -219,7 +225,7 @@ static bool must_wait(struct run *run, const struct rb_message *message, uint64_
 
 /* Bytes */
 
-static uint8_t *scratch(struct run *run, size_t bytes)
+static uint8_t *scratch(struct delivery_run *run, size_t bytes)
 {
     if (bytes > run->scratch_cap) {
         size_t cap = bytes < 4096 ? 4096 : bytes;
@@ -235,7 +241,7 @@ static uint8_t *scratch(struct run *run, size_t bytes)
 
 /* Adds "key: value" lines after the message's headers; `body` false: headers only. False: memory
  * refused. */
-static bool add_headers(struct run *run, struct rb_message *message, struct rb_slice pin)
+static bool add_headers(struct delivery_run *run, struct rb_message *message, struct rb_slice pin)
 {
     bool headers_only = run->consumer->config->headers_only;
     size_t body_len =
@@ -282,7 +288,7 @@ static uint64_t pin_bytes(const struct rb_js_consumer *consumer, const struct rb
 
 /* Counting */
 
-static void count_new(struct run *run, uint64_t seq)
+static void count_new(struct delivery_run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -311,7 +317,7 @@ static void count_new(struct run *run, uint64_t seq)
     }
 }
 
-static void count_again(struct run *run, struct rb_js_pending_entry *entry)
+static void count_again(struct delivery_run *run, struct rb_js_pending_entry *entry)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -324,7 +330,8 @@ static void count_again(struct run *run, struct rb_js_pending_entry *entry)
     in->repeated_seq = entry->count > 2 ? entry->seq : in->repeated_seq;
 }
 
-static void count_delivery(struct run *run, const struct choice *choice, uint64_t time_ns)
+static void count_delivery(struct delivery_run *run, const struct next_delivery *choice,
+                           uint64_t time_ns)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -357,7 +364,7 @@ static void count_delivery(struct run *run, const struct choice *choice, uint64_
 
 /* Starts to read further bodies from disk while the first one is awaited: as many as clients
  * requested. */
-static void read_ahead(struct run *run, uint64_t seq)
+static void read_ahead(struct delivery_run *run, uint64_t seq)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -380,7 +387,7 @@ static void read_ahead(struct run *run, uint64_t seq)
     rb_msgstore_read_ahead(store, &in->ahead, seqs, count);
 }
 
-static enum rb_err get(struct run *run, uint64_t seq, struct rb_msgstore_wait *wait,
+static enum rb_err get(struct delivery_run *run, uint64_t seq, struct rb_msgstore_wait *wait,
                        struct rb_message *ret_message)
 {
     struct rb_msgstore *store = run->consumer->stream->store;
@@ -389,8 +396,8 @@ static enum rb_err get(struct run *run, uint64_t seq, struct rb_msgstore_wait *w
                : rb_msgstore_get(store, seq, wait, ret_message);
 }
 
-static bool load(struct run *run, const struct choice *choice, struct rb_message *ret_message,
-                 enum step *ret_step)
+static bool load(struct delivery_run *run, const struct next_delivery *choice,
+                 struct rb_message *ret_message, enum delivery_step *ret_step)
 {
     struct rb_js_consumer *consumer = run->consumer;
     enum rb_err err = get(run, choice->seq, NULL, ret_message);
@@ -420,7 +427,7 @@ static bool load(struct run *run, const struct choice *choice, struct rb_message
 }
 
 /* Reserves memory for the delivery's state. */
-static bool reserve(struct run *run, const struct choice *choice)
+static bool reserve(struct delivery_run *run, const struct next_delivery *choice)
 {
     struct rb_js_consumer *consumer = run->consumer;
     if (rb_js_consumer_may_note(consumer) &&
@@ -433,9 +440,9 @@ static bool reserve(struct run *run, const struct choice *choice)
 }
 
 /* Invariant 1. `request` NULL: of a push consumer. */
-static enum step send_one(struct run *run, const struct choice *choice,
-                          struct rb_js_request *request, const struct rb_message *message,
-                          struct rb_slice reply)
+static enum delivery_step send_one(struct delivery_run *run, const struct next_delivery *choice,
+                                   struct rb_js_pull *request, const struct rb_message *message,
+                                   struct rb_slice reply)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -468,12 +475,12 @@ static enum step send_one(struct run *run, const struct choice *choice,
     return STEP_STOP;
 }
 
-static enum step deliver_one(struct run *run)
+static enum delivery_step deliver_one(struct delivery_run *run)
 {
     struct rb_js_consumer *consumer = run->consumer;
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct rb_js_request *request = NULL;
-    struct choice choice = choose(consumer);
+    struct rb_js_pull *request = NULL;
+    struct next_delivery choice = choose(consumer);
     if (choice.seq == 0 || rb_js_outbox_full(&in->outbox)) {
         return STEP_STOP;
     }
@@ -497,7 +504,7 @@ static enum step deliver_one(struct run *run)
         }
     }
     struct rb_message message;
-    enum step step;
+    enum delivery_step step;
     if (!load(run, &choice, &message, &step)) {
         return step;
     }
@@ -591,16 +598,16 @@ void rb_js_consumer_log_more(struct rb_js_consumer *consumer)
 
 /* Sends messages and returns their number. If that is less than `max`, the run is over, and
  * `ret_last` says why. */
-static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum step *ret_last)
+static uint32_t deliver(struct rb_js_consumer *consumer, uint32_t max, enum delivery_step *ret_last)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    struct run run;
+    struct delivery_run run;
     uint32_t sent = 0;
     *ret_last = STEP_SENT;
     begin(&run, consumer);
     in->hold_ns = 0;
     while (sent < max) {
-        enum step step = deliver_one(&run);
+        enum delivery_step step = deliver_one(&run);
         *ret_last = step;
         if (step == STEP_STOP || step == STEP_NOBODY) {
             break;
@@ -633,7 +640,7 @@ bool rb_js_consumer_run(struct rb_js_consumer *consumer, uint32_t max)
     }
     if (log_turn(consumer) && rb_js_consumer_could_run(consumer) && !in->wait.waiting &&
         in->hold_ns <= js->now_ns && !(in->may_move && rb_js_times_await_move(consumer))) {
-        enum step last;
+        enum delivery_step last;
         more = deliver(consumer, max, &last) == max;
         if (!more && !rb_js_consumer_is_push(consumer) &&
             (last == STEP_NOBODY || nothing_left(consumer))) {

@@ -47,7 +47,7 @@ static const char *why_pull(struct rb_js_consumer *consumer)
     if (in->waiting == 0) {
         return "no pull request is waiting";
     }
-    RB_LIST_EACH (struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH (struct rb_js_pull, request, &in->requests, link) {
         if (rb_js_consumer_eligible(consumer, request) == RB_JS_ELIGIBLE) {
             return NULL;
         }

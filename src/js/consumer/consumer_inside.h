@@ -60,7 +60,7 @@ struct rb_js_gone {
  * A pull request. Sizes and counts are what remains to be served; times are of the monotonic clock,
  * 0: none.
  */
-struct rb_js_request {
+struct rb_js_pull {
     struct rb_list link;
     uint64_t batch, bytes;
     uint64_t expires_ns, beat_ns, next_beat_ns;
@@ -169,7 +169,8 @@ struct rb_js_consumer_inside {
     bool uncounted;                /* `pending` is to be counted; no deliveries before */
     bool seeks;                    /* next_seq is to become the last matching message */
     struct rb_js_starts starts;    /* last_per_subject: the messages delivered first */
-    struct rb_js_listing *listing; /* set while `starts` is made; no deliveries before; else NULL */
+    struct rb_js_last_listing
+        *listing; /* set while `starts` is made; no deliveries before; else NULL */
     /* with replay policy original: last message replayed at its original pace */
     uint64_t replay_until;
     struct rb_js_pending acks;
@@ -539,19 +540,19 @@ enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slic
                                    struct rb_slice stream, struct rb_slice consumer,
                                    struct rb_internal_sub *internal);
 /** The request to serve next; NULL: none can be served now. */
-struct rb_js_request *rb_js_consumer_next_request(struct rb_js_consumer *consumer);
+struct rb_js_pull *rb_js_consumer_next_request(struct rb_js_consumer *consumer);
 /** Number of messages that the requests ask for, `max` at most. */
 uint32_t rb_js_consumer_asked(const struct rb_js_consumer *consumer, uint32_t max);
 /** Counts a message of `bytes` that was sent for the request. */
-void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                            uint64_t bytes);
 /**
  * Ends a request if no client listens for its messages any longer through an import. True: it
  * ended.
  */
-bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_request *request);
+bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *request);
 /** Ends a request with a status (empty: without), `fields` as its headers. */
-void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                                 struct rb_slice line, bool with_rest);
 /** Call when there is nothing to deliver: ends requests that do not wait. */
 void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer);
@@ -560,11 +561,11 @@ uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer);
 /** Drops requests whose client no longer listens. */
 void rb_js_consumer_prune(struct rb_js_consumer *consumer);
 void rb_js_consumer_end_requests(struct rb_js_consumer *consumer, struct rb_slice line);
-static inline struct rb_slice rb_js_request_reply(const struct rb_js_request *request)
+static inline struct rb_slice rb_js_request_reply(const struct rb_js_pull *request)
 {
     return rb_slice_of(request->text, request->reply_len);
 }
-static inline struct rb_slice rb_js_request_pin(const struct rb_js_request *request)
+static inline struct rb_slice rb_js_request_pin(const struct rb_js_pull *request)
 {
     return rb_slice_of(request->text + request->reply_len, request->pin_len);
 }
@@ -580,11 +581,11 @@ bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice
                                 const struct rb_js_request_group *group);
 enum rb_js_eligible { RB_JS_ELIGIBLE, RB_JS_WAITS, RB_JS_WRONG_PIN };
 enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
-                                            struct rb_js_request *request);
+                                            struct rb_js_pull *request);
 /** The pin's id for the next message: the present one, or a new one in `out`. Empty: memory was refused. */
 struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char out[RB_NUID_LEN]);
 /** Call when the request has got that message: pins its client if none is pinned. */
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                            struct rb_slice id);
 /** Ends a pin that has expired. Returns when the pin will expire; UINT64_MAX: never. */
 uint64_t rb_js_consumer_pin_due(struct rb_js_consumer *consumer);

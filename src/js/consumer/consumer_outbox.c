@@ -26,13 +26,13 @@ struct rb_js_outbox_block {
 };
 
 /* Followed by to, subject, reply and payload. */
-struct item {
+struct outbox_item {
     uint64_t consumer_seq;
     uint32_t to_len, subject_len, reply_len, header_len, payload_len;
     bool again, ends;
 };
 
-static uint32_t item_bytes(const struct item *item)
+static uint32_t item_bytes(const struct outbox_item *item)
 {
     return ((uint32_t)sizeof(*item) + item->to_len + item->subject_len + item->reply_len +
             item->payload_len + 7) &
@@ -71,14 +71,14 @@ static uint8_t *take_room(struct rb_js_consumer *consumer, uint32_t bytes)
 
 static bool add(struct rb_js_consumer *consumer, const struct rb_js_outgoing *message)
 {
-    const struct item item = { .consumer_seq = message->consumer_seq,
-                               .to_len = (uint32_t)message->to.len,
-                               .subject_len = (uint32_t)message->subject.len,
-                               .reply_len = (uint32_t)message->reply.len,
-                               .header_len = message->header_len,
-                               .payload_len = (uint32_t)message->payload.len,
-                               .again = message->again,
-                               .ends = message->ends };
+    const struct outbox_item item = { .consumer_seq = message->consumer_seq,
+                                      .to_len = (uint32_t)message->to.len,
+                                      .subject_len = (uint32_t)message->subject.len,
+                                      .reply_len = (uint32_t)message->reply.len,
+                                      .header_len = message->header_len,
+                                      .payload_len = (uint32_t)message->payload.len,
+                                      .again = message->again,
+                                      .ends = message->ends };
     uint8_t *at = take_room(consumer, item_bytes(&item));
     if (at == NULL) {
         return false;
@@ -129,16 +129,16 @@ void rb_js_outbox_status(struct rb_js_consumer *consumer, struct rb_slice to, st
     }
 }
 
-static const struct item *first_item(const struct rb_js_outbox *outbox)
+static const struct outbox_item *first_item(const struct rb_js_outbox *outbox)
 {
-    return (const struct item *)(const void *)(outbox->first->bytes + outbox->first->at);
+    return (const struct outbox_item *)(const void *)(outbox->first->bytes + outbox->first->at);
 }
 
 static void drop_first(struct rb_js_consumer *consumer)
 {
     struct rb_js_outbox *outbox = &consumer->inside->outbox;
     struct rb_js_outbox_block *block = outbox->first;
-    const struct item *item = first_item(outbox);
+    const struct outbox_item *item = first_item(outbox);
     outbox->count--;
     outbox->again_count -= item->again;
     outbox->bytes -= item_bytes(item);
@@ -152,7 +152,7 @@ static void drop_first(struct rb_js_consumer *consumer)
 
 static void send_first(struct rb_js_consumer *consumer)
 {
-    const struct item *item = first_item(&consumer->inside->outbox);
+    const struct outbox_item *item = first_item(&consumer->inside->outbox);
     struct rb_slice to = rb_slice_of(item + 1, item->to_len);
     struct rb_slice subject = rb_slice_of(to.ptr + to.len, item->subject_len);
     struct rb_slice reply = rb_slice_of(subject.ptr + subject.len, item->reply_len);
@@ -202,7 +202,7 @@ void rb_js_outbox_end(struct rb_js_consumer *consumer, struct rb_slice line)
     rb_js_outbox_flush(consumer, in->applied.delivered.consumer_seq);
     in->running = true;
     while (in->outbox.count > 0) {
-        const struct item *item = first_item(&in->outbox);
+        const struct outbox_item *item = first_item(&in->outbox);
         if (item->ends) {
             rb_js_send_status(consumer->stream->account, rb_slice_of(item + 1, item->to_len),
                               RB_S(""), line, RB_S(""));

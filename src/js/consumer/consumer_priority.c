@@ -72,7 +72,7 @@ bool rb_js_consumer_check_group(struct rb_js_consumer *consumer, struct rb_slice
 }
 
 enum rb_js_eligible rb_js_consumer_eligible(struct rb_js_consumer *consumer,
-                                            struct rb_js_request *request)
+                                            struct rb_js_pull *request)
 {
     const struct rb_js_consumer_inside *in = consumer->inside;
     if (consumer->config->priority_policy == RB_JS_PRIORITY_OVERFLOW) {
@@ -124,7 +124,7 @@ struct rb_slice rb_js_consumer_next_pin(struct rb_js_consumer *consumer, char ou
     return rb_slice_of(out, RB_NUID_LEN);
 }
 
-void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_pin_to(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                            struct rb_slice id)
 {
     struct rb_js_consumer_inside *in = consumer->inside;

@@ -22,13 +22,13 @@
 #define STATUS_LINE_MAX 600
 #define NO_WAIT_NS (5 * RB_SECOND_NS)
 
-struct body {
+struct pull_body {
     bool plain; /* empty, or a number: it cannot name a priority group */
     int64_t batch, expires, max_bytes, idle_heartbeat;
     bool no_wait;
     struct rb_js_request_group group;
 };
-#define IN_BODY(field) offsetof(struct body, field)
+#define IN_BODY(field) offsetof(struct pull_body, field)
 static const struct rb_doc_field body_fields[] = {
     { "expires", RB_DOC_DURATION, 0, IN_BODY(expires) },
     { "batch", RB_DOC_INT, 0, IN_BODY(batch) },
@@ -41,8 +41,8 @@ static const struct rb_doc_field body_fields[] = {
     { "id", RB_DOC_STRING, 0, IN_BODY(group.id) },
     { "priority", RB_DOC_INT, 0, IN_BODY(group.priority) },
 };
-static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest", sizeof(struct body),
-                                              body_fields,
+static const struct rb_doc_type body_type = { "JSApiConsumerGetNextRequest",
+                                              sizeof(struct pull_body), body_fields,
                                               sizeof(body_fields) / sizeof(body_fields[0]) };
 
 __attribute__((format(printf, 3, 4))) static void
@@ -62,7 +62,7 @@ status_format(struct rb_js_consumer *consumer, struct rb_slice reply, const char
 
 /* Ending */
 
-static void free_request(struct rb_js_consumer *consumer, struct rb_js_request *request)
+static void free_request(struct rb_js_consumer *consumer, struct rb_js_pull *request)
 {
     rb_list_remove(&request->link);
     consumer->inside->waiting--;
@@ -70,7 +70,7 @@ static void free_request(struct rb_js_consumer *consumer, struct rb_js_request *
     rb_free(rb_js_consumer_js(consumer)->budget, request, request->alloc_bytes);
 }
 
-void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                                 struct rb_slice line, bool with_rest)
 {
     char fields[96];
@@ -88,7 +88,7 @@ void rb_js_consumer_end_request(struct rb_js_consumer *consumer, struct rb_js_re
     free_request(consumer, request);
 }
 
-bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_request *request)
+bool rb_js_consumer_end_unheard(struct rb_js_consumer *consumer, struct rb_js_pull *request)
 {
     if (rb_service_wanted(consumer->stream->account->account, rb_js_request_reply(request))) {
         return false;
@@ -104,7 +104,7 @@ void rb_js_consumer_end_requests(struct rb_js_consumer *consumer, struct rb_slic
     rb_js_outbox_end(consumer, line);
     while (!rb_list_empty(&in->requests)) {
         rb_js_consumer_end_request(
-            consumer, RB_CONTAINER(in->requests.next, struct rb_js_request, link), line, rest);
+            consumer, RB_CONTAINER(in->requests.next, struct rb_js_pull, link), line, rest);
     }
 }
 
@@ -115,7 +115,7 @@ void rb_js_consumer_prune(struct rb_js_consumer *consumer)
     if (in->running) {
         return; /* the run holds one of them */
     }
-    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
         if (!rb_account_wanted(account, rb_js_request_reply(request))) {
             free_request(consumer, request);
         } else {
@@ -127,11 +127,11 @@ void rb_js_consumer_prune(struct rb_js_consumer *consumer)
 /* Taking */
 
 static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
-                      struct rb_slice reply, struct rb_slice text, struct body *ret_body)
+                      struct rb_slice reply, struct rb_slice text, struct pull_body *ret_body)
 {
     char error[RB_DOC_ERROR_MAX];
     uint64_t batch;
-    *ret_body = (struct body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
+    *ret_body = (struct pull_body){ .batch = 1, .plain = text.len == 0 || text.ptr[0] != '{' };
     if (!ret_body->plain) {
         if (!rb_doc_read(arena, &body_type, text, false, ret_body, error)) {
             status_format(consumer, reply, "400 Bad Request - %s", error);
@@ -144,7 +144,7 @@ static bool read_body(struct rb_js_consumer *consumer, struct rb_arena *arena,
 }
 
 static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice reply,
-                              const struct body *body)
+                              const struct pull_body *body)
 {
     const struct rb_js_consumer_config *config = consumer->config;
     if (body->idle_heartbeat > 0 && body->idle_heartbeat > body->expires / 2) {
@@ -173,7 +173,7 @@ static bool check_pull_limits(struct rb_js_consumer *consumer, struct rb_slice r
 static uint64_t wanted(const struct rb_js_consumer *consumer)
 {
     uint64_t sum = 0;
-    RB_LIST_EACH (const struct rb_js_request, request, &consumer->inside->requests, link) {
+    RB_LIST_EACH (const struct rb_js_pull, request, &consumer->inside->requests, link) {
         sum += request->batch;
     }
     return sum;
@@ -181,7 +181,7 @@ static uint64_t wanted(const struct rb_js_consumer *consumer)
 
 /* Checks a request with no_wait; false: answered. */
 static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply,
-                          const struct body *body)
+                          const struct pull_body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t there = in->pending + in->acks.queue_len;
@@ -198,7 +198,7 @@ static bool check_no_wait(struct rb_js_consumer *consumer, struct rb_slice reply
 }
 
 static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
-                        const struct body *body)
+                        const struct pull_body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t max = (uint64_t)consumer->config->max_waiting,
@@ -217,19 +217,19 @@ static bool admits_pull(struct rb_js_consumer *consumer, struct rb_slice reply,
 }
 
 /* Queues a request behind those of the same or a better priority. */
-static void queue_request(struct rb_js_consumer *consumer, struct rb_js_request *request)
+static void queue_request(struct rb_js_consumer *consumer, struct rb_js_pull *request)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_list *behind = in->requests.prev;
     while (behind != &in->requests &&
-           RB_CONTAINER(behind, struct rb_js_request, link)->priority > request->priority) {
+           RB_CONTAINER(behind, struct rb_js_pull, link)->priority > request->priority) {
         behind = behind->prev;
     }
     rb_list_append(behind->next, &request->link);
 }
 
 static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
-                        const struct body *body)
+                        const struct pull_body *body)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     struct rb_js *js = rb_js_consumer_js(consumer);
@@ -237,13 +237,13 @@ static void add_request(struct rb_js_consumer *consumer, struct rb_slice reply,
     if (pin.len > RB_NUID_LEN) {
         pin.len = RB_NUID_LEN; /* longer ids are wrong in any case */
     }
-    size_t bytes = sizeof(struct rb_js_request) + reply.len + RB_NUID_LEN;
-    struct rb_js_request *request = rb_alloc(js->budget, bytes);
+    size_t bytes = sizeof(struct rb_js_pull) + reply.len + RB_NUID_LEN;
+    struct rb_js_pull *request = rb_alloc(js->budget, bytes);
     if (request == NULL) {
         rb_js_status(consumer, reply, RB_S("409 Exceeded MaxWaiting"));
         return;
     }
-    *request = (struct rb_js_request){
+    *request = (struct rb_js_pull){
         .batch = body->batch > 0 ? (uint64_t)body->batch : 1,
         .unsaid = body->batch <= 0,
         .bytes = body->max_bytes > 0 ? (uint64_t)body->max_bytes : 0,
@@ -294,7 +294,7 @@ static void take_request(struct rb_js_consumer *consumer, struct rb_slice reply,
                          struct rb_slice text, bool deferred)
 {
     struct rb_arena *arena;
-    struct body body;
+    struct pull_body body;
     consumer->inside->active_ns = rb_js_consumer_js(consumer)->now_ns;
     if (rb_arena_create(512, &arena) != RB_OK) {
         return;
@@ -344,7 +344,7 @@ static bool level_too_high(const struct rb_msg *msg)
 static void overhear(struct rb_js_consumer *consumer, struct rb_slice reply, struct rb_slice text)
 {
     struct rb_arena *arena;
-    struct body body = { 0 };
+    struct pull_body body = { 0 };
     char error[RB_DOC_ERROR_MAX];
     if (rb_arena_create(512, &arena) != RB_OK) {
         return;
@@ -382,11 +382,11 @@ bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struc
 
 /* Serving */
 
-struct rb_js_request *rb_js_consumer_next_request(struct rb_js_consumer *consumer)
+struct rb_js_pull *rb_js_consumer_next_request(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
     uint64_t now_ns = rb_js_consumer_js(consumer)->now_ns;
-    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
         if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
             rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
             continue;
@@ -412,12 +412,12 @@ uint32_t rb_js_consumer_asked(const struct rb_js_consumer *consumer, uint32_t ma
     const struct rb_list *requests = &consumer->inside->requests;
     uint64_t asked = 0;
     for (const struct rb_list *at = requests->next; at != requests && asked < max; at = at->next) {
-        asked += RB_CONTAINER(at, struct rb_js_request, link)->batch;
+        asked += RB_CONTAINER(at, struct rb_js_pull, link)->batch;
     }
     return asked < max ? (uint32_t)asked : max;
 }
 
-void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_request *request,
+void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_pull *request,
                            uint64_t bytes)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
@@ -444,7 +444,7 @@ void rb_js_consumer_served(struct rb_js_consumer *consumer, struct rb_js_request
 
 /* Ends a request that does not wait for more messages. True: ended. A request with `expires` does
  * wait for its first message. */
-static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_request *request)
+static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_pull *request)
 {
     if (!request->no_wait || (!request->served && request->expires_ns != 0)) {
         return false;
@@ -456,12 +456,12 @@ static bool end_impatient(struct rb_js_consumer *consumer, struct rb_js_request 
 void rb_js_consumer_nothing_left(struct rb_js_consumer *consumer)
 {
     struct rb_js_consumer_inside *in = consumer->inside;
-    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
         (void)end_impatient(consumer, request);
     }
 }
 
-static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_request *request)
+static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_pull *request)
 {
     char fields[96];
     int len =
@@ -475,7 +475,7 @@ static void send_pull_heartbeat(struct rb_js_consumer *consumer, struct rb_js_re
 /* True if the heartbeat or the end of a request is due. */
 static bool some_due(const struct rb_js_consumer_inside *in, uint64_t now_ns)
 {
-    RB_LIST_EACH (const struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH (const struct rb_js_pull, request, &in->requests, link) {
         if ((request->expires_ns != 0 && now_ns >= request->expires_ns) ||
             (request->next_beat_ns != 0 && now_ns >= request->next_beat_ns)) {
             return true;
@@ -493,7 +493,7 @@ uint64_t rb_js_consumer_requests_due(struct rb_js_consumer *consumer)
     bool delivers = !rb_list_empty(&consumer->link) || in->wait.waiting || in->hold_ns > now_ns ||
                     consumer->stream->consumers_rest;
     bool end = !delivers && some_due(in, now_ns);
-    RB_LIST_EACH_SAFE (struct rb_js_request, request, &in->requests, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_pull, request, &in->requests, link) {
         if (request->expires_ns != 0 && now_ns >= request->expires_ns) {
             rb_js_consumer_end_request(consumer, request, RB_S("408 Request Timeout"), true);
             continue;

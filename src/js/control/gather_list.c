@@ -14,12 +14,12 @@ struct listed {
     size_t at, len; /* info, or why it is offline: in its second text */
 };
 
-struct page {
+struct list_page {
     uint64_t offset, total, count, replied;
     struct listed items[RB_JS_PAGE_INFOS];
 };
 
-static void put_missing(struct rb_out *out, const struct page *page, struct rb_slice texts)
+static void put_missing(struct rb_out *out, const struct list_page *page, struct rb_slice texts)
 {
     uint32_t missing = 0, offline = 0;
     for (uint64_t i = 0; i < page->count; i++) {
@@ -47,7 +47,7 @@ static void put_missing(struct rb_out *out, const struct page *page, struct rb_s
 
 static void answer_infos(struct rb_js_request *request, bool complete)
 {
-    const struct page *page = request->state;
+    const struct list_page *page = request->state;
     struct rb_slice texts = rb_out_slice(&request->lists[1]);
     struct rb_out out;
     rb_js_answer_begin(request, &out);
@@ -67,7 +67,7 @@ static void answer_infos(struct rb_js_request *request, bool complete)
     rb_js_answer_send(request, &out, RB_S(""));
 }
 
-static struct listed *find_in_page(struct page *page, struct rb_slice name)
+static struct listed *find_in_page(struct list_page *page, struct rb_slice name)
 {
     uint64_t low = 0, high = page->count;
     while (low < high) {
@@ -85,7 +85,7 @@ static struct listed *find_in_page(struct page *page, struct rb_slice name)
 /* True if no stream without a reply can have a leader. */
 static bool is_hopeless(struct rb_js_request *request)
 {
-    const struct page *page = request->state;
+    const struct list_page *page = request->state;
     bool hopeless = page->replied == page->count || rb_js_in_cluster(request->js);
     for (uint64_t i = 0; i < page->count && hopeless; i++) {
         if (!page->items[i].replied) {
@@ -99,7 +99,7 @@ static bool is_hopeless(struct rb_js_request *request)
 
 static bool take_info(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct page *page = request->state;
+    struct list_page *page = request->state;
     struct rb_out *texts = &request->lists[1];
     struct rb_reader in = rb_reader_over(answer);
     uint8_t kind = rb_read_u8(&in);
@@ -127,11 +127,11 @@ void rb_js_gather_list(struct rb_js_request *request, uint64_t total, uint64_t o
                                                   .take = take_info,
                                                   .is_hopeless = is_hopeless,
                                                   .done = answer_infos };
-    struct page *page = rb_js_request_take(request, sizeof(*page));
+    struct list_page *page = rb_js_request_take(request, sizeof(*page));
     if (page == NULL) {
         return;
     }
-    *page = (struct page){ .offset = offset, .total = total };
+    *page = (struct list_page){ .offset = offset, .total = total };
     request->state = page;
     for (struct rb_reader in = rb_reader_over(options.payload);
          rb_reader_ok(&in) && in.at != in.end;) {

@@ -14,7 +14,7 @@
 #define LISTINGS_MAX 64u /* of one account; those of other servers then wait for a repetition */
 
 /* Infos under way: the names that are still to come are in `names` from `at` on. */
-struct listing {
+struct stream_listing {
     struct rb_list link; /* account->requests.listings */
     struct rb_chore chore;
     struct rb_js_asker asker;
@@ -22,7 +22,7 @@ struct listing {
     uint8_t names[];
 };
 
-static void free_listing(struct listing *listing)
+static void free_listing(struct stream_listing *listing)
 {
     struct rb_js_account *account = listing->asker.account;
     account->requests.listing_count--;
@@ -33,8 +33,8 @@ static void free_listing(struct listing *listing)
 void rb_js_listings_end(struct rb_js_account *account)
 {
     while (!rb_list_empty(&account->requests.listings)) {
-        struct listing *listing =
-            RB_CONTAINER(account->requests.listings.next, struct listing, link);
+        struct stream_listing *listing =
+            RB_CONTAINER(account->requests.listings.next, struct stream_listing, link);
         rb_chore_cancel(&listing->chore);
         free_listing(listing);
     }
@@ -93,7 +93,7 @@ static bool is_known_here(const struct rb_js_stream *stream)
 
 static bool list_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct listing *listing = RB_CONTAINER(chore, struct listing, chore);
+    struct stream_listing *listing = RB_CONTAINER(chore, struct stream_listing, chore);
     for (size_t len; listing->at < listing->len; listing->at += 1 + len) {
         len = listing->names[listing->at];
         struct rb_slice name = rb_slice_of(listing->names + listing->at + 1, len);
@@ -124,9 +124,10 @@ static void reply_infos(const struct rb_js_asker *asker, struct rb_slice names)
 {
     struct rb_js_account *account = asker->account;
     struct rb_js *js = account->js;
-    struct listing *listing = asker->node != 0 && account->requests.listing_count >= LISTINGS_MAX
-                                  ? NULL
-                                  : rb_alloc(js->budget, sizeof(*listing) + names.len);
+    struct stream_listing *listing =
+        asker->node != 0 && account->requests.listing_count >= LISTINGS_MAX
+            ? NULL
+            : rb_alloc(js->budget, sizeof(*listing) + names.len);
     if (listing == NULL) {
         return; /* the question is repeated */
     }
@@ -213,13 +214,13 @@ static void reply(const struct rb_js_asker *asker, enum rb_js_question question,
 /* ---- the homes of streams ---- */
 
 /* The body of a call begins with this. */
-struct head {
+struct question_head {
     uint64_t node, question;
 };
 
 static void take_question(struct rb_js *js, struct rb_js_call *call)
 {
-    struct head head;
+    struct question_head head;
     memcpy(&head, call->body.ptr, sizeof(head));
     if (!js->closing) {
         reply(&(struct rb_js_asker){ call->account, head.node, call->number },
@@ -249,7 +250,7 @@ void rb_js_reply_to_question(const struct rb_js_asker *asker, enum rb_js_questio
     struct rb_js *js = asker->account->js;
     uint64_t homes = homes_for(asker->account, question, payload);
     if (homes != 0) {
-        const struct head head = { asker->node, question };
+        const struct question_head head = { asker->node, question };
         struct rb_out body;
         rb_out_init(&body, js->budget);
         rb_out_put(&body, rb_slice_of(&head, sizeof(head)));

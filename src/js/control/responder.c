@@ -38,7 +38,7 @@
 #define LONG_NS UINT64_C(5000000000)
 #define META_WAIT_NS UINT64_C(10000000000)
 
-enum verdict {
+enum responder_choice {
     OURS,
     SOON, /* this server is elected, and applies what earlier leaders have left */
     THEIRS,
@@ -72,7 +72,7 @@ static bool speaks(const struct rb_js_servers *servers, const struct rb_doc_stri
     return true;
 }
 
-static enum verdict of_meta(const struct rb_js_request *request)
+static enum responder_choice of_meta(const struct rb_js_request *request)
 {
     const struct rb_js *js = request->js;
     const struct rb_js_meta_status *status = rb_js_meta_status_of(js);
@@ -121,8 +121,8 @@ bool rb_js_lost_with_server(struct rb_js *js, const struct rb_js_assignment *ass
 }
 
 /* This server has a replica of the stream, or is to make one. */
-static enum verdict of_replica(const struct rb_js_assignment *assignment,
-                               struct rb_js_stream *stream)
+static enum responder_choice of_replica(const struct rb_js_assignment *assignment,
+                                        struct rb_js_stream *stream)
 {
     bool alone = rb_js_has_one_replica(assignment->doc);
     if (stream != NULL && stream->phase == RB_JS_STREAM_OFFLINE) {
@@ -144,7 +144,7 @@ static enum verdict of_replica(const struct rb_js_assignment *assignment,
     return status.voter ? NOBODY : UNKNOWN;
 }
 
-static enum verdict verdict_of(const struct rb_js_request *request)
+static enum responder_choice verdict_of(const struct rb_js_request *request)
 {
     struct rb_js_account *account = request->account;
     struct rb_js *js = request->js;
@@ -161,7 +161,7 @@ static enum verdict verdict_of(const struct rb_js_request *request)
     if (!rb_js_all_offline(js, assignment)) {
         return THEIRS;
     }
-    enum verdict verdict = of_meta(request);
+    enum responder_choice verdict = of_meta(request);
     return verdict != OURS ? verdict : rb_js_lost_with_server(js, assignment) ? LOST : GONE;
 }
 
@@ -279,7 +279,7 @@ static void poll_responder(struct rb_js_request *request)
     }
     bool waited = request->js->now_ns > request->since_ns, enough = waited_enough(request);
     bool changes = (request->endpoint->flags & RB_JS_QUERY) == 0;
-    enum verdict verdict = verdict_of(request);
+    enum responder_choice verdict = verdict_of(request);
     bool late = waited && !request->elected;
     request->elected = verdict == SOON && !late;
     switch (verdict) {

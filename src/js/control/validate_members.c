@@ -11,19 +11,19 @@
 
 /* ---- servers ---- */
 
-/* `or_elsewhere`: see struct rb_js_place. */
+/* `or_elsewhere`: see struct rb_js_placement_request. */
 static bool choose_in(struct rb_js_validation *v, struct rb_slice cluster, bool or_elsewhere,
                       const struct rb_doc_strings *keep, const struct rb_doc_strings *without)
 {
     const struct rb_js *js = v->request->js;
-    struct rb_js_place place = { .config = v->config,
-                                 .account = v->request->account,
-                                 .cluster = cluster,
-                                 .or_elsewhere = or_elsewhere,
-                                 .keep = keep,
-                                 .without = without,
-                                 .replicas_max = js->settings->replicas_max,
-                                 .unique_tag = js->settings->unique_tag };
+    struct rb_js_placement_request place = { .config = v->config,
+                                             .account = v->request->account,
+                                             .cluster = cluster,
+                                             .or_elsewhere = or_elsewhere,
+                                             .keep = keep,
+                                             .without = without,
+                                             .replicas_max = js->settings->replicas_max,
+                                             .unique_tag = js->settings->unique_tag };
     v->doc.members = (struct rb_doc_strings){ v->members, 0 };
     return rb_js_place(&place, v->servers.items, v->servers.count, &v->doc.members, &v->error);
 }
@@ -61,10 +61,10 @@ static void keep_suitable(struct rb_js_validation *v, struct rb_doc_strings *kee
 {
     const struct rb_doc_strings *members = &v->assignment->doc->members;
     struct rb_js_stream_config one = *v->config;
-    struct rb_js_place place = { .config = &one,
-                                 .account = v->request->account,
-                                 .cluster =
-                                     rb_js_cluster_of(&v->servers, v->assignment->doc, RB_S("")) };
+    struct rb_js_placement_request place = { .config = &one,
+                                             .account = v->request->account,
+                                             .cluster = rb_js_cluster_of(
+                                                 &v->servers, v->assignment->doc, RB_S("")) };
     struct rb_js_error ignored;
     one.num_replicas = 1;
     one.max_bytes = -1; /* that room is taken already */

@@ -30,7 +30,7 @@ struct remains {
 };
 
 /* In the request's arena. */
-struct inquiry {
+struct rescue_inquiry {
     struct rb_js_validation *validation;
     bool unasked; /* rule 3 */
     struct rb_js_assignment_rescue rescue;
@@ -85,7 +85,7 @@ void rb_js_reply_remains(const struct rb_js_asker *asker, struct rb_slice which)
 /* A server that was removed gets no records, so its answer does not count. */
 static bool take_remains(struct rb_js_request *request, struct rb_slice answer)
 {
-    struct inquiry *inquiry = request->state;
+    struct rescue_inquiry *inquiry = request->state;
     struct rb_reader in = rb_reader_over(answer);
     struct remains remains = { .node = rb_read_u64(&in) };
     remains.last_term = rb_read_u64(&in);
@@ -117,7 +117,7 @@ static bool is_better(const struct remains *a, const struct remains *b)
 }
 
 /* NULL: the error says why there is none. */
-static const struct remains *choose_best(struct inquiry *inquiry)
+static const struct remains *choose_best(struct rescue_inquiry *inquiry)
 {
     struct rb_js_validation *v = inquiry->validation;
     const struct remains *best = NULL;
@@ -140,7 +140,7 @@ static const struct remains *choose_best(struct inquiry *inquiry)
     return best;
 }
 
-static const struct remains *remains_of(const struct inquiry *inquiry, uint64_t node)
+static const struct remains *remains_of(const struct rescue_inquiry *inquiry, uint64_t node)
 {
     for (uint32_t i = 0; i < inquiry->count; i++) {
         if (inquiry->found[i].node == node) {
@@ -163,7 +163,8 @@ static bool refuse_absent(struct rb_js_validation *v, uint64_t node)
 }
 
 /* Rule 4. Returns the name of that voter; empty: there is none. */
-static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct remains *best)
+static struct rb_slice dismissed_of(const struct rescue_inquiry *inquiry,
+                                    const struct remains *best)
 {
     const struct rb_doc_strings *leaving = &inquiry->validation->doc.leaving;
     bool of_two = inquiry->unasked && best->voter_count == 2 && best->votes;
@@ -178,7 +179,7 @@ static struct rb_slice dismissed_of(const struct inquiry *inquiry, const struct 
 }
 
 /* Rules 1 and 2. */
-static bool account_for_voters(struct inquiry *inquiry, const struct remains *best)
+static bool account_for_voters(struct rescue_inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_validation *v = inquiry->validation;
     uint32_t there = 0;
@@ -212,7 +213,7 @@ static bool is_accounted_for(const struct rb_js *js, const struct rb_js_servers 
 }
 
 /* Rule 3. Returns why the stream may go on; NULL: a person has to decide. */
-static const char *reason_of(const struct inquiry *inquiry, const struct remains *best)
+static const char *reason_of(const struct rescue_inquiry *inquiry, const struct remains *best)
 {
     const struct rb_js_validation *v = inquiry->validation;
     uint32_t emptied = 0;
@@ -239,7 +240,7 @@ static const char *reason_of(const struct inquiry *inquiry, const struct remains
                                                    : NULL;
 }
 
-static void describe(struct inquiry *inquiry, const struct remains *best)
+static void describe(struct rescue_inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_validation *v = inquiry->validation;
     struct rb_js_assignment_rescue *rescue = &inquiry->rescue;
@@ -270,7 +271,7 @@ static void describe(struct inquiry *inquiry, const struct remains *best)
 }
 
 /* Nobody waits for an answer; the voter asks again. */
-static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
+static void rescue_unasked(struct rescue_inquiry *inquiry, const struct remains *best)
 {
     struct rb_js_validation *v = inquiry->validation;
     struct rb_js_account *account = v->request->account;
@@ -291,7 +292,7 @@ static void rescue_unasked(struct inquiry *inquiry, const struct remains *best)
 }
 
 /* Rule 5. The first members of a new stream have no entries either, but vote. */
-static bool is_lost_in_memory(const struct inquiry *inquiry)
+static bool is_lost_in_memory(const struct rescue_inquiry *inquiry)
 {
     const struct rb_js_validation *v = inquiry->validation;
     const struct rb_doc_strings *members = &v->doc.members;
@@ -308,7 +309,7 @@ static bool is_lost_in_memory(const struct inquiry *inquiry)
     return lost;
 }
 
-static bool has_gone_on(const struct inquiry *inquiry)
+static bool has_gone_on(const struct rescue_inquiry *inquiry)
 {
     const struct rb_js_assignment_rescue *last = inquiry->validation->doc.rescue;
     bool led = false;
@@ -320,7 +321,7 @@ static bool has_gone_on(const struct inquiry *inquiry)
 
 static void have_remains(struct rb_js_request *request, bool complete)
 {
-    struct inquiry *inquiry = request->state;
+    struct rescue_inquiry *inquiry = request->state;
     struct rb_js_validation *v = inquiry->validation;
     v->assignment = rb_js_assignment_find(request->account, request->name);
     bool current = (complete && v->assignment != NULL && v->assignment->version == v->version) ||
@@ -363,7 +364,7 @@ static void inquire(struct rb_js_request *request, bool unasked)
     if (v == NULL) {
         return;
     }
-    struct inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
+    struct rescue_inquiry *inquiry = rb_arena_take(request->arena, sizeof(*inquiry));
     if (inquiry == NULL || v->assignment == NULL || v->doc.restored != NULL) {
         rb_js_answer_code(request,
                           inquiry == NULL         ? RB_JS_E_RESOURCES
@@ -383,7 +384,7 @@ static void inquire(struct rb_js_request *request, bool unasked)
                                                   .again_ns = RESCUE_WAIT_NS / 8,
                                                   .take = take_remains,
                                                   .done = have_remains };
-    *inquiry = (struct inquiry){ .validation = v, .unasked = unasked };
+    *inquiry = (struct rescue_inquiry){ .validation = v, .unasked = unasked };
     request->state = inquiry;
     v->version = v->assignment->version;
     if (rb_js_gather_begin(request, &options) != RB_OK) {

@@ -13,14 +13,14 @@
 /* ---- records of another log ---- */
 
 /* The body of a call begins with this. */
-struct head {
+struct move_head {
     uint64_t new_group; /* 0: these are the first records */
     uint64_t err;       /* of the answer */
 };
 
-static struct head head_of(const struct rb_js_call *call)
+static struct move_head head_of(const struct rb_js_call *call)
 {
-    struct head head;
+    struct move_head head;
     memcpy(&head, call->body.ptr, sizeof(head));
     return head;
 }
@@ -38,23 +38,23 @@ static void take_records(struct rb_js *js, struct rb_js_call *call)
     if (js->closing) {
         return;
     }
-    struct rb_js_arrival *arrival = rb_alloc(js->budget, sizeof(*arrival));
+    struct rb_js_moved_records *arrival = rb_alloc(js->budget, sizeof(*arrival));
     if (arrival == NULL) {
         rb_js_start_fail(js, "no memory for its streams", RB_ERR_MEMORY);
         return;
     }
     call->kept = js->start->goes_on = true;
-    *arrival = (struct rb_js_arrival){ .call = call,
-                                       .group = head_of(call).new_group,
-                                       .records = rb_reader_over(call->body) };
-    (void)rb_read_slice(&arrival->records, sizeof(struct head));
+    *arrival = (struct rb_js_moved_records){ .call = call,
+                                             .group = head_of(call).new_group,
+                                             .records = rb_reader_over(call->body) };
+    (void)rb_read_slice(&arrival->records, sizeof(struct move_head));
     rb_list_append(&js->start->arrivals, &arrival->link);
 }
 
 bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t new_group,
                        struct rb_slice records)
 {
-    const struct head head = { .new_group = new_group };
+    const struct move_head head = { .new_group = new_group };
     struct rb_out body;
     rb_out_init(&body, js->budget);
     rb_out_put(&body, rb_slice_of(&head, sizeof(head)));
@@ -67,7 +67,7 @@ bool rb_js_arrive_send(struct rb_js *js, uint32_t to, uint64_t group, uint64_t n
     return sent;
 }
 
-static enum rb_err write_records(struct rb_js *js, struct rb_js_arrival *arrival)
+static enum rb_err write_records(struct rb_js *js, struct rb_js_moved_records *arrival)
 {
     enum rb_err err = arrival->group != 0 ? RB_OK : rb_js_states_next_group(js, &arrival->group);
     while (err == RB_OK && arrival->records.at != arrival->records.end) {
@@ -86,7 +86,7 @@ static enum rb_err write_records(struct rb_js *js, struct rb_js_arrival *arrival
     return err == RB_OK ? rb_js_states_durable(js) : err;
 }
 
-static void free_arrival(struct rb_js *js, struct rb_js_arrival *arrival)
+static void free_arrival(struct rb_js *js, struct rb_js_moved_records *arrival)
 {
     rb_list_remove(&arrival->link);
     rb_js_call_free(arrival->call);
@@ -95,12 +95,12 @@ static void free_arrival(struct rb_js *js, struct rb_js_arrival *arrival)
 
 void rb_js_arrivals_turn(struct rb_js *js)
 {
-    RB_LIST_EACH_SAFE (struct rb_js_arrival, arrival, &js->start->arrivals, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->start->arrivals, link) {
         enum rb_err err = js->start->damages > 0 ? RB_ERR_CORRUPT : write_records(js, arrival);
         if (err == RB_ERR_FULL || err == RB_ERR_BUSY) {
             continue;
         }
-        const struct head head = { arrival->group, (uint64_t)err };
+        const struct move_head head = { arrival->group, (uint64_t)err };
         const struct rb_js_call call = { .take = on_move_written,
                                          .to = arrival->call->from,
                                          .number = arrival->call->number,
@@ -193,7 +193,7 @@ bool rb_js_arrivals_settle(struct rb_js *js)
 void rb_js_arrivals_end(struct rb_js *js)
 {
     struct rb_js_settling *own = &js->start->settling;
-    RB_LIST_EACH_SAFE (struct rb_js_arrival, arrival, &js->start->arrivals, link) {
+    RB_LIST_EACH_SAFE (struct rb_js_moved_records, arrival, &js->start->arrivals, link) {
         free_arrival(js, arrival);
     }
     rb_free(js->budget, own->groups, own->cap * sizeof(*own->groups));

@@ -67,7 +67,7 @@ void rb_js_moves_end(struct rb_js *js);
 /* arrive.c */
 
 /** Records of another home's log that are being written here. */
-struct rb_js_arrival {
+struct rb_js_moved_records {
     struct rb_list link;
     struct rb_js_call *call;
     struct rb_reader records; /* not written yet */

@@ -24,7 +24,7 @@
 #define RECORDS_MAX 512u
 #define SEND_BYTES (256u << 10)
 
-enum step { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
+enum move_step { SAVES, CLOSES, READS, SENDS, RENAMES, ENDED };
 
 /** A stream that is to move. */
 struct rb_js_leaver {
@@ -35,7 +35,7 @@ struct rb_js_leaver {
 
 struct move {
     struct rb_list link;
-    enum step step;
+    enum move_step step;
     struct rb_js_stream *stream; /* until its store is closed */
     uint32_t to, checkpoints;
     uint64_t group;       /* here */

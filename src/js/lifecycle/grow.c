@@ -27,10 +27,10 @@
 
 #define CHECKPOINTS_MAX 4u /* two are needed */
 
-enum stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
+enum growth_stage { SPILL, SAVE, RECORD, SECOND, FIRST, DRAIN };
 
 struct rb_js_growth {
-    enum stage stage;
+    enum growth_stage stage;
     struct rb_js_stream *stream;
     struct rb_js_change *change;
     struct rb_wal_read read;
@@ -326,7 +326,7 @@ void rb_js_grow_step(struct rb_js_stream *stream)
     }
 }
 
-static void begin_growth(struct rb_js_stream *stream, enum stage stage, uint64_t number,
+static void begin_growth(struct rb_js_stream *stream, enum growth_stage stage, uint64_t number,
                          struct rb_js_change *change)
 {
     struct rb_js *js = stream->account->js;
@@ -354,9 +354,9 @@ static void begin_growth(struct rb_js_stream *stream, enum stage stage, uint64_t
 void rb_js_stream_replicate(struct rb_js_stream *stream, uint64_t number,
                             struct rb_js_change *change)
 {
-    enum stage stage = stream->group.options.log == NULL ? SPILL
-                       : stream->group_origin.len > 0    ? DRAIN /* memory was refused before */
-                                                         : RECORD;
+    enum growth_stage stage = stream->group.options.log == NULL ? SPILL
+                              : stream->group_origin.len > 0 ? DRAIN /* memory was refused before */
+                                                             : RECORD;
     begin_growth(stream, stage, number, change);
 }
 

@@ -6,7 +6,7 @@
 #include "ringbus/check.h"
 
 /** The parts of a stream that last as long as it does. */
-struct block {
+struct stream_block {
     struct rb_js_stream stream;
     struct rb_js_state state;
     struct rb_js_life life;
@@ -66,7 +66,7 @@ void rb_js_stream_free(struct rb_js_stream *stream)
         rb_arena_destroy(stream->config_arena);
     }
     rb_js_account_release(stream->account);
-    rb_free(js->budget, stream, sizeof(struct block) + stream->name.len);
+    rb_free(js->budget, stream, sizeof(struct stream_block) + stream->name.len);
 }
 
 /* Messages that are not in their segment yet stay in memory, so further commands wait until they
@@ -143,7 +143,7 @@ enum rb_err rb_js_stream_make(struct rb_js_account *account, uint64_t group, uin
                               struct rb_js_stream **ret_stream)
 {
     struct rb_js *const js = account->js;
-    struct block *const block = rb_alloc(js->budget, sizeof(*block) + config->name.len);
+    struct stream_block *const block = rb_alloc(js->budget, sizeof(*block) + config->name.len);
     if (block == NULL) {
         return RB_ERR_MEMORY;
     }

@@ -64,13 +64,13 @@ static void add_members(const struct rb_js_account *account, struct rb_js_meta_r
 {
     const struct rb_js *const js = account->js;
     const struct rb_js_servers *servers = rb_js_meta_servers(js);
-    const struct rb_js_place place = { .config = &doc->config,
-                                       .account = account,
-                                       .cluster =
-                                           rb_js_cluster_of(servers, doc, js->settings->cluster),
-                                       .keep = &doc->members,
-                                       .replicas_max = js->settings->replicas_max,
-                                       .unique_tag = js->settings->unique_tag };
+    const struct rb_js_placement_request place = { .config = &doc->config,
+                                                   .account = account,
+                                                   .cluster = rb_js_cluster_of(
+                                                       servers, doc, js->settings->cluster),
+                                                   .keep = &doc->members,
+                                                   .replicas_max = js->settings->replicas_max,
+                                                   .unique_tag = js->settings->unique_tag };
     struct rb_doc_strings members = { items, 0 };
     struct rb_js_error ignored;
     if (doc->config.num_replicas > 1 && doc->config.num_replicas <= RB_JS_MEMBERS_MAX &&

@@ -8,7 +8,7 @@
 #include "js/js.h"
 
 struct rb_js_duty;
-struct rb_js_pending;
+struct rb_js_pending_change;
 
 /** The answer to the request that made or changed a stream. The stream's leader gives it. */
 struct rb_js_assignment_answer {
@@ -139,8 +139,8 @@ struct rb_js_assignment {
     struct rb_list untold, drop, round;
     uint32_t round_number; /* replace.c, like the next two: servers that cannot have a replica */
     uint64_t unable[RB_JS_UNABLE_MAX], unable_ns;
-    struct rb_js_pending *pending; /* meta.c: the proposal, while `version` is 0 */
-    struct rb_js_duty *duty;       /* assign.c */
+    struct rb_js_pending_change *pending; /* meta.c: the proposal, while `version` is 0 */
+    struct rb_js_duty *duty;              /* assign.c */
 };
 
 /**

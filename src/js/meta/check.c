@@ -47,7 +47,7 @@ static bool drops_here(const struct rb_js_assignment *assignment,
 /* The home's lists follow the last record that was decided, and ignore a proposal. */
 static void check_state(const struct rb_js_assignment *assignment)
 {
-    const struct rb_js_pending *pending = assignment->pending;
+    const struct rb_js_pending_change *pending = assignment->pending;
     const struct rb_js_meta_record *decided = pending == NULL ? assignment->doc : pending->doc;
     rb_assert((assignment->version == 0) == (pending != NULL));
     rb_assert(pending == NULL || (pending->assignment == assignment && pending->record == 0));

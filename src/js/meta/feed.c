@@ -16,22 +16,22 @@
 #define RECORD_BYTES_MAX (UINT64_C(4) << 20)
 #define COUNTED_NS UINT64_C(3000000000) /* a home's tick and a server's facts take a second each */
 
-struct item {
-    struct item *next;
+struct feed_item {
+    struct feed_item *next;
     struct rb_js_posted posted;
     uint64_t left; /* homes that have yet to take it, as bits */
     uint8_t text[];
 };
 
-struct home {
-    struct item *_Atomic next;
+struct feed_reader {
+    struct feed_item *_Atomic next;
     struct rb_js_home_facts facts;
 };
 
 struct rb_js_feed {
     struct rb_js_feed_options options;
     pthread_mutex_t lock; /* over all below */
-    struct item *first, *last;
+    struct feed_item *first, *last;
     uint64_t bytes;  /* of records in the list */
     uint64_t joined; /* homes, as bits */
     bool posted;
@@ -39,7 +39,7 @@ struct rb_js_feed {
     _Atomic uint64_t unwoken; /* homes for which something was posted, as bits */
     _Atomic uint64_t version; /* of `view` */
     _Atomic uint64_t record_count;
-    struct home homes[RB_SHARDS_MAX];
+    struct feed_reader homes[RB_SHARDS_MAX];
     struct rb_list proposals;
     char tags[RB_JS_TAGS_MAX];
     struct rb_js_view view;
@@ -75,7 +75,7 @@ const struct rb_js_feed_options *rb_js_feed_options(const struct rb_js_feed *fee
 static void free_passed(struct rb_js_feed *feed)
 {
     while (feed->first != NULL && feed->first->left == 0) {
-        struct item *item = feed->first;
+        struct feed_item *item = feed->first;
         feed->first = item->next;
         feed->last = feed->first == NULL ? NULL : feed->last;
         feed->bytes -= item->posted.body.len;
@@ -110,7 +110,7 @@ void rb_js_feed_join(struct rb_js_feed *feed, uint32_t home)
 
 static void pass(struct rb_js_feed *feed, uint32_t home)
 {
-    struct item *item = feed->homes[home].next;
+    struct feed_item *item = feed->homes[home].next;
     item->left &= ~(UINT64_C(1) << home);
     while (item != NULL && (item->left >> home & 1) == 0) {
         item = item->next;
@@ -136,7 +136,7 @@ bool rb_js_feed_wants_all(struct rb_js_feed *feed)
     return feed->wants_all && atomic_exchange(&feed->wants_all, false);
 }
 
-static void add_item(struct rb_js_feed *feed, struct item *item)
+static void add_item(struct rb_js_feed *feed, struct feed_item *item)
 {
     item->left = feed->joined & item->posted.homes;
     *(feed->last == NULL ? &feed->first : &feed->last->next) = item;
@@ -146,7 +146,7 @@ static void add_item(struct rb_js_feed *feed, struct item *item)
     feed->record_count += item->posted.kind == RB_JS_POSTED_RECORD;
     feed->unwoken |= item->left;
     for (uint64_t homes = item->left; homes != 0; homes &= homes - 1) {
-        struct home *home = &feed->homes[__builtin_ctzll(homes)];
+        struct feed_reader *home = &feed->homes[__builtin_ctzll(homes)];
         home->next = home->next == NULL ? item : home->next;
     }
     free_passed(feed); /* it may be for no home that has joined */
@@ -165,12 +165,12 @@ static void keep_texts(void *text, struct rb_slice *subject, struct rb_slice *bo
 bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
 {
     size_t len = posted->subject.len + posted->body.len;
-    struct item *item = malloc(sizeof(*item) + len);
+    struct feed_item *item = malloc(sizeof(*item) + len);
     if (item == NULL) {
         rb_js_location_release(posted->location);
         return false;
     }
-    *item = (struct item){ .posted = *posted };
+    *item = (struct feed_item){ .posted = *posted };
     keep_texts(item->text, &item->posted.subject, &item->posted.body);
     (void)pthread_mutex_lock(&feed->lock);
     bool room = posted->kind != RB_JS_POSTED_RECORD || feed->bytes < RECORD_BYTES_MAX;
@@ -187,7 +187,7 @@ bool rb_js_feed_post(struct rb_js_feed *feed, const struct rb_js_posted *posted)
 
 bool rb_js_feed_next(struct rb_js_feed *feed, uint32_t home, struct rb_js_posted *ret_posted)
 {
-    const struct item *item =
+    const struct feed_item *item =
         feed->homes[home].next; /* it stays, since this home has not passed it */
     if (item != NULL) {
         *ret_posted = item->posted;

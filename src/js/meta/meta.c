@@ -23,7 +23,7 @@
 /* ---- assignments ---- */
 
 /* What the assignment was before it was proposed does not count any more. */
-static void drop_previous(struct rb_js_pending *pending)
+static void drop_previous(struct rb_js_pending_change *pending)
 {
     if (pending->arena != NULL) {
         rb_arena_destroy(pending->arena);
@@ -43,7 +43,7 @@ static void forget_assignment(struct rb_js_assignment *assignment)
 }
 
 /* The assignment as the last record had it. */
-static void take_back(struct rb_js_pending *pending)
+static void take_back(struct rb_js_pending_change *pending)
 {
     struct rb_js_assignment *assignment = pending->assignment;
     check_assignment(assignment);
@@ -62,7 +62,8 @@ static void take_back(struct rb_js_pending *pending)
     pending->assignment = NULL;
 }
 
-static void end_pending(struct rb_js_meta *meta, struct rb_js_pending *pending, enum rb_err err)
+static void end_pending(struct rb_js_meta *meta, struct rb_js_pending_change *pending,
+                        enum rb_err err)
 {
     struct rb_js_proposal *proposal = pending->proposal;
     take_back(pending); /* nothing to do when its record came */
@@ -79,10 +80,11 @@ static void end_all(struct rb_js_meta *meta)
     rb_list_init(&ended);
     rb_list_splice(&ended, &meta->pending);
     for (struct rb_list *at = ended.next; at != &ended; at = at->next) {
-        take_back(RB_CONTAINER(at, struct rb_js_pending, link));
+        take_back(RB_CONTAINER(at, struct rb_js_pending_change, link));
     }
     while (!rb_list_empty(&ended)) {
-        struct rb_js_pending *pending = RB_CONTAINER(ended.next, struct rb_js_pending, link);
+        struct rb_js_pending_change *pending =
+            RB_CONTAINER(ended.next, struct rb_js_pending_change, link);
         end_pending(meta, pending, pending->decided ? RB_OK : RB_ERR_LEADER);
     }
 }
@@ -90,7 +92,7 @@ static void end_all(struct rb_js_meta *meta)
 void rb_js_meta_answered(struct rb_js_meta *meta, uint64_t version)
 {
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
+        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
         if (pending->record == version) {
             pending->until_ns = 0;
             if (pending->decided) {
@@ -152,7 +154,7 @@ static bool set_assignment(struct rb_js_meta *meta, struct rb_js_account *accoun
     }
     struct rb_js_assignment *assignment = rb_js_assignment_any(account, doc->config.name);
     check_assignment(assignment);
-    struct rb_js_pending *pending = assignment == NULL ? NULL : assignment->pending;
+    struct rb_js_pending_change *pending = assignment == NULL ? NULL : assignment->pending;
     uint64_t before = pending != NULL      ? pending->version
                       : assignment != NULL ? assignment->version
                                            : 0;
@@ -255,7 +257,7 @@ static void sweep(struct rb_js_meta *meta)
 static void take_result(struct rb_js_meta *meta, const struct rb_js_posted *result)
 {
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
+        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
         if (pending->number == result->number) {
             pending->decided = result->err == RB_OK && pending->until_ns != 0;
             if (!pending->decided) {
@@ -407,11 +409,11 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
     }
     struct rb_js_meta_record doc = *given;
     doc.account = account->ledger->name;
-    struct rb_js_pending *pending = rb_alloc(account->js->budget, sizeof(*pending));
+    struct rb_js_pending_change *pending = rb_alloc(account->js->budget, sizeof(*pending));
     if (pending == NULL) {
         return RB_ERR_MEMORY;
     }
-    *pending = (struct rb_js_pending){ .number = ++meta->last_number, .proposal = proposal };
+    *pending = (struct rb_js_pending_change){ .number = ++meta->last_number, .proposal = proposal };
     pending->until_ns = proposal != NULL && doc.answer != NULL ? proposal->until_ns : 0;
     if (assignment != NULL) {
         pending->arena = assignment->arena;
@@ -441,7 +443,7 @@ enum rb_err rb_js_meta_change(struct rb_js_account *account, const struct rb_js_
     return RB_OK;
 }
 
-static void release(struct rb_js_meta *meta, struct rb_js_pending *pending)
+static void release(struct rb_js_meta *meta, struct rb_js_pending_change *pending)
 {
     pending->held_ns = 0;
     if (pending->assignment == NULL ||
@@ -454,7 +456,7 @@ void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal,
 {
     struct rb_js_meta *meta = js->meta;
     for (struct rb_list *at = meta->pending.next; at != &meta->pending; at = at->next) {
-        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
+        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
         if (pending->proposal != proposal || pending->held_ns == 0) {
             continue;
         }
@@ -470,7 +472,7 @@ void rb_js_meta_release(struct rb_js *js, const struct rb_js_proposal *proposal,
 static uint64_t pending_due(const struct rb_js_meta *meta)
 {
     uint64_t due = UINT64_MAX;
-    RB_LIST_EACH (const struct rb_js_pending, pending, &meta->pending, link) {
+    RB_LIST_EACH (const struct rb_js_pending_change, pending, &meta->pending, link) {
         const uint64_t at_ns = pending->held_ns != 0 ? pending->held_ns
                                : pending->decided    ? pending->until_ns
                                                      : UINT64_MAX;
@@ -483,7 +485,7 @@ static void look_at_pending(struct rb_js_meta *meta)
 {
     uint64_t now_ns = meta->js->now_ns;
     for (struct rb_list *at = meta->pending.next, *next; at != &meta->pending; at = next) {
-        struct rb_js_pending *pending = RB_CONTAINER(at, struct rb_js_pending, link);
+        struct rb_js_pending_change *pending = RB_CONTAINER(at, struct rb_js_pending_change, link);
         next = at->next;
         if (pending->held_ns != 0 && now_ns >= pending->held_ns) {
             release(meta, pending);

@@ -518,7 +518,7 @@ uint32_t rb_js_count_streams(const struct rb_js *js);
 /* ---- meta.c ---- */
 
 /** A change that this home has proposed, and the assignment as it was before. */
-struct rb_js_pending {
+struct rb_js_pending_change {
     struct rb_list link;
     uint64_t number;
     struct rb_js_proposal *proposal;     /* NULL: nobody waits */
@@ -546,7 +546,7 @@ struct rb_js_meta {
     uint32_t gap_pass;     /* the last one in which a record was missing; 0: all are here */
     uint64_t given_out;    /* index of the last record when the home became current */
     uint64_t last_number;
-    struct rb_list pending; /* struct rb_js_pending */
+    struct rb_list pending; /* struct rb_js_pending_change */
     struct rb_js_identity identity;
     struct rb_js_name name;
     bool current;          /* assignments are carried out: assign.h */

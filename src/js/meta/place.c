@@ -26,8 +26,8 @@ struct reasons {
     uint32_t missing_count, unwanted_count;
 };
 
-struct choice {
-    const struct rb_js_place *place;
+struct placement_choice {
+    const struct rb_js_placement_request *place;
     uint32_t wanted, kept;
     struct rb_slice prefix; /* of tags that only one replica's server may have; empty: none */
     struct rb_slice taken[RB_RAFT_MEMBERS_MAX];
@@ -98,7 +98,7 @@ static struct rb_slice bare(struct rb_slice tag)
     return is_negated(tag) ? rb_slice_of(tag.ptr + 1, tag.len - 1) : tag;
 }
 
-static bool tags_match(struct choice *c, const struct rb_js_server *server)
+static bool tags_match(struct placement_choice *c, const struct rb_js_server *server)
 {
     const struct rb_js_placement *placement = c->place->config->placement;
     if (has_tag(server, RB_S("!jetstream"))) {
@@ -121,7 +121,7 @@ static bool tags_match(struct choice *c, const struct rb_js_server *server)
 }
 
 /* Takes the server's tag with the prefix. False: it has none, or another server took the same. */
-static bool take_unique(struct choice *c, const struct rb_js_server *server)
+static bool take_unique(struct placement_choice *c, const struct rb_js_server *server)
 {
     struct rb_slice tag;
     if (c->prefix.len == 0) {
@@ -142,7 +142,7 @@ static bool take_unique(struct choice *c, const struct rb_js_server *server)
 }
 
 /* A stream that asks for a tag with the prefix wants its replicas just there. */
-static void set_prefix(struct choice *c)
+static void set_prefix(struct placement_choice *c)
 {
     const struct rb_js_placement *placement = c->place->config->placement;
     c->prefix = c->place->unique_tag;
@@ -171,9 +171,9 @@ static uint64_t free_bytes(const struct rb_js_stream_config *config,
     return max < 0 ? INT64_MAX : max > used ? (uint64_t)(max - used) : 0;
 }
 
-static void look_at(struct choice *c, const struct rb_js_server *server)
+static void look_at(struct placement_choice *c, const struct rb_js_server *server)
 {
-    const struct rb_js_place *place = c->place;
+    const struct rb_js_placement_request *place = c->place;
     const struct rb_js_stream_config *config = place->config;
     if (server->home_count == 0) { /* it has said nothing of itself yet */
         c->reasons->offline = true;
@@ -237,7 +237,7 @@ static bool is_better(const struct candidate *a, const struct candidate *b, bool
                                                     : a->lot < b->lot;
 }
 
-static void sort(struct choice *c)
+static void sort(struct placement_choice *c)
 {
     for (uint32_t i = 1; i < c->count; i++) {
         struct candidate moved = c->candidates[i];
@@ -250,7 +250,7 @@ static void sort(struct choice *c)
 }
 
 /* Of the sorted candidates, the best one for each unique tag stays. */
-static void keep_unique(struct choice *c)
+static void keep_unique(struct placement_choice *c)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < c->count; i++) {
@@ -305,10 +305,10 @@ static void explain(const struct reasons *reasons, bool nobody, struct rb_js_err
 }
 
 /* The replicas that are there count from now on, too. */
-static bool kept_are_full(const struct choice *c, const struct rb_js_server *servers,
+static bool kept_are_full(const struct placement_choice *c, const struct rb_js_server *servers,
                           uint32_t server_count)
 {
-    const struct rb_js_place *place = c->place;
+    const struct rb_js_placement_request *place = c->place;
     for (uint32_t i = 0; c->kept == 1 && place->replicas_max > 0 && i < server_count; i++) {
         if (names(place->keep, &servers[i]) && servers[i].replicas >= place->replicas_max) {
             return true;
@@ -317,7 +317,7 @@ static bool kept_are_full(const struct choice *c, const struct rb_js_server *ser
     return false;
 }
 
-static void copy_chosen(const struct choice *c, struct rb_doc_strings *ret_members)
+static void copy_chosen(const struct placement_choice *c, struct rb_doc_strings *ret_members)
 {
     ret_members->count = c->wanted;
     for (uint32_t i = 0; i < c->wanted; i++) {
@@ -327,14 +327,15 @@ static void copy_chosen(const struct choice *c, struct rb_doc_strings *ret_membe
     }
 }
 
-static bool place_in(const struct rb_js_place *place, const struct rb_js_server *servers,
-                     uint32_t server_count, struct rb_doc_strings *ret_members,
-                     struct reasons *reasons, struct rb_js_error *error)
+static bool place_in(const struct rb_js_placement_request *place,
+                     const struct rb_js_server *servers, uint32_t server_count,
+                     struct rb_doc_strings *ret_members, struct reasons *reasons,
+                     struct rb_js_error *error)
 {
     const struct rb_js_stream_config *config = place->config;
-    struct choice c = { .place = place,
-                        .reasons = reasons,
-                        .kept = place->keep == NULL ? 0 : place->keep->count };
+    struct placement_choice c = { .place = place,
+                                  .reasons = reasons,
+                                  .kept = place->keep == NULL ? 0 : place->keep->count };
     c.wanted = config->num_replicas > 1 ? (uint32_t)config->num_replicas : 1;
     rb_assert(c.wanted <= RB_JS_MEMBERS_MAX && server_count <= RB_RAFT_MEMBERS_MAX);
     if (c.kept >= c.wanted) {
@@ -374,13 +375,13 @@ static bool place_in(const struct rb_js_place *place, const struct rb_js_server 
     return true;
 }
 
-bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *servers,
+bool rb_js_place(const struct rb_js_placement_request *place, const struct rb_js_server *servers,
                  uint32_t server_count, struct rb_doc_strings *ret_members,
                  struct rb_js_error *error)
 {
     const struct rb_js_placement *placement = place->config->placement;
     bool named = placement != NULL && placement->cluster.len > 0;
-    struct rb_js_place attempt = *place;
+    struct rb_js_placement_request attempt = *place;
     struct reasons reasons = { .offline = false }; /* of all clusters that were tried */
     attempt.cluster = named ? placement->cluster : place->cluster;
     bool placed = place_in(&attempt, servers, server_count, ret_members, &reasons, error);

@@ -3,7 +3,7 @@
 
 #include "js/meta/meta.h"
 
-struct rb_js_place {
+struct rb_js_placement_request {
     const struct rb_js_stream_config *config;
     const struct rb_js_account *account;
     /** All replicas are in one cluster: that of the configuration's placement, else this one. */
@@ -21,7 +21,7 @@ struct rb_js_place {
  * RB_JS_MEMBERS_MAX slices, which point into `servers` or `keep`). False: `error` says why, in
  * nats-server's words.
  */
-bool rb_js_place(const struct rb_js_place *place, const struct rb_js_server *servers,
+bool rb_js_place(const struct rb_js_placement_request *place, const struct rb_js_server *servers,
                  uint32_t server_count, struct rb_doc_strings *ret_members,
                  struct rb_js_error *error);
 

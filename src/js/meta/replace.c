@@ -24,14 +24,14 @@
 #define UNABLE_NS UINT64_C(600000000000)
 
 /** Shared by the looks of one second. */
-struct round {
+struct replace_round {
     struct rb_js_meta *meta;
     const struct rb_js_assignment *assignment; /* that is being looked at */
     struct rb_js_server *servers;              /* those that are there; NULL: not asked for yet */
     uint32_t server_count, replaced;
 };
 
-enum fate { STAYS, EMPTIES, REMOVED };
+enum member_fate { STAYS, EMPTIES, REMOVED };
 
 void rb_js_replace_unable(struct rb_js_assignment *assignment, uint64_t node)
 {
@@ -48,7 +48,7 @@ void rb_js_replace_unable(struct rb_js_assignment *assignment, uint64_t node)
     assignment->unable_ns = now_ns;
 }
 
-static bool is_unable(const struct round *round, uint64_t node)
+static bool is_unable(const struct replace_round *round, uint64_t node)
 {
     const struct rb_js_assignment *assignment = round->assignment;
     for (uint32_t i = 0; i < RB_JS_UNABLE_MAX && assignment->unable[i] != 0; i++) {
@@ -59,7 +59,7 @@ static bool is_unable(const struct round *round, uint64_t node)
     return false;
 }
 
-static enum fate fate_of(const struct round *round, struct rb_slice server)
+static enum member_fate fate_of(const struct replace_round *round, struct rb_slice server)
 {
     const struct rb_js_gone_servers *gone = &round->meta->view.gone;
     bool plain = gone->count == 0 && round->assignment->unable[0] == 0;
@@ -74,8 +74,9 @@ static enum fate fate_of(const struct round *round, struct rb_slice server)
 }
 
 /* Those of `from` with at most that fate; `items` has room for all. */
-static struct rb_doc_strings only(const struct round *round, const struct rb_doc_strings *from,
-                                  enum fate worst, struct rb_slice *items)
+static struct rb_doc_strings only(const struct replace_round *round,
+                                  const struct rb_doc_strings *from, enum member_fate worst,
+                                  struct rb_slice *items)
 {
     struct rb_doc_strings kept = { items, 0 };
     for (uint32_t i = 0; i < from->count; i++) {
@@ -86,7 +87,7 @@ static struct rb_doc_strings only(const struct round *round, const struct rb_doc
     return kept;
 }
 
-static bool need_servers(struct round *round)
+static bool need_servers(struct replace_round *round)
 {
     struct rb_js_meta *meta = round->meta;
     if (round->servers != NULL) {
@@ -105,23 +106,23 @@ static bool need_servers(struct round *round)
 }
 
 /* As many further servers as there are. `members` has room for RB_JS_MEMBERS_MAX. */
-static void choose(struct round *round, const struct rb_js_stream_config *config,
+static void choose(struct replace_round *round, const struct rb_js_stream_config *config,
                    const struct rb_doc_strings *kept, struct rb_doc_strings *members)
 {
     const struct rb_js_settings *settings = round->meta->js->settings;
     struct rb_js_stream_config wanted = *config;
     struct rb_slice others[RB_JS_SERVERS_MAX];
     struct rb_doc_strings without = { others, 0 };
-    struct rb_js_place place = { .config = &wanted,
-                                 .account = round->assignment->account,
-                                 .cluster =
-                                     rb_js_cluster_of(&round->meta->view.servers,
-                                                      round->assignment->doc, settings->cluster),
-                                 .or_elsewhere = kept->count == 0,
-                                 .keep = kept,
-                                 .without = &without,
-                                 .replicas_max = settings->replicas_max,
-                                 .unique_tag = settings->unique_tag };
+    struct rb_js_placement_request place = { .config = &wanted,
+                                             .account = round->assignment->account,
+                                             .cluster = rb_js_cluster_of(&round->meta->view.servers,
+                                                                         round->assignment->doc,
+                                                                         settings->cluster),
+                                             .or_elsewhere = kept->count == 0,
+                                             .keep = kept,
+                                             .without = &without,
+                                             .replicas_max = settings->replicas_max,
+                                             .unique_tag = settings->unique_tag };
     struct rb_js_error ignored;
     for (uint32_t i = 0; i < round->server_count; i++) {
         struct rb_slice name = rb_slice_text(round->servers[i].name);
@@ -139,7 +140,7 @@ static void choose(struct round *round, const struct rb_js_stream_config *config
     members->count = kept->count;
 }
 
-static void propose_members(struct round *round, struct rb_js_assignment *assignment,
+static void propose_members(struct replace_round *round, struct rb_js_assignment *assignment,
                             const struct rb_doc_strings *members)
 {
     struct rb_js_meta_record doc = *assignment->doc;
@@ -169,7 +170,7 @@ static void propose_members(struct round *round, struct rb_js_assignment *assign
 }
 
 /* Invariant 4. True: all that are to have none give the stream away. */
-static bool give_away(struct round *round, struct rb_js_assignment *assignment,
+static bool give_away(struct replace_round *round, struct rb_js_assignment *assignment,
                       const struct rb_doc_strings *kept)
 {
     struct rb_slice stays_items[RB_JS_MEMBERS_MAX], items[RB_JS_MEMBERS_MAX];
@@ -188,7 +189,7 @@ static bool give_away(struct round *round, struct rb_js_assignment *assignment,
 
 /* None of the members can have a replica, and those that are leaving have everything: they stay if no other server
  * takes it. */
-static void move_elsewhere(struct round *round, struct rb_js_assignment *assignment)
+static void move_elsewhere(struct replace_round *round, struct rb_js_assignment *assignment)
 {
     struct rb_slice items[RB_JS_MEMBERS_MAX], leaving[2 * RB_JS_MEMBERS_MAX];
     struct rb_doc_strings members = { items, 0 };
@@ -207,7 +208,7 @@ static void move_elsewhere(struct round *round, struct rb_js_assignment *assignm
 }
 
 /* No server could make its replica of a new stream. While the record has the first members, none was let go. */
-static bool has_not_begun(const struct round *round, const struct rb_js_meta_record *doc)
+static bool has_not_begun(const struct replace_round *round, const struct rb_js_meta_record *doc)
 {
     for (uint32_t i = 0; i < doc->members.count; i++) {
         if (!is_unable(round, rb_js_server_number(doc->members.items[i]))) {
@@ -217,7 +218,7 @@ static bool has_not_begun(const struct round *round, const struct rb_js_meta_rec
     return doc->first.len > 0;
 }
 
-static bool has_ended_in_memory(struct round *round, const struct rb_js_meta_record *doc)
+static bool has_ended_in_memory(struct replace_round *round, const struct rb_js_meta_record *doc)
 {
     if (doc->config.storage != RB_JS_MEMORY || !need_servers(round)) {
         return false;
@@ -258,7 +259,7 @@ enum rb_err rb_js_meta_begin_anew(const struct rb_js_assignment *assignment,
     return err;
 }
 
-static void begin_elsewhere(struct round *round, struct rb_js_assignment *assignment)
+static void begin_elsewhere(struct replace_round *round, struct rb_js_assignment *assignment)
 {
     struct rb_js_meta_record doc = *assignment->doc;
     struct rb_slice items[RB_JS_MEMBERS_MAX];
@@ -298,7 +299,7 @@ static bool has_incarnation(const struct rb_js_server *server, uint64_t incarnat
 }
 
 /* Invariant 6. Another time of creation lets the server drop the empty replica that waits there. */
-static void look_at_fresh(struct round *round, struct rb_js_assignment *assignment)
+static void look_at_fresh(struct replace_round *round, struct rb_js_assignment *assignment)
 {
     struct rb_js_meta_record doc = *assignment->doc;
     struct rb_raft_members first;
@@ -328,7 +329,7 @@ static void look_at_fresh(struct round *round, struct rb_js_assignment *assignme
     rb_arena_destroy(arena);
 }
 
-static void replace(struct round *round, struct rb_js_assignment *assignment)
+static void replace(struct replace_round *round, struct rb_js_assignment *assignment)
 {
     const struct rb_js_meta_record *doc = assignment->doc;
     struct rb_slice kept_items[RB_JS_MEMBERS_MAX], items[RB_JS_MEMBERS_MAX];
@@ -356,7 +357,7 @@ static void replace(struct round *round, struct rb_js_assignment *assignment)
     }
 }
 
-static void examine_assignment(struct round *round, struct rb_js_assignment *assignment)
+static void examine_assignment(struct replace_round *round, struct rb_js_assignment *assignment)
 {
     const struct rb_doc_strings *dropping = &assignment->doc->dropping;
     struct rb_js_rounds *rounds = &round->meta->rounds;
@@ -398,7 +399,7 @@ static void end_round(struct rb_js_rounds *rounds, const struct rb_js_gone_serve
 
 void rb_js_replace_replicas(struct rb_js_meta *meta)
 {
-    struct round round = { .meta = meta };
+    struct replace_round round = { .meta = meta };
     struct rb_js_rounds *rounds = &meta->rounds;
     struct rb_list looked;
     rb_list_init(&looked);

@@ -115,7 +115,7 @@ json_t *rb_natsstore_missing(const json_t *manifests, const char *own_id)
 
 /* ---- a stream ---- */
 
-struct choice {
+struct replica_choice {
     const json_t *manifests, *best; /* the manifest with the best meta log */
     const char *key;
     const json_t *stream; /* as that one has it */
@@ -127,7 +127,7 @@ static bool is_same(const json_t *a, const json_t *b, const char *key)
 }
 
 /* The stream as that server has it; NULL: it has none, or an earlier one of that name. */
-static const json_t *replica_of(const struct choice *choice, const char *id)
+static const json_t *replica_of(const struct replica_choice *choice, const char *id)
 {
     const json_t *streams = json_object_get(json_object_get(choice->manifests, id), "streams");
     const json_t *replica = json_object_get(streams, choice->key);
@@ -138,7 +138,7 @@ static const json_t *replica_of(const struct choice *choice, const char *id)
 }
 
 /* Invariant 2. */
-static bool is_eligible(const struct choice *choice, const json_t *replica)
+static bool is_eligible(const struct replica_choice *choice, const json_t *replica)
 {
     const struct rank own = { { rb_natsstore_number(replica, "term"),
                                 rb_natsstore_number(replica, "index") } };
@@ -169,7 +169,7 @@ static bool is_in_memory(const json_t *stream)
 }
 
 /* Invariant 5. An older folder may be that of a deleted stream with the same name. */
-static uint64_t committed_seq(const struct choice *choice)
+static uint64_t committed_seq(const struct replica_choice *choice)
 {
     uint64_t seq = 0;
     const char *id;
@@ -186,7 +186,7 @@ static uint64_t committed_seq(const struct choice *choice)
 }
 
 /* NULL: no server has the stream's files. */
-static const char *choose_server(const struct choice *choice)
+static const char *choose_server(const struct replica_choice *choice)
 {
     const bool memory = is_in_memory(choice->stream);
     const uint64_t least_seq = committed_seq(choice);
@@ -216,7 +216,8 @@ static const char *choose_server(const struct choice *choice)
 
 /* Invariant 3. After the same deliveries the earlier position counts: one replica may have passed messages that it has
  * not delivered. NULL: no server has a state. */
-static json_t *choose_state(const struct choice *choice, const char *name, const json_t *consumer)
+static json_t *choose_state(const struct replica_choice *choice, const char *name,
+                            const json_t *consumer)
 {
     json_t *best = NULL;
     struct rank best_rank = { { 0 } };
@@ -243,7 +244,7 @@ static json_t *choose_state(const struct choice *choice, const char *name, const
 }
 
 /* Gives the stream with this server's files, and the best state of each consumer. */
-static json_t *assemble(const struct choice *choice, const char *own_id)
+static json_t *assemble(const struct replica_choice *choice, const char *own_id)
 {
     const json_t *replica = replica_of(choice, own_id);
     json_t *stream = json_deep_copy(choice->stream), *consumer;
@@ -258,8 +259,8 @@ static json_t *assemble(const struct choice *choice, const char *own_id)
 }
 
 /* Another server takes the stream. One with a single replica is not rated. */
-static void leave_to(struct rb_natsstore *store, const struct choice *choice, const char *id,
-                     const char *own_id)
+static void leave_to(struct rb_natsstore *store, const struct replica_choice *choice,
+                     const char *id, const char *own_id)
 {
     const struct rb_natsstore_about about = rb_natsstore_about(choice->stream);
     const char *server = rb_natsstore_text(json_object_get(choice->manifests, id), "server");
@@ -296,7 +297,8 @@ json_t *rb_natsstore_choose(struct rb_natsstore *store, const json_t *manifests,
     if (manifests == NULL) {
         return choose_own(store);
     }
-    struct choice choice = { .manifests = manifests, .best = best_manifest(manifests, own_id) };
+    struct replica_choice choice = { .manifests = manifests,
+                                     .best = best_manifest(manifests, own_id) };
     const json_t *streams = json_object_get(choice.best, "streams"), *stream;
     json_t *chosen = json_array();
     RB_NATSSTORE_EACH (key, stream, streams) {

@@ -16,7 +16,7 @@
 #define FIRST_EARLY_CHECKS                                                                         \
     3u /* version of index.db: from 2.12 on a leader checks a message before it logs it */
 
-struct scan {
+struct block_scan {
     struct rb_natsstore_reading *reading;
     struct rb_natsstore_blocks blocks;
     struct rb_archive_index index;
@@ -46,7 +46,7 @@ bool rb_natsstore_emit(struct rb_natsstore_reading *reading, const struct rb_nat
 
 /* ---- damage ---- */
 
-static void say_damage(struct scan *scan, const char *text)
+static void say_damage(struct block_scan *scan, const char *text)
 {
     scan->reading->totals->damaged = true;
     if (scan->damage_count++ < DAMAGE_LINES_MAX) {
@@ -56,7 +56,7 @@ static void say_damage(struct scan *scan, const char *text)
 }
 
 /* Reports the messages between the last record and `seq`, if damage or the index shows that some were there. */
-static void say_lost(struct scan *scan, uint64_t seq)
+static void say_lost(struct block_scan *scan, uint64_t seq)
 {
     char text[400], lost[96] = "no message is known to be lost";
     const struct rb_js_stream_config *config = scan->reading->config;
@@ -82,7 +82,7 @@ static void say_lost(struct scan *scan, uint64_t seq)
     scan->damage[0] = '\0';
 }
 
-static void take_damage(struct scan *scan, uint32_t index)
+static void take_damage(struct block_scan *scan, uint32_t index)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
     const bool unfinished = blocks->torn && index + 1 == blocks->count &&
@@ -101,7 +101,7 @@ static void take_damage(struct scan *scan, uint32_t index)
 
 /* ---- what is gone ---- */
 
-static void read_index(struct scan *scan)
+static void read_index(struct block_scan *scan)
 {
     const struct rb_natsstore_reading *reading = scan->reading;
     const int result = rb_natsstore_index_load(reading->store, reading->about, &scan->index);
@@ -118,7 +118,7 @@ static void read_index(struct scan *scan)
     rb_natsstore_gaps_sort(&scan->unlisted);
 }
 
-static bool read_tombstones(struct scan *scan)
+static bool read_tombstones(struct block_scan *scan)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
     struct rb_archive_record record;
@@ -148,7 +148,7 @@ static bool read_tombstones(struct scan *scan)
 }
 
 /* A replica that was truncated uses sequences again, so an old index says nothing of newer messages. */
-static bool is_gone(struct scan *scan, const struct rb_archive_record *record)
+static bool is_gone(struct block_scan *scan, const struct rb_archive_record *record)
 {
     return rb_natsstore_gaps_count(&scan->gone, record->seq, record->seq) > 0 ||
            (rb_natsstore_gaps_count(&scan->unlisted, record->seq, record->seq) > 0 &&
@@ -158,7 +158,7 @@ static bool is_gone(struct scan *scan, const struct rb_archive_record *record)
 
 /* ---- messages ---- */
 
-static bool take_record(struct scan *scan, const struct rb_archive_record *record)
+static bool take_record(struct block_scan *scan, const struct rb_archive_record *record)
 {
     struct rb_natsstore_reading *reading = scan->reading;
     if (record->seq > reading->used_seq ||
@@ -210,7 +210,7 @@ static bool take_record(struct scan *scan, const struct rb_archive_record *recor
     return rb_natsstore_emit(reading, &item);
 }
 
-static bool read_blocks(struct scan *scan)
+static bool read_blocks(struct block_scan *scan)
 {
     struct rb_natsstore_blocks *blocks = &scan->blocks;
     struct rb_archive_record record;
@@ -243,7 +243,7 @@ static bool skip_to(struct rb_natsstore_reading *reading, uint64_t seq, int64_t 
 }
 
 /* The sequence of a damaged last message stays in use. */
-static uint64_t end_blocks(struct scan *scan)
+static uint64_t end_blocks(struct block_scan *scan)
 {
     char text[64];
     uint64_t last_seq = scan->last_seq + (scan->damage[0] != '\0' && !scan->complete);
@@ -277,7 +277,7 @@ static bool remove_acked(struct rb_natsstore_reading *reading)
 }
 
 /* 0: the files do not have it. */
-static int64_t last_time(const struct scan *scan)
+static int64_t last_time(const struct block_scan *scan)
 {
     const struct rb_natsstore_reading *reading = scan->reading;
     if (reading->used_seq == reading->totals->last_seq && reading->used_ns > 0) {
@@ -287,7 +287,7 @@ static int64_t last_time(const struct scan *scan)
                                                                               : 0;
 }
 
-static bool read_folder(struct scan *scan)
+static bool read_folder(struct block_scan *scan)
 {
     struct rb_natsstore_reading *reading = scan->reading;
     const struct rb_js_stream_config *config = reading->config;
@@ -336,7 +336,7 @@ bool rb_natsstore_read(struct rb_natsstore *store, const json_t *stream,
                                             .config = &config,
                                             .sink = sink,
                                             .totals = ret_totals };
-    struct scan scan = { .reading = &reading };
+    struct block_scan scan = { .reading = &reading };
     *ret_totals = (struct rb_natsstore_totals){ .consumers = json_object_size(
                                                     json_object_get(stream, "consumers")) };
     if (!rb_natsstore_flag(stream, "files")) {

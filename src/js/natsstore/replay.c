@@ -28,7 +28,7 @@ struct stream_log {
 };
 
 /* Number of the entry (8), time (8), and behind their lengths: subject (2), reply (2), headers (2), body (4). */
-struct message {
+struct logged_message {
     uint64_t number;
     int64_t time_ns;
     struct rb_slice subject, headers, body;
@@ -36,7 +36,7 @@ struct message {
 
 /* False: the operation has no message. */
 static bool read_message(struct stream_log *own, uint32_t op, struct rb_slice data,
-                         struct message *ret_message)
+                         struct logged_message *ret_message)
 {
     if (op == RB_NATSSTORE_OP_PACKED_MESSAGE && rb_natsstore_inflate_block(data, &own->unpacked)) {
         data = rb_out_slice(&own->unpacked);
@@ -94,7 +94,7 @@ static bool look(struct rb_natsstore_log *log, uint32_t op, struct rb_slice data
 {
     struct stream_log *own = (struct stream_log *)log;
     const struct rb_natsstore_reading *reading = own->reading;
-    struct message message;
+    struct logged_message message;
     if (op == RB_NATSSTORE_OP_SNAPSHOT) {
         look_at_snapshot(own, data);
     } else if (!own->anchored && read_message(own, op, data, &message) &&
@@ -118,7 +118,7 @@ static bool take_message(struct stream_log *own, uint32_t op, struct rb_slice da
 {
     struct rb_natsstore_reading *reading = own->reading;
     const struct rb_js_stream_config *config = reading->config;
-    struct message message;
+    struct logged_message message;
     if (!read_message(own, op, data, &message)) {
         return true;
     }

@@ -14,23 +14,24 @@
 
 /* ---- configurations ---- */
 
-struct meta {
+struct meta_file {
     int64_t created;
     struct rb_js_stream_config stream;
     struct rb_js_consumer_config consumer;
 };
 static const struct rb_doc_field stream_fields[] = {
-    { "Created", RB_DOC_TIME, 0, offsetof(struct meta, created) },
-    { NULL, RB_DOC_INLINE, 0, offsetof(struct meta, stream), NULL, &rb_js_stream_config_type },
+    { "Created", RB_DOC_TIME, 0, offsetof(struct meta_file, created) },
+    { NULL, RB_DOC_INLINE, 0, offsetof(struct meta_file, stream), NULL, &rb_js_stream_config_type },
 };
 static const struct rb_doc_field consumer_fields[] = {
-    { "Created", RB_DOC_TIME, 0, offsetof(struct meta, created) },
-    { NULL, RB_DOC_INLINE, 0, offsetof(struct meta, consumer), NULL, &rb_js_consumer_config_type },
+    { "Created", RB_DOC_TIME, 0, offsetof(struct meta_file, created) },
+    { NULL, RB_DOC_INLINE, 0, offsetof(struct meta_file, consumer), NULL,
+      &rb_js_consumer_config_type },
 };
 static const struct rb_doc_type stream_type =
-    RB_DOC_TYPE("FileStreamInfo", struct meta, stream_fields);
+    RB_DOC_TYPE("FileStreamInfo", struct meta_file, stream_fields);
 static const struct rb_doc_type consumer_type =
-    RB_DOC_TYPE("FileConsumerInfo", struct meta, consumer_fields);
+    RB_DOC_TYPE("FileConsumerInfo", struct meta_file, consumer_fields);
 
 static uint64_t level_of(const struct rb_doc_map *metadata)
 {
@@ -62,7 +63,7 @@ bool rb_natsstore_check_config(struct rb_natsstore *store, struct rb_natsstore_a
     const struct rb_doc_type *type = about.consumer == NULL ? &stream_type : &consumer_type;
     char why[RB_DOC_ERROR_MAX], unknown[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
-    struct meta meta;
+    struct meta_file meta;
     if (rb_arena_create(ARENA_BYTES, &arena) != RB_OK) {
         return RB_NATSSTORE_FAIL(error, "%s", rb_err_text(RB_ERR_MEMORY));
     }

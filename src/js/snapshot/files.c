@@ -11,7 +11,7 @@
 #include "js/snapshot/inside.h"
 
 /* Writes the next pages of a piece that are not zero. RB_ERR_MISSING: there are none. */
-static enum rb_err write_pages(struct rb_js_receiving *receiving, struct piece *piece)
+static enum rb_err write_pages(struct rb_js_receiving *receiving, struct snapshot_piece *piece)
 {
     const uint64_t *pages = piece->frame.pages;
     uint32_t page = piece->at / RB_DISK_ALIGN, end = piece->len / RB_DISK_ALIGN;
@@ -53,7 +53,7 @@ static enum rb_err start_sync(struct rb_js_receiving *receiving)
 static enum rb_err start_piece(struct rb_js_receiving *receiving)
 {
     struct rb_disk *disk = receiving->js->disk;
-    struct piece *piece = &receiving->pieces[receiving->first];
+    struct snapshot_piece *piece = &receiving->pieces[receiving->first];
     const struct frame *frame = &piece->frame;
     if (receiving->open == NULL) {
         (void)snprintf(receiving->name, sizeof(receiving->name), "%s/%s", receiving->directory,
@@ -151,7 +151,7 @@ void rb_js_snapshots_written(struct rb_js *js, struct rb_disk_op *op)
         return;
     }
     struct rb_js_receiving *receiving = RB_CONTAINER(op, struct rb_js_receiving, op);
-    struct piece *piece = &receiving->pieces[receiving->first];
+    struct snapshot_piece *piece = &receiving->pieces[receiving->first];
     if (op->kind == RB_DISK_OPEN && op->err == RB_OK) {
         receiving->open = op->file;
     }

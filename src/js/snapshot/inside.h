@@ -135,7 +135,7 @@ struct sending {
 
 /* ---- receiving ---- */
 
-struct piece {
+struct snapshot_piece {
     uint8_t *bytes;
     struct frame frame;
     uint32_t len, at; /* written up to here */
@@ -185,7 +185,7 @@ struct rb_js_receiving {
     /* the next piece expected, and how many are on their way */
     uint32_t file, left;
     uint64_t offset;
-    struct piece pieces[PIECES_MAX]; /* a ring */
+    struct snapshot_piece pieces[PIECES_MAX]; /* a ring */
     uint32_t first, count;
     /* the file being written */
     struct rb_disk_file *open;

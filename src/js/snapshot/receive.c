@@ -242,7 +242,8 @@ static void buffer_piece(struct rb_js_receiving *receiving, const struct frame *
         receiving->left == 0 || frame->count != piece_code(receiving->request, receiving->came)) {
         return; /* asked for twice, or before a break */
     }
-    struct piece *piece = &receiving->pieces[(receiving->first + receiving->count) % PIECES_MAX];
+    struct snapshot_piece *piece =
+        &receiving->pieces[(receiving->first + receiving->count) % PIECES_MAX];
     if (piece->bytes == NULL) {
         piece->bytes = rb_disk_alloc(receiving->js->disk, PIECE_BYTES);
         if (piece->bytes == NULL) {

@@ -92,7 +92,7 @@ static bool completes(struct rb_js_source *source, const struct rb_message *mess
     return whole && history->found.hash == held->hash;
 }
 
-static enum rb_js_comparison read_slice(struct rb_js_source *source)
+static enum rb_js_source_comparison read_slice(struct rb_js_source *source)
 {
     struct rb_js_source_history *history = &source->history;
     struct rb_msgstore *store = source->stream->store;

@@ -28,7 +28,7 @@ enum rb_js_source_start {
 };
 enum rb_js_verdict { RB_JS_VERDICT_NEW, RB_JS_VERDICT_REPEAT, RB_JS_VERDICT_STOP };
 
-enum rb_js_comparison {
+enum rb_js_source_comparison {
     RB_JS_COMPARED_NOTHING,
     RB_JS_COMPARING,
     RB_JS_COMPARED_SAME,
@@ -64,7 +64,7 @@ struct rb_js_source_history {
     uint64_t bound_ns;              /* the copy had the position's message by then */
     bool loose;                     /* the stream's other inputs may have set that time */
     uint64_t proven_seq, proven_ns; /* the last message that a comparison has found */
-    enum rb_js_comparison comparison;
+    enum rb_js_source_comparison comparison;
     uint64_t compared_seq;         /* of the stream, where the comparison goes on; 0: nowhere */
     struct rb_js_source_run found; /* by the comparison so far */
     uint64_t found_ns; /* of its last copy from the last held sequence or a higher one */

@@ -272,7 +272,7 @@ static const struct rb_doc_field delivered_fields[] = {
 };
 static const struct rb_doc_type delivered_type = { "SequenceInfo", sizeof(struct answer_delivered),
                                                    delivered_fields, 2 };
-struct answer {
+struct source_answer {
     struct answer_error *error;
     struct answer_delivered *delivered;
     struct answer_config *config;
@@ -281,15 +281,16 @@ struct answer {
     int64_t now_ns;
 };
 static const struct rb_doc_field answer_fields[] = {
-    { "error", RB_DOC_OBJECT, 0, offsetof(struct answer, error), NULL, &error_type },
-    { "config", RB_DOC_OBJECT, 0, offsetof(struct answer, config), NULL, &config_type },
-    { "delivered", RB_DOC_OBJECT, 0, offsetof(struct answer, delivered), NULL, &delivered_type },
-    { "name", RB_DOC_STRING, 0, offsetof(struct answer, name) },
-    { "num_pending", RB_DOC_U64, 0, offsetof(struct answer, pending) },
-    { "ts", RB_DOC_TIME, 0, offsetof(struct answer, now_ns) },
+    { "error", RB_DOC_OBJECT, 0, offsetof(struct source_answer, error), NULL, &error_type },
+    { "config", RB_DOC_OBJECT, 0, offsetof(struct source_answer, config), NULL, &config_type },
+    { "delivered", RB_DOC_OBJECT, 0, offsetof(struct source_answer, delivered), NULL,
+      &delivered_type },
+    { "name", RB_DOC_STRING, 0, offsetof(struct source_answer, name) },
+    { "num_pending", RB_DOC_U64, 0, offsetof(struct source_answer, pending) },
+    { "ts", RB_DOC_TIME, 0, offsetof(struct source_answer, now_ns) },
 };
 static const struct rb_doc_type answer_type = { "JSApiConsumerCreateResponse",
-                                                sizeof(struct answer), answer_fields, 6 };
+                                                sizeof(struct source_answer), answer_fields, 6 };
 
 /* Handles an error of the origin. A source waits for a missing origin; after two requests, stream
  * info shows the error. */
@@ -328,7 +329,7 @@ static void refused(struct rb_js_source *source, const struct answer_error *erro
 
 /* Checks that a pre-configured consumer keeps messages at the origin until they are stored here
  * (ack policy flow_control). */
-static bool confirms(struct rb_js_source *source, const struct answer *answer)
+static bool confirms(struct rb_js_source *source, const struct source_answer *answer)
 {
     source->confirms = rb_slice_equal(answer->config->ack_policy, RB_S("flow_control"));
     if (source->config->consumer == NULL || source->confirms) {
@@ -369,7 +370,7 @@ static void drop_predecessor(struct rb_js_source *source)
     }
 }
 
-static void granted(struct rb_js_source *source, const struct answer *answer,
+static void granted(struct rb_js_source *source, const struct source_answer *answer,
                     const struct rb_msg *msg)
 {
     const struct rb_slice block = rb_slice_of(msg->payload.ptr, msg->header_len);
@@ -400,7 +401,7 @@ static void granted(struct rb_js_source *source, const struct answer *answer,
 }
 
 /* `form`: that of the request, which need not be the last one. */
-static void take_answer(struct rb_js_source *source, const struct answer *answer,
+static void take_answer(struct rb_js_source *source, const struct source_answer *answer,
                         const struct rb_msg *msg, uint32_t form)
 {
     source->form = form;
@@ -425,7 +426,7 @@ bool rb_js_source_take_answer(void *ctx, struct rb_slice tag, const struct rb_ms
     struct rb_slice body = rb_msg_body(msg);
     char why[RB_DOC_ERROR_MAX];
     struct rb_arena *arena;
-    struct answer answer;
+    struct source_answer answer;
     if (source->state != RB_JS_SOURCE_ASKED || source->stream->phase == RB_JS_STREAM_DELETING) {
         return true;
     }

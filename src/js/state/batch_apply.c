@@ -20,7 +20,7 @@ struct total {
 };
 
 /* Effects of the batch's earlier messages. */
-struct view {
+struct batch_view {
     struct rb_js_staged staged;
     struct rb_arena *arena;   /* of totals; made when needed */
     struct total *totals;     /* the newest first */
@@ -50,7 +50,7 @@ static uint64_t count_of(const uint64_t *hashes, uint32_t count, uint64_t hash)
     return found;
 }
 
-static bool check_ids(struct rb_js_stream *stream, struct view *view,
+static bool check_ids(struct rb_js_stream *stream, struct batch_view *view,
                       const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!rb_js_headers_has(headers, RB_JS_H_MSG_ID) || stream->config->duplicate_window == 0) {
@@ -71,7 +71,7 @@ static bool check_ids(struct rb_js_stream *stream, struct view *view,
     return true;
 }
 
-static bool check_sequences(struct rb_js_stream *stream, const struct view *view,
+static bool check_sequences(struct rb_js_stream *stream, const struct batch_view *view,
                             const struct rb_command_publish *command,
                             const struct rb_js_headers *headers, uint64_t last_seq,
                             struct rb_js_outcome *outcome)
@@ -97,7 +97,7 @@ static bool check_sequences(struct rb_js_stream *stream, const struct view *view
     return rb_js_check_subject_seq(stream, command->subject, headers, outcome);
 }
 
-static bool check_rollup(struct rb_js_stream *stream, const struct view *view,
+static bool check_rollup(struct rb_js_stream *stream, const struct batch_view *view,
                          const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
     if (!rb_js_check_rollup(stream, headers, outcome)) {
@@ -113,7 +113,7 @@ static bool check_rollup(struct rb_js_stream *stream, const struct view *view,
     return true;
 }
 
-static bool check_plain(struct rb_js_stream *stream, const struct view *view,
+static bool check_plain(struct rb_js_stream *stream, const struct batch_view *view,
                         const struct rb_command_publish *command,
                         const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
@@ -138,7 +138,8 @@ static bool check_plain(struct rb_js_stream *stream, const struct view *view,
     return rb_js_check_ttl(headers, outcome);
 }
 
-static struct rb_js_counter_value total_before(struct rb_js_stream *stream, const struct view *view,
+static struct rb_js_counter_value total_before(struct rb_js_stream *stream,
+                                               const struct batch_view *view,
                                                struct rb_slice subject, bool *ret_known)
 {
     struct rb_js_counter_value value;
@@ -153,7 +154,7 @@ static struct rb_js_counter_value total_before(struct rb_js_stream *stream, cons
 }
 
 /* Copies the total into the arena; the subject stays in the command. */
-static bool keep_total(struct view *view, const struct rb_js_counted *counted)
+static bool keep_total(struct batch_view *view, const struct rb_js_counted *counted)
 {
     struct rb_slice text = counted->value.total, sources = counted->value.sources;
     if (view->arena == NULL && rb_arena_create(ARENA_BYTES, &view->arena) != RB_OK) {
@@ -177,7 +178,7 @@ static bool keep_total(struct view *view, const struct rb_js_counted *counted)
 }
 
 /* For a counter, the size of the stored message counts. */
-static bool count_message(struct rb_js_stream *stream, struct view *view,
+static bool count_message(struct rb_js_stream *stream, struct batch_view *view,
                           const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, struct rb_js_outcome *outcome)
 {
@@ -203,7 +204,7 @@ static bool count_message(struct rb_js_stream *stream, struct view *view,
     return good;
 }
 
-static bool check_message(struct rb_js_stream *stream, struct view *view,
+static bool check_message(struct rb_js_stream *stream, struct batch_view *view,
                           const struct rb_command_publish *command,
                           const struct rb_js_headers *headers, uint64_t last_seq,
                           struct rb_js_outcome *outcome)
@@ -240,8 +241,8 @@ static bool check_message(struct rb_js_stream *stream, struct view *view,
     return true;
 }
 
-static bool check_all(struct rb_js_stream *stream, struct rb_slice commands, struct view *view,
-                      struct rb_js_outcome *outcome)
+static bool check_all(struct rb_js_stream *stream, struct rb_slice commands,
+                      struct batch_view *view, struct rb_js_outcome *outcome)
 {
     struct rb_reader reader = rb_reader_over(commands);
     struct rb_msgstore_state state;
@@ -340,7 +341,7 @@ void rb_js_publish_batch(struct rb_js_stream *stream, const struct rb_command_ba
         return;
     }
     uint64_t subjects[MSGS_MAX], ids[MSGS_MAX];
-    struct view view = { .staged = { .strict = true }, .subjects = subjects, .ids = ids };
+    struct batch_view view = { .staged = { .strict = true }, .subjects = subjects, .ids = ids };
     bool good = check_all(stream, command->messages, &view, outcome);
     if (view.arena != NULL) {
         rb_arena_destroy(view.arena);
@@ -398,7 +399,7 @@ void rb_js_publish_alone(struct rb_js_stream *stream, const struct rb_command_pu
 {
     uint64_t subject, id;
     struct rb_msgstore_state state;
-    struct view view = {
+    struct batch_view view = {
         .staged = { .strict = true }, .subjects = &subject, .ids = &id, .alone = true
     };
     if (!begin(stream, stream->clock_ns, outcome)) {

@@ -164,18 +164,19 @@ bool rb_js_counter_note(struct rb_js_stream *stream, struct rb_slice subject, ui
     return put_counter(&stream->state->counters, subject, seq, value);
 }
 
-struct body {
+struct counter_body {
     struct rb_slice val;
 };
 static const struct rb_doc_field body_fields[] = {
-    { "val", RB_DOC_STRING, 0, offsetof(struct body, val) },
+    { "val", RB_DOC_STRING, 0, offsetof(struct counter_body, val) },
 };
-static const struct rb_doc_type body_type = { "CounterValue", sizeof(struct body), body_fields, 1 };
+static const struct rb_doc_type body_type = { "CounterValue", sizeof(struct counter_body),
+                                              body_fields, 1 };
 
 bool rb_js_counter_read(struct rb_arena *arena, struct rb_slice payload, uint32_t header_len,
                         struct rb_js_counter_value *ret_value)
 {
-    struct body body;
+    struct counter_body body;
     char why[RB_DOC_ERROR_MAX];
     *ret_value = (struct rb_js_counter_value){ 0 };
     struct rb_slice json = rb_slice_of(payload.ptr + header_len, payload.len - header_len);

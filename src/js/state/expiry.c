@@ -111,11 +111,11 @@ void rb_js_expiry_tidy(struct rb_js_expiry *expiry, const struct rb_msgstore *st
 
 /* ---- what is due ---- */
 
-enum found { FOUND_NONE, FOUND, FOUND_LATER /* not among those checked so far */ };
+enum expiry_found { FOUND_NONE, FOUND, FOUND_LATER /* not among those checked so far */ };
 
 /* The oldest message to which max_age applies. */
-static enum found find_oldest(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
-                              uint64_t *ret_seq, uint64_t *ret_ns)
+static enum expiry_found find_oldest(struct rb_js_expiry *expiry, const struct rb_msgstore *store,
+                                     uint64_t *ret_seq, uint64_t *ret_ns)
 {
     struct rb_msgstore_entry entry;
     for (int i = 0; i < EXPIRY_CHECKS; i++) {

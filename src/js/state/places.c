@@ -17,7 +17,7 @@
 
 #define IDENTITY_MAX 64u
 
-struct rb_js_place {
+struct rb_js_source_position {
     uint64_t seq, time_ns, bound_ns;
     uint64_t epochs_ns; /* the clock with which a checkpoint has the epochs */
     struct rb_js_epochs epochs;
@@ -55,7 +55,7 @@ static uint64_t key_hash(const struct rb_js_source_header *key)
            961 * rb_slice_hash(key->destination);
 }
 
-static void read_key(const struct rb_js_place *place, struct rb_js_source_header *ret_key)
+static void read_key(const struct rb_js_source_position *place, struct rb_js_source_header *ret_key)
 {
     struct rb_slice rest = rb_slice_of(place->text, place->key_len);
     ret_key->origin = next_word(&rest);
@@ -92,7 +92,7 @@ void rb_js_places_init(struct rb_js_places *places, struct rb_budget *budget)
 
 static size_t place_bytes(size_t key_len)
 {
-    return sizeof(struct rb_js_place) + key_len + IDENTITY_MAX;
+    return sizeof(struct rb_js_source_position) + key_len + IDENTITY_MAX;
 }
 
 void rb_js_places_deinit(struct rb_js_places *places)
@@ -104,8 +104,8 @@ void rb_js_places_deinit(struct rb_js_places *places)
     rb_map_deinit(&places->map);
 }
 
-static struct rb_js_place *find_position(const struct rb_js_places *places,
-                                         const struct rb_js_source_header *key)
+static struct rb_js_source_position *find_position(const struct rb_js_places *places,
+                                                   const struct rb_js_source_header *key)
 {
     return places->count == 0
                ? NULL
@@ -114,8 +114,8 @@ static struct rb_js_place *find_position(const struct rb_js_places *places,
 
 void rb_js_place_get(const struct rb_js_places *places, struct rb_js_source_header *key)
 {
-    static const struct rb_js_place none;
-    const struct rb_js_place *place = find_position(places, key);
+    static const struct rb_js_source_position none;
+    const struct rb_js_source_position *place = find_position(places, key);
     place = place == NULL ? &none : place;
     key->seq = place->seq;
     key->time_ns = place->time_ns;
@@ -137,14 +137,14 @@ uint64_t rb_js_place_of(const struct rb_js_places *places, const struct rb_js_so
 }
 
 /* NULL: memory refused. */
-static struct rb_js_place *add_position(struct rb_js_places *places,
-                                        const struct rb_js_source_header *key)
+static struct rb_js_source_position *add_position(struct rb_js_places *places,
+                                                  const struct rb_js_source_header *key)
 {
     if (places->count == places->cap && !RB_GROW(places->budget, places->items, places->cap, 4)) {
         return NULL;
     }
     size_t key_len = key->origin.len + key->filter.len + key->destination.len + 2;
-    struct rb_js_place *place = rb_alloc(places->budget, place_bytes(key_len));
+    struct rb_js_source_position *place = rb_alloc(places->budget, place_bytes(key_len));
     if (place == NULL) {
         return NULL;
     }
@@ -166,7 +166,7 @@ static struct rb_js_place *add_position(struct rb_js_places *places,
 
 bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_header *header)
 {
-    struct rb_js_place *place = find_position(places, header);
+    struct rb_js_source_position *place = find_position(places, header);
     if (place == NULL) {
         place = add_position(places, header);
     }
@@ -188,21 +188,21 @@ bool rb_js_place_set(struct rb_js_places *places, const struct rb_js_source_head
 struct rb_js_epochs rb_js_place_epochs(const struct rb_js_places *places,
                                        const struct rb_js_source_header *key)
 {
-    const struct rb_js_place *place = find_position(places, key);
+    const struct rb_js_source_position *place = find_position(places, key);
     return place == NULL ? (struct rb_js_epochs){ 0 } : place->epochs;
 }
 
 void rb_js_place_set_epochs(struct rb_js_places *places, const struct rb_js_source_header *key,
                             const struct rb_js_epochs *epochs)
 {
-    struct rb_js_place *place = find_position(places, key);
+    struct rb_js_source_position *place = find_position(places, key);
     if (place != NULL) {
         place->epochs = *epochs;
     }
 }
 
-static void save_detail(const struct rb_js_place *place, uint64_t time_ns, struct rb_slice word,
-                        struct rb_slice more, struct rb_out *out)
+static void save_detail(const struct rb_js_source_position *place, uint64_t time_ns,
+                        struct rb_slice word, struct rb_slice more, struct rb_out *out)
 {
     uint8_t digits[20];
     rb_js_put_number(out, time_ns);
@@ -216,7 +216,7 @@ static void save_detail(const struct rb_js_place *place, uint64_t time_ns, struc
 static void load_detail(struct rb_js_places *places, const struct rb_js_source_header *saved,
                         struct rb_slice rest)
 {
-    struct rb_js_place *place = find_position(places, saved);
+    struct rb_js_source_position *place = find_position(places, saved);
     const struct rb_slice word = next_word(&rest);
     uint64_t seq;
     if (place == NULL || !rb_slice_decimal(saved->identity, 19, &seq) || seq != place->seq) {
@@ -239,12 +239,12 @@ void rb_js_places_save(const struct rb_js_places *places, uint64_t clock_ns, str
     char text[RB_JS_EPOCHS_TEXT_BYTES];
     uint32_t count = places->count;
     for (uint32_t i = 0; i < places->count; i++) {
-        const struct rb_js_place *place = places->items[i];
+        const struct rb_js_source_position *place = places->items[i];
         count += (uint32_t)(place->time_ns != 0 || place->bound_ns != 0) + (place->epochs.len > 0);
     }
     rb_js_put_number(out, count);
     for (uint32_t i = 0; i < places->count; i++) {
-        const struct rb_js_place *place = places->items[i];
+        const struct rb_js_source_position *place = places->items[i];
         rb_js_put_number(out, place->seq);
         rb_js_put_text(out, rb_slice_of(place->text, place->key_len));
         rb_js_put_text(out, rb_slice_of(place->text + place->key_len, place->identity_len));
@@ -287,7 +287,7 @@ enum rb_err rb_js_places_load(struct rb_js_places *places, struct rb_reader *rea
 void rb_js_places_loaded(struct rb_js_places *places, uint64_t clock_ns)
 {
     for (uint32_t i = 0; i < places->count; i++) {
-        struct rb_js_place *place = places->items[i];
+        struct rb_js_source_position *place = places->items[i];
         if (place->epochs.len > 0 && place->epochs_ns != clock_ns) {
             place->epochs.len = 0;
         }

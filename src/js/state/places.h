@@ -36,7 +36,7 @@ bool rb_js_source_keys_equal(const struct rb_js_source_header *a,
 
 struct rb_js_places {
     struct rb_budget *budget;
-    struct rb_js_place **items; /* in the order in which they were added */
+    struct rb_js_source_position **items; /* in the order in which they were added */
     uint32_t count, cap;
     struct rb_map map; /* the same items; a key is the address of a header */
 };

@@ -228,12 +228,12 @@ enum rb_err rb_js_stream_load_consumers(struct rb_js_stream *stream, struct rb_r
     return rb_reader_ok(reader) ? RB_OK : RB_ERR_CORRUPT;
 }
 
-struct head {
+struct saved_head {
     uint64_t version, clock_ns;
     struct rb_slice id, config, rest;
 };
 
-static enum rb_err read_head(struct rb_slice blob, struct head *head)
+static enum rb_err read_head(struct rb_slice blob, struct saved_head *head)
 {
     struct rb_reader reader = rb_reader_over(blob);
     head->version = rb_read_u64(&reader);
@@ -249,7 +249,7 @@ static enum rb_err read_head(struct rb_slice blob, struct head *head)
 
 enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream, struct rb_slice blob)
 {
-    struct head head;
+    struct saved_head head;
     enum rb_err err = read_head(blob, &head);
     struct footer footer;
     const struct rb_slice senders =
@@ -259,7 +259,7 @@ enum rb_err rb_js_stream_load_begin(struct rb_js_stream *stream, struct rb_slice
 
 enum rb_err rb_js_stream_load_end(struct rb_js_stream *stream, struct rb_slice blob)
 {
-    struct head head;
+    struct saved_head head;
     enum rb_err err = read_head(blob, &head);
     struct rb_reader reader = rb_reader_over(rb_js_tables_swap(stream));
     stream->clock_ns = head.clock_ns;

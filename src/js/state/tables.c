@@ -5,12 +5,12 @@
 #include "js/state/state_inside.h"
 #include "ringbus/check.h"
 
-enum part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
+enum table_part { IDS, DUE, FOREVER, QUIET, PLACES, SCHEDULES, COUNTERS, SENDERS, READ, FREES };
 
 struct rb_js_tables {
     struct rb_chore chore;
     struct rb_js_stream *stream;
-    enum part part;
+    enum table_part part;
     enum rb_err err;
     struct rb_reader reader, senders_reader;
     bool counted;  /* the number of items of `part` was read */

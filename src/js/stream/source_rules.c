@@ -389,7 +389,7 @@ static bool overlaps(const struct rb_js_source_config *a, const struct rb_js_sou
 
 /* A walk over all sources that feed a stream, directly or through other streams; each is visited
  * once. */
-struct walk {
+struct source_walk {
     struct rb_budget *budget;
     const struct rb_js_source_config **found;
     uint32_t count, cap;
@@ -409,7 +409,7 @@ static uint64_t address_hash(const void *item)
 }
 
 /* Notes an address. True: it is new. */
-static bool note_address(struct walk *walk, const void *item)
+static bool note_address(struct source_walk *walk, const void *item)
 {
     uint64_t hash = address_hash(item);
     if (rb_map_find(&walk->seen, hash, rb_slice_of(item, 0)) != NULL) {
@@ -419,7 +419,7 @@ static bool note_address(struct walk *walk, const void *item)
     return !walk->failed;
 }
 
-static void add(struct walk *walk, const struct rb_js_source_config *source)
+static void add(struct source_walk *walk, const struct rb_js_source_config *source)
 {
     rb_steps_take(1);
     if (source->external != NULL || !note_address(walk, source)) {
@@ -449,7 +449,7 @@ static bool takes_back(const struct rb_js_stream_config *stream,
 
 /* Searches the sources of `stream` for `config`, and adds those whose messages `by` lets through
  * (NULL: all). A stream may be its own source unless takes_back(). */
-static bool search_sources(struct walk *walk, const struct rb_js_stream_config *config,
+static bool search_sources(struct source_walk *walk, const struct rb_js_stream_config *config,
                            const struct rb_js_stream_config *stream,
                            const struct rb_js_source_config *by)
 {
@@ -471,7 +471,7 @@ static bool takes_all(const struct rb_js_source_config *source)
     return source->filter_subject.len == 0 && source->subject_transforms.count == 0;
 }
 
-static bool leads_back(struct walk *walk, struct rb_js_account *account,
+static bool leads_back(struct source_walk *walk, struct rb_js_account *account,
                        const struct rb_js_stream_config *config)
 {
     if (search_sources(walk, config, config, NULL)) {
@@ -497,7 +497,7 @@ static bool leads_back(struct walk *walk, struct rb_js_account *account,
 
 static bool check_cycles(struct source_check *c)
 {
-    struct walk walk = { .budget = c->account->js->budget };
+    struct source_walk walk = { .budget = c->account->js->budget };
     rb_map_init(&walk.seen, walk.budget, 0, address_equal, address_hash);
     bool back = leads_back(&walk, c->account, c->config);
     rb_map_deinit(&walk.seen);

@@ -19,7 +19,7 @@
 #define WINDOW_NS (INT64_C(120) * 1000000000)
 #define SMALLEST_NS INT64_C(100000000)
 
-struct check {
+struct stream_check {
     struct rb_js_account *account;
     struct rb_js_stream_config *config;
     struct rb_arena *arena;
@@ -27,17 +27,17 @@ struct check {
     struct rb_js_error *error;
 };
 
-static bool invalid(struct check *c, const char *text)
+static bool invalid(struct stream_check *c, const char *text)
 {
     return rb_js_error_set(c->error, RB_JS_E_STREAM_CONFIG, text);
 }
 
-static bool pedantic(struct check *c, const char *text)
+static bool pedantic(struct stream_check *c, const char *text)
 {
     return rb_js_error_set(c->error, RB_JS_E_PEDANTIC, text);
 }
 
-static bool refused(struct check *c, uint16_t code)
+static bool refused(struct stream_check *c, uint16_t code)
 {
     return rb_js_error_set(c->error, code, NULL);
 }
@@ -58,7 +58,7 @@ static bool transform_valid(const struct rb_js_transform *transform,
     return true;
 }
 
-static bool check_texts(struct check *c)
+static bool check_texts(struct stream_check *c)
 {
     const struct rb_js_stream_config *config = c->config;
     if (!rb_js_name_valid(config->name)) {
@@ -79,7 +79,7 @@ static bool check_texts(struct check *c)
 }
 
 /* 0 and less become -1. */
-static bool check_limit(struct check *c, int64_t *value, const char *name)
+static bool check_limit(struct stream_check *c, int64_t *value, const char *name)
 {
     if (*value < -1 && c->config->pedantic) {
         char text[64];
@@ -90,7 +90,7 @@ static bool check_limit(struct check *c, int64_t *value, const char *name)
     return true;
 }
 
-static bool check_limits(struct check *c)
+static bool check_limits(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     if (config->num_replicas == 0) {
@@ -119,7 +119,7 @@ static bool check_limits(struct check *c)
            invalid(c, "max age needs to be >= 100ms");
 }
 
-static bool check_window(struct check *c)
+static bool check_window(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     int64_t limit = c->account->js->settings->duplicate_window;
@@ -156,7 +156,7 @@ static bool check_window(struct check *c)
            invalid(c, "duplicates window needs to be >= 100ms");
 }
 
-static bool check_marker(struct check *c)
+static bool check_marker(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     if (config->subject_delete_marker_ttl < 0) {
@@ -179,7 +179,7 @@ static bool check_marker(struct check *c)
     return true;
 }
 
-static bool check_counter(struct check *c)
+static bool check_counter(struct stream_check *c)
 {
     const struct rb_js_stream_config *config = c->config;
     const struct rb_js_rule rules[] = {
@@ -194,7 +194,7 @@ static bool check_counter(struct check *c)
     return RB_JS_RULES_HOLD(rules, c->error);
 }
 
-static bool check_persist(struct check *c)
+static bool check_persist(struct stream_check *c)
 {
     const struct rb_js_stream_config *config = c->config;
     if (config->persist_mode == RB_JS_PERSIST_ASYNC) {
@@ -211,7 +211,7 @@ static bool check_persist(struct check *c)
     return true;
 }
 
-static bool check_options(struct check *c)
+static bool check_options(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     if (config->deny_purge && config->allow_rollup_hdrs) {
@@ -243,7 +243,7 @@ static bool check_options(struct check *c)
 }
 
 /* Refuses subjects that the server reserves. */
-static bool check_reserved(struct check *c, struct rb_slice subject)
+static bool check_reserved(struct stream_check *c, struct rb_slice subject)
 {
     const struct rb_js_stream_config *config = c->config;
     if (rb_slice_equal(subject, RB_S(">"))) {
@@ -274,7 +274,7 @@ static bool check_reserved(struct check *c, struct rb_slice subject)
 }
 
 /* Refuses overlapping subjects. The caller knows the first of them; the error names both. */
-static bool refuse_overlap(struct check *c, uint32_t first)
+static bool refuse_overlap(struct stream_check *c, uint32_t first)
 {
     const struct rb_doc_strings *subjects = &c->config->subjects;
     for (uint32_t i = first + 1; i < subjects->count; i++) {
@@ -287,7 +287,7 @@ static bool refuse_overlap(struct check *c, uint32_t first)
     return refused(c, RB_JS_E_RESOURCES); /* memory for the set was refused */
 }
 
-static bool check_each_subject(struct check *c, struct rb_subject_set *set)
+static bool check_each_subject(struct stream_check *c, struct rb_subject_set *set)
 {
     const struct rb_doc_strings *subjects = &c->config->subjects;
     if (!rb_js_subjects_add(set, subjects)) {
@@ -307,7 +307,7 @@ static bool check_each_subject(struct check *c, struct rb_subject_set *set)
     return true;
 }
 
-static bool check_subjects(struct check *c)
+static bool check_subjects(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     if (config->subjects.count == 0 && config->mirror == NULL && config->sources.count == 0) {
@@ -336,7 +336,7 @@ bool rb_js_transform_check(const struct rb_js_transform *transform, uint16_t sou
     return transform_valid(transform, text) || rb_js_error_set(error, code, text);
 }
 
-static bool check_republish(struct check *c)
+static bool check_republish(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     struct rb_js_republish *republish = config->republish;
@@ -376,7 +376,7 @@ static bool check_republish(struct check *c)
     return true;
 }
 
-static bool check_placement(struct check *c)
+static bool check_placement(struct stream_check *c)
 {
     struct rb_js_placement *placement = c->config->placement;
     if (placement == NULL) {
@@ -407,7 +407,7 @@ static uint32_t level_of(const struct rb_js_stream_config *config)
 /* Without a destination nothing is republished; an update sets it to ">", the same subject.
  * nats-server does not check once more whether that leads back to the stream, in an endless loop.
  */
-static bool republish_all(struct check *c, struct rb_js_republish *republish)
+static bool republish_all(struct stream_check *c, struct rb_js_republish *republish)
 {
     char text[RB_TRANSFORM_ERROR_MAX];
     republish->dest = RB_S(">");
@@ -423,7 +423,7 @@ static bool republish_all(struct check *c, struct rb_js_republish *republish)
 }
 
 /* Checks that an update leaves fixed fields alone. */
-static bool check_update(struct check *c)
+static bool check_update(struct stream_check *c)
 {
     struct rb_js_stream_config *config = c->config;
     const struct rb_js_stream_config *old = c->update;
@@ -474,7 +474,7 @@ static bool check_update(struct check *c)
     return true;
 }
 
-static bool check_bytes(struct check *c)
+static bool check_bytes(struct stream_check *c)
 {
     const struct rb_js_stream_config *config = c->config;
     const struct rb_js_limits *limits = rb_js_limits_of(c->account, config->num_replicas);
@@ -502,7 +502,7 @@ bool rb_js_subjects_add(struct rb_subject_set *set, const struct rb_doc_strings 
 bool rb_js_stream_config_valid(struct rb_js_account *account, struct rb_js_stream_config *config,
                                struct rb_arena *arena, struct rb_js_error *error)
 {
-    struct check c = { account, config, arena, NULL, error };
+    struct stream_check c = { account, config, arena, NULL, error };
     return check_texts(&c) && check_limits(&c) && check_window(&c) && check_options(&c) &&
            check_subjects(&c) && check_bytes(&c) &&
            (config->subject_transform == NULL ||
@@ -524,7 +524,7 @@ bool rb_js_stream_change_check(struct rb_js_account *account, struct rb_js_strea
                                struct rb_arena *arena, const struct rb_js_stream_config *update,
                                struct rb_js_error *error)
 {
-    struct check c = { account, config, arena, update, error };
+    struct stream_check c = { account, config, arena, update, error };
     if (update != NULL ? !rb_js_source_new_filters(config, error) || !check_update(&c)
                        : account->js->meta == NULL && config->num_replicas > 1 &&
                              !refused(&c, RB_JS_E_REPLICAS_NEED_CLUSTER)) {

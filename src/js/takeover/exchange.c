@@ -14,7 +14,7 @@
 #define PIECE_BYTES (128u << 10)
 #define MANIFEST_BYTES_MAX (UINT64_C(1) << 30)
 
-enum kind { ASK = 1, PIECE, DECLINE, ASK_COUNT, COUNT };
+enum exchange_kind { ASK = 1, PIECE, DECLINE, ASK_COUNT, COUNT };
 
 struct rb_js_fetch {
     uint64_t node, total_bytes;
@@ -22,7 +22,7 @@ struct rb_js_fetch {
     bool whole, progressed;
 };
 
-static void send(struct rb_js *js, uint64_t node, enum kind kind, uint64_t offset,
+static void send(struct rb_js *js, uint64_t node, enum exchange_kind kind, uint64_t offset,
                  uint64_t total_bytes, struct rb_slice bytes)
 {
     struct rb_out note = { .budget = js->budget };

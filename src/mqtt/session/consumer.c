@@ -77,11 +77,11 @@ static void set_step(struct rb_mqtt_consumer *consumer, enum rb_mqtt_consumer_st
 /* Deliveries */
 
 /** What the subject for a delivery's ack ends with; the time stands before the last one. */
-struct place {
+struct delivery_position {
     uint64_t count, seq, number, pending;
 };
 
-static bool read_ack_subject(struct rb_slice ack, struct place *ret_place)
+static bool read_ack_subject(struct rb_slice ack, struct delivery_position *ret_place)
 {
     uint64_t *const fields[] = { &ret_place->count, &ret_place->seq, &ret_place->number, NULL,
                                  &ret_place->pending };
@@ -113,7 +113,7 @@ static bool take(struct rb_account *account, void *ctx, const struct rb_msg *msg
     struct rb_mqtt_consumer *consumer = ctx;
     struct rb_mqtt_session *session = consumer->session;
     const struct rb_slice prefix = RB_S(RB_MQTT_MESSAGES_PREFIX);
-    struct place place;
+    struct delivery_position place;
     if (!rb_slice_starts(msg->shown, prefix) || !rb_slice_starts(msg->reply, RB_S("$JS.ACK.")) ||
         !read_ack_subject(msg->reply, &place)) {
         return true;

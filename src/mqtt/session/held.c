@@ -26,7 +26,7 @@
 #define ALL_IDS UINT32_MAX
 #define LOAD_BYTES (1u << 20)
 
-enum step { STORING, PURGING, ASKING, DONE };
+enum held_step { STORING, PURGING, ASKING, DONE };
 
 struct rb_mqtt_held {
     struct rb_list link; /* of session->held_list, until its PUBREL */

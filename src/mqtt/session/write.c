@@ -230,14 +230,14 @@ static uint8_t first_byte(const struct rb_mqtt_message *message,
 }
 
 /** The parts of a PUBLISH. */
-struct parts {
+struct packet_parts {
     struct rb_slice topic, properties, body;
     size_t len;  /* the remaining length */
     bool refers; /* to the body in the block of the core's delivery */
 };
 
 static bool put_publish(struct rb_mqtt_session *session, const struct rb_mqtt_message *message,
-                        const struct rb_mqtt_sending *sending, const struct parts *parts)
+                        const struct rb_mqtt_sending *sending, const struct packet_parts *parts)
 {
     struct rb_conn *conn = session->conn;
     const size_t copied = parts->len - (parts->refers ? parts->body.len : 0);
@@ -273,8 +273,8 @@ bool rb_mqtt_write_publish(const struct rb_mqtt_message *message,
     struct rb_mqtt_session *session = sending->sub->session;
     struct rb_conn *conn = session->conn;
     uint8_t topic[RB_MQTT_TOPIC_MAX];
-    struct parts parts = { .topic = rb_mqtt_topic_of(message->subject, topic),
-                           .body = rb_mqtt_body(message) };
+    struct packet_parts parts = { .topic = rb_mqtt_topic_of(message->subject, topic),
+                                  .body = rb_mqtt_body(message) };
     const uint64_t expires_ms = sending->facts->expires_ms;
     const bool death = rb_sparkplug_kind(message->subject) == RB_SPARKPLUG_DEATH;
     const uint64_t now_ms = expires_ms != 0 || death ? rb_mqtt_wall_ms(session->mqtt->core) : 0;

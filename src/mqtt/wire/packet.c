@@ -4,13 +4,13 @@
 #include "base/utf8.h"
 #include "json/write.h"
 
-struct reader {
+struct packet_reader {
     struct rb_slice rest;
     uint8_t version;
     struct rb_mqtt_fault fault;
 };
 
-static void require(struct reader *in, bool holds, uint8_t code, const char *why)
+static void require(struct packet_reader *in, bool holds, uint8_t code, const char *why)
 {
     if (!holds && in->fault.why == NULL) {
         in->fault = (struct rb_mqtt_fault){ code, why };
@@ -18,7 +18,7 @@ static void require(struct reader *in, bool holds, uint8_t code, const char *why
     }
 }
 
-static struct rb_slice read_bytes(struct reader *in, size_t len)
+static struct rb_slice read_bytes(struct packet_reader *in, size_t len)
 {
     require(in, len <= in->rest.len, RB_MQTT_MALFORMED, "a field goes beyond the packet");
     const struct rb_slice bytes = rb_slice_of(in->rest.ptr, in->fault.why == NULL ? len : 0);
@@ -26,7 +26,7 @@ static struct rb_slice read_bytes(struct reader *in, size_t len)
     return bytes;
 }
 
-static uint32_t read_number(struct reader *in, size_t len)
+static uint32_t read_number(struct packet_reader *in, size_t len)
 {
     const struct rb_slice bytes = read_bytes(in, len);
     uint32_t value = 0;
@@ -36,7 +36,7 @@ static uint32_t read_number(struct reader *in, size_t len)
     return value;
 }
 
-static uint32_t read_varint(struct reader *in)
+static uint32_t read_varint(struct packet_reader *in)
 {
     uint32_t value = 0, byte = 0x80, count = 0;
     for (; count < 4 && byte >= 0x80; count++) {
@@ -49,7 +49,7 @@ static uint32_t read_varint(struct reader *in)
     return value;
 }
 
-static struct rb_slice read_binary(struct reader *in)
+static struct rb_slice read_binary(struct packet_reader *in)
 {
     return read_bytes(in, read_number(in, 2));
 }
@@ -69,7 +69,7 @@ bool rb_mqtt_is_text(struct rb_slice text)
     return text.len <= UINT16_MAX;
 }
 
-static struct rb_slice read_text(struct reader *in)
+static struct rb_slice read_text(struct packet_reader *in)
 {
     const struct rb_slice text = read_binary(in);
     require(in, rb_mqtt_is_text(text), RB_MQTT_MALFORMED, "a string is not UTF-8, or has U+0000");
@@ -78,7 +78,7 @@ static struct rb_slice read_text(struct reader *in)
 
 /* Properties */
 
-enum form { UNKNOWN, FLAG, TWO_BYTES, FOUR_BYTES, VARINT, TEXT, BINARY, PAIR };
+enum property_form { UNKNOWN, FLAG, TWO_BYTES, FOUR_BYTES, VARINT, TEXT, BINARY, PAIR };
 
 /* Where a client may send a property. */
 enum {
@@ -91,7 +91,7 @@ enum {
     IN_ACK = 1 << RB_MQTT_PUBACK | 1 << RB_MQTT_PUBREC | 1 << RB_MQTT_PUBREL | 1 << RB_MQTT_PUBCOMP,
 };
 
-static const struct rule {
+static const struct property_rule {
     uint8_t form;
     uint16_t places;
     bool positive;
@@ -117,11 +117,11 @@ static const struct rule {
     [RB_MQTT_P_PACKET_MAX] = { FOUR_BYTES, IN_CONNECT, true },
 };
 
-static struct rb_mqtt_property read_property(struct reader *in)
+static struct rb_mqtt_property read_property(struct packet_reader *in)
 {
     const uint32_t id = read_number(in, 1);
     struct rb_mqtt_property property = { .id = id < RB_MQTT_P_COUNT ? (uint8_t)id : 0 };
-    switch ((enum form)rules[property.id].form) {
+    switch ((enum property_form)rules[property.id].form) {
     case UNKNOWN:
         break;
     case FLAG:
@@ -156,7 +156,7 @@ bool rb_mqtt_property_next(struct rb_slice *rest, struct rb_mqtt_property *ret_p
     if (rest->len == 0) {
         return false;
     }
-    struct reader in = { .rest = *rest, .version = RB_MQTT_V5 };
+    struct packet_reader in = { .rest = *rest, .version = RB_MQTT_V5 };
     *ret_property = read_property(&in);
     *rest = in.rest;
     return true;
@@ -181,16 +181,17 @@ static void keep_property(struct rb_mqtt_properties *all, const struct rb_mqtt_p
     }
 }
 
-static void read_properties(struct reader *in, uint32_t place, struct rb_mqtt_properties *all)
+static void read_properties(struct packet_reader *in, uint32_t place,
+                            struct rb_mqtt_properties *all)
 {
     if (in->version != RB_MQTT_V5) {
         return;
     }
     all->bytes = read_bytes(in, read_varint(in));
-    struct reader list = { .rest = all->bytes, .version = RB_MQTT_V5 };
+    struct packet_reader list = { .rest = all->bytes, .version = RB_MQTT_V5 };
     while (list.rest.len > 0) {
         const struct rb_mqtt_property one = read_property(&list);
-        const struct rule *rule = &rules[one.id];
+        const struct property_rule *rule = &rules[one.id];
         require(&list, (rule->places & place) != 0, RB_MQTT_MALFORMED,
                 "a property is unknown, or not for this packet");
         require(&list, one.id == RB_MQTT_P_USER || !rb_mqtt_has(all, one.id),
@@ -216,12 +217,12 @@ size_t rb_mqtt_packet_size(struct rb_slice bytes)
     return bytes.len < RB_MQTT_HEAD_MAX ? 0 : SIZE_MAX;
 }
 
-static void require_end(struct reader *in)
+static void require_end(struct packet_reader *in)
 {
     require(in, in->rest.len == 0, RB_MQTT_MALFORMED, "bytes follow the last field");
 }
 
-static void read_protocol(struct reader *in, struct rb_mqtt_connect *connect)
+static void read_protocol(struct packet_reader *in, struct rb_mqtt_connect *connect)
 {
     const struct rb_slice name = read_binary(in);
     const uint32_t byte = read_number(in, 1), level = byte & 0x7f;
@@ -241,7 +242,7 @@ struct rb_mqtt_fault rb_mqtt_read_connect(struct rb_slice bytes,
     enum { RESERVED = 1, CLEAN = 2, WILL = 4, WILL_RETAIN = 32, PASSWORD = 64, USER = 128 };
     struct rb_mqtt_connect *connect = ret_connect;
     struct rb_mqtt_packet *will = &connect->will;
-    struct reader in = { .rest = bytes };
+    struct packet_reader in = { .rest = bytes };
     *connect = (struct rb_mqtt_connect){ 0 };
     const uint32_t first = read_number(&in, 1);
     const uint32_t len = read_varint(&in);
@@ -292,13 +293,13 @@ struct rb_mqtt_fault rb_mqtt_read_connect(struct rb_slice bytes,
     return in.fault;
 }
 
-static void read_id(struct reader *in, struct rb_mqtt_packet *packet)
+static void read_id(struct packet_reader *in, struct rb_mqtt_packet *packet)
 {
     packet->id = (uint16_t)read_number(in, 2);
     require(in, packet->id != 0, RB_MQTT_PROTOCOL_ERROR, "the packet identifier is 0");
 }
 
-static void read_publish(struct reader *in, uint32_t flags, struct rb_mqtt_packet *packet)
+static void read_publish(struct packet_reader *in, uint32_t flags, struct rb_mqtt_packet *packet)
 {
     packet->qos = (uint8_t)(flags >> 1 & 3);
     packet->retain = (flags & 1) != 0;
@@ -319,7 +320,7 @@ static void read_publish(struct reader *in, uint32_t flags, struct rb_mqtt_packe
 }
 
 /* Both the code and the properties may be left out. */
-static void read_reason(struct reader *in, struct rb_mqtt_packet *packet)
+static void read_reason(struct packet_reader *in, struct rb_mqtt_packet *packet)
 {
     if (in->version == RB_MQTT_V5 && in->rest.len > 0) {
         packet->code = (uint8_t)read_number(in, 1);
@@ -329,7 +330,7 @@ static void read_reason(struct reader *in, struct rb_mqtt_packet *packet)
     }
 }
 
-static void check_options(struct reader *in, struct rb_slice filter, uint32_t options)
+static void check_options(struct packet_reader *in, struct rb_slice filter, uint32_t options)
 {
     const uint32_t handling = RB_MQTT_O_RETAINED_IF_NEW | RB_MQTT_O_NO_RETAINED;
     require(in, options <= (in->version == RB_MQTT_V5 ? 0x3f : RB_MQTT_O_QOS), RB_MQTT_MALFORMED,
@@ -340,7 +341,7 @@ static void check_options(struct reader *in, struct rb_slice filter, uint32_t op
             RB_MQTT_PROTOCOL_ERROR, "a shared subscription has No Local");
 }
 
-static void read_filters(struct reader *in, struct rb_mqtt_packet *packet)
+static void read_filters(struct packet_reader *in, struct rb_mqtt_packet *packet)
 {
     read_id(in, packet);
     read_properties(in, 1u << packet->type, &packet->properties);
@@ -360,7 +361,7 @@ bool rb_mqtt_filter_next(struct rb_slice *rest, struct rb_slice *ret_filter, uin
     if (rest->len == 0) {
         return false;
     }
-    struct reader in = { .rest = *rest };
+    struct packet_reader in = { .rest = *rest };
     *ret_filter = read_binary(&in);
     if (ret_options != NULL) {
         *ret_options = (uint8_t)read_number(&in, 1);
@@ -373,7 +374,7 @@ struct rb_mqtt_fault rb_mqtt_read_packet(struct rb_slice bytes, uint8_t version,
                                          struct rb_mqtt_packet *ret_packet)
 {
     struct rb_mqtt_packet *packet = ret_packet;
-    struct reader in = { .rest = bytes, .version = version };
+    struct packet_reader in = { .rest = bytes, .version = version };
     const uint32_t first = read_number(&in, 1), type = first >> 4, flags = first & 15;
     const bool flagged =
         type == RB_MQTT_PUBREL || type == RB_MQTT_SUBSCRIBE || type == RB_MQTT_UNSUBSCRIBE;

@@ -150,13 +150,13 @@ static void copy_account(struct rb_report *report, const struct rb_account *acco
 /* Collects in slices. Each step_x() does a piece of its stage and counts its steps; a finished
  * stage sets the next one. */
 
-enum stage { OPEN, LEAFS, CLOSED, ACCOUNTS, JETSTREAM, ROUTES, GATEWAYS, SUBS, DONE };
+enum collect_stage { OPEN, LEAFS, CLOSED, ACCOUNTS, JETSTREAM, ROUTES, GATEWAYS, SUBS, DONE };
 
 #define LEAF_SLOTS 16   /* of their table, looked at in one step */
 #define ACCOUNT_STEPS 8 /* includes counting its matcher's results */
 
 struct rb_collect {
-    enum stage stage;
+    enum collect_stage stage;
     struct rb_visit visit;
     bool in_conn;                /* the subscriptions of a connection are being copied: */
     struct rb_report_conn *conn; /* its array does not grow meanwhile */
@@ -168,7 +168,7 @@ struct rb_collect {
     struct rb_gateway_collect *gateways;
 };
 
-static void begin_stage(struct rb_core *core, struct rb_collect *collect, enum stage stage)
+static void begin_stage(struct rb_core *core, struct rb_collect *collect, enum collect_stage stage)
 {
     rb_visit_end(core, &collect->visit);
     collect->stage = stage;

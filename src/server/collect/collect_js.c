@@ -258,7 +258,7 @@ static void note_failure(struct rb_report *report, const struct rb_js *js)
  * meanwhile: the walks over streams and assignments go on after a name, and the names of a stream's
  * consumers are listed first. */
 
-enum walk { WALK_NONE, WALK_STREAMS, WALK_ASSIGNMENTS };
+enum report_walk { WALK_NONE, WALK_STREAMS, WALK_ASSIGNMENTS };
 
 struct rb_js_collect {
     uint32_t part_at;     /* the next home */
@@ -267,7 +267,7 @@ struct rb_js_collect {
     struct rb_js_account *account;
     uint32_t account_at, stream_cap;    /* in report->js_accounts, and the room for its streams */
     uint32_t consumer_at, consumer_end; /* of the last copied stream */
-    enum walk walk;                     /* over `account`, after this name: */
+    enum report_walk walk;              /* over `account`, after this name: */
     size_t last_len;
     uint8_t last[RB_JS_NAME_MAX];
 };

@@ -93,7 +93,7 @@ static void add_lanes(const struct rb_cluster *cluster, struct rb_report *report
     }
 }
 
-struct visit {
+struct route_visit {
     const struct rb_cluster *cluster;
     struct rb_report *report;
     const struct rb_route_collect *collect;
@@ -120,7 +120,7 @@ static struct rb_slice make_sid(struct rb_report *report, const struct rb_report
                   : (struct rb_slice){ 0 };
 }
 
-static void add_sub(const struct visit *visit, struct rb_report_route *route,
+static void add_sub(const struct route_visit *visit, struct rb_report_route *route,
                     struct rb_slice subject, struct rb_slice queue)
 {
     struct rb_report *report = visit->report;
@@ -150,7 +150,7 @@ static void add_sub(const struct visit *visit, struct rb_report_route *route,
 
 static void visit_interest(void *ctx, const struct rb_interest_key *key, struct rb_dests dests)
 {
-    const struct visit *visit = ctx;
+    const struct route_visit *visit = ctx;
     struct rb_report *report = visit->report;
     const uint64_t live = key->kind == RB_OF_CLUSTER ? visit->collect->in->core->cluster.live : 0;
     for (uint64_t rest = dests.peers & live; rest != 0; rest &= rest - 1) {
@@ -200,7 +200,7 @@ bool rb_shard_report_routes(void *shard, struct rb_report *report,
             collect->listed = !copy_route(cluster, report, collect);
             (*steps)--;
         } else if (collect->in != NULL) {
-            struct visit visit = { cluster, report, collect };
+            struct route_visit visit = { cluster, report, collect };
             if (!rb_account_walk_table(collect->in, &collect->walk, visit_interest, &visit,
                                        steps)) {
                 collect->in = NULL;

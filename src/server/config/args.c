@@ -16,12 +16,12 @@
 #include "json/syntax.h"
 #include "server/config/args_inside.h"
 
-enum kind { KIND_BOOL, KIND_INT, KIND_TEXT };
+enum flag_kind { KIND_BOOL, KIND_INT, KIND_TEXT };
 
 struct spelling {
     const char *name;
     enum rb_flag flag;
-    enum kind kind;
+    enum flag_kind kind;
 };
 
 static const struct spelling spellings[] = {

@@ -137,7 +137,7 @@ static void warn_of_text(struct rb_load *load, const struct rb_conf_warning *war
 }
 
 /** The source of a text, and what may be read besides it. */
-struct reading {
+struct config_reading {
     const char *file; /* becomes config_file; NULL: the text came from the caller */
     bool closed;      /* see rb_config_load_closed */
     bool seal;
@@ -149,7 +149,7 @@ struct reading {
  * policy.
  */
 static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *conf,
-                             const struct reading *reading, char error[RB_CONFIG_ERROR_MAX])
+                             const struct config_reading *reading, char error[RB_CONFIG_ERROR_MAX])
 {
     struct rb_load *load = calloc(1, sizeof(*load));
     if (load == NULL) {
@@ -174,7 +174,7 @@ static enum rb_err read_tree(struct rb_config *changed, const struct rb_conf *co
 }
 
 /** Reads into a copy that replaces *config if there was no error. Ends `conf`. */
-static enum rb_err apply(struct rb_config *config, const struct reading *reading,
+static enum rb_err apply(struct rb_config *config, const struct config_reading *reading,
                          struct rb_conf *conf, char error[RB_CONFIG_ERROR_MAX])
 {
     char sealing[RB_CONFIG_ERROR_MAX] = "";
@@ -213,7 +213,7 @@ static enum rb_err apply(struct rb_config *config, const struct reading *reading
     return err;
 }
 
-static enum rb_err read_text(struct rb_config *config, const struct reading *reading,
+static enum rb_err read_text(struct rb_config *config, const struct config_reading *reading,
                              const char *path, struct rb_slice text,
                              char error[RB_CONFIG_ERROR_MAX])
 {
@@ -227,25 +227,25 @@ static enum rb_err read_text(struct rb_config *config, const struct reading *rea
 enum rb_err rb_config_load_text(struct rb_config *config, const char *path, struct rb_slice text,
                                 char error[RB_CONFIG_ERROR_MAX])
 {
-    static const struct reading reading = { .seal = true };
+    static const struct config_reading reading = { .seal = true };
     return read_text(config, &reading, path, text, error);
 }
 
 enum rb_err rb_config_read_text(struct rb_config *config, const char *path, struct rb_slice text,
                                 bool gets_cert, char error[RB_CONFIG_ERROR_MAX])
 {
-    const struct reading reading = { .gets_cert = gets_cert };
+    const struct config_reading reading = { .gets_cert = gets_cert };
     return read_text(config, &reading, path, text, error);
 }
 
 enum rb_err rb_config_load_closed(struct rb_config *config, const char *path, struct rb_slice text,
                                   char error[RB_CONFIG_ERROR_MAX])
 {
-    static const struct reading reading = { .seal = true, .closed = true };
+    static const struct config_reading reading = { .seal = true, .closed = true };
     return read_text(config, &reading, path, text, error);
 }
 
-static enum rb_err read_file(struct rb_config *config, const struct reading *reading,
+static enum rb_err read_file(struct rb_config *config, const struct config_reading *reading,
                              char error[RB_CONFIG_ERROR_MAX])
 {
     struct rb_conf conf;
@@ -263,13 +263,13 @@ static enum rb_err read_file(struct rb_config *config, const struct reading *rea
 enum rb_err rb_config_load_file(struct rb_config *config, const char *path,
                                 char error[RB_CONFIG_ERROR_MAX])
 {
-    const struct reading reading = { .file = path, .seal = true };
+    const struct config_reading reading = { .file = path, .seal = true };
     return read_file(config, &reading, error);
 }
 
 enum rb_err rb_config_read_file(struct rb_config *config, const char *path,
                                 char error[RB_CONFIG_ERROR_MAX])
 {
-    const struct reading reading = { .file = path };
+    const struct config_reading reading = { .file = path };
     return read_file(config, &reading, error);
 }

@@ -137,15 +137,15 @@ static bool check_import(struct rb_load *load, struct rb_places *indexes, uint32
 }
 
 /** An import on the current path; `next` is the place to continue in the exporter's imports. */
-struct step {
+struct import_step {
     uint32_t account, import, next;
 };
 
-struct walk {
+struct import_walk {
     struct rb_load *load;
     uint32_t *first; /* per account: number of imports before its own */
     uint8_t *state;  /* per import: 0 not seen, 1 on the way, 2 done */
-    struct step *stack;
+    struct import_step *stack;
     struct rb_slice *local; /* per import: its local subject as a pattern */
 };
 
@@ -182,13 +182,15 @@ static struct rb_slice local_pattern(struct rb_load *load, const struct rb_impor
     return rb_slice_of(out, len);
 }
 
-static const struct rb_import *import_at(const struct walk *walk, const struct step *step)
+static const struct rb_import *import_at(const struct import_walk *walk,
+                                         const struct import_step *step)
 {
     return &walk->load->accounts[step->account].imports[step->import];
 }
 
 /** Finds the next import that `step` leads to; false when there is none. */
-static bool find_next(const struct walk *walk, struct step *step, struct step *ret_next)
+static bool find_next(const struct import_walk *walk, struct import_step *step,
+                      struct import_step *ret_next)
 {
     const struct rb_import *import = import_at(walk, step);
     const struct rb_policy_account *exporter = &walk->load->accounts[import->account];
@@ -196,7 +198,7 @@ static bool find_next(const struct walk *walk, struct step *step, struct step *r
         uint32_t at = step->next++;
         if (&exporter->imports[at] != import && exporter->imports[at].service == import->service &&
             rb_subject_overlap(walk->local[walk->first[import->account] + at], import->subject)) {
-            *ret_next = (struct step){ .account = import->account, .import = at };
+            *ret_next = (struct import_step){ .account = import->account, .import = at };
             return true;
         }
     }
@@ -204,13 +206,13 @@ static bool find_next(const struct walk *walk, struct step *step, struct step *r
 }
 
 /** Walks from one import; true when the path returns to it. */
-static bool comes_back(struct walk *walk, struct step start)
+static bool comes_back(struct import_walk *walk, struct import_step start)
 {
     uint32_t depth = 0;
     walk->stack[depth++] = start;
     walk->state[walk->first[start.account] + start.import] = 1;
     while (depth > 0) {
-        struct step *top = &walk->stack[depth - 1], next;
+        struct import_step *top = &walk->stack[depth - 1], next;
         if (!find_next(walk, top, &next)) {
             walk->state[walk->first[top->account] + top->import] = 2;
             depth--;
@@ -233,7 +235,8 @@ static bool comes_back(struct walk *walk, struct step start)
 static void check_cycles(struct rb_load *load)
 {
     uint32_t accounts = load->policy->account_count, total = 0;
-    struct walk walk = { .load = load, .first = rb_load_take(load, accounts * sizeof(uint32_t)) };
+    struct import_walk walk = { .load = load,
+                                .first = rb_load_take(load, accounts * sizeof(uint32_t)) };
     for (uint32_t a = 0; walk.first != NULL && a < accounts; a++) {
         walk.first[a] = total;
         total += load->accounts[a].import_count;
@@ -253,7 +256,7 @@ static void check_cycles(struct rb_load *load)
     for (uint32_t a = 0; ready && a < accounts; a++) {
         for (uint32_t i = 0; i < load->accounts[a].import_count && !found; i++) {
             if (walk.state[walk.first[a] + i] == 0) {
-                found = comes_back(&walk, (struct step){ .account = a, .import = i });
+                found = comes_back(&walk, (struct import_step){ .account = a, .import = i });
             }
         }
     }

@@ -179,25 +179,25 @@ struct rb_slice rb_config_preload(const struct rb_config_resolver *resolver,
     return found == NULL ? RB_S("") : found->token;
 }
 
-enum finding { PRELOAD_GOOD, PRELOAD_INVALID, PRELOAD_OF_ANOTHER, PRELOAD_FOREIGN };
+enum preload_result { PRELOAD_GOOD, PRELOAD_INVALID, PRELOAD_OF_ANOTHER, PRELOAD_FOREIGN };
 
 /* Any thread. */
-static enum finding examine(const struct rb_trust *trust, const struct rb_preload *preload,
-                            char why[RB_JWT_WHY_MAX])
+static enum preload_result examine(const struct rb_trust *trust, const struct rb_preload *preload,
+                                   char why[RB_JWT_WHY_MAX])
 {
     struct rb_arena *arena = NULL;
     struct rb_jwt jwt;
     (void)!rb_arena_create(GLANCE_BYTES, &arena); /* the JWT is refused without one */
-    enum finding finding = !rb_jwt_account_glance(arena, preload->token, &jwt, why)
-                               ? PRELOAD_INVALID
-                           : !rb_slice_equal(jwt.subject, preload->account) ? PRELOAD_OF_ANOTHER
-                           : rb_trust_level(trust, jwt.issuer) < RB_TRUST_STRICT ? PRELOAD_FOREIGN
-                                                                                 : PRELOAD_GOOD;
+    enum preload_result finding =
+        !rb_jwt_account_glance(arena, preload->token, &jwt, why) ? PRELOAD_INVALID
+        : !rb_slice_equal(jwt.subject, preload->account)         ? PRELOAD_OF_ANOTHER
+        : rb_trust_level(trust, jwt.issuer) < RB_TRUST_STRICT    ? PRELOAD_FOREIGN
+                                                                 : PRELOAD_GOOD;
     rb_arena_destroy(arena);
     return finding;
 }
 
-struct examination {
+struct preload_check {
     const struct rb_trust *trust;
     const struct rb_preload *preloads;
     bool *good;
@@ -207,7 +207,7 @@ struct examination {
 
 static void *examine_rest(void *arg)
 {
-    struct examination *all = arg;
+    struct preload_check *all = arg;
     char why[RB_JWT_WHY_MAX];
     for (uint32_t i; (i = atomic_fetch_add(&all->next, 1)) < all->count;) {
         all->good[i] = examine(all->trust, &all->preloads[i], why) == PRELOAD_GOOD;
@@ -216,7 +216,7 @@ static void *examine_rest(void *arg)
 }
 
 /* Signatures take most of a start's time, so threads share them. */
-static void examine_all(struct examination *all)
+static void examine_all(struct preload_check *all)
 {
     pthread_t threads[THREADS_MAX];
     uint32_t count = 0;
@@ -234,8 +234,8 @@ static void examine_all(struct examination *all)
 static void check_preloads(struct rb_load *load, const struct rb_conf_value *map,
                            const struct rb_preload *preloads)
 {
-    struct examination all = { load->policy->trust, preloads, rb_load_take(load, map->count),
-                               map->count };
+    struct preload_check all = { load->policy->trust, preloads, rb_load_take(load, map->count),
+                                 map->count };
     char why[RB_JWT_WHY_MAX];
     uint32_t i = 0;
     if (all.good == NULL) {
@@ -243,7 +243,8 @@ static void check_preloads(struct rb_load *load, const struct rb_conf_value *map
     }
     examine_all(&all);
     RB_CONF_EACH (e, map) {
-        enum finding finding = all.good[i] ? PRELOAD_GOOD : examine(all.trust, &preloads[i], why);
+        enum preload_result finding =
+            all.good[i] ? PRELOAD_GOOD : examine(all.trust, &preloads[i], why);
         if (finding == PRELOAD_INVALID) {
             rb_load_error(load, e, "invalid account JWT: %s", why);
         } else if (finding != PRELOAD_GOOD) {

@@ -31,14 +31,14 @@
 
 /* ------------------------------------------------------------------ keys */
 
-struct key {
+struct conf_key {
     struct rb_slice text;
     uint32_t line, column;
     bool is_include;
 };
 
 /** At the first byte of a key. `in_map` chooses the words of the errors. */
-static bool parse_key(struct rb_conf_parser *p, bool in_map, struct key *ret_key)
+static bool parse_key(struct rb_conf_parser *p, bool in_map, struct conf_key *ret_key)
 {
     int first = rb_conf_peek(p);
     if (first == ':' || first == '=') {
@@ -112,7 +112,7 @@ static bool fail_rest(struct rb_conf_parser *p, const char *expected)
 static bool parse_pair_or_include(struct rb_conf_parser *p, bool in_map,
                                   const struct rb_conf_scope *scope)
 {
-    struct key key = { 0 };
+    struct conf_key key = { 0 };
     if (!parse_key(p, in_map, &key)) {
         return false;
     }

@@ -9,7 +9,7 @@
 #define REQUEST_BYTES_MAX (8 * RB_HTTP_URL_BYTES_MAX)
 
 /** What a redirect changes. */
-struct target {
+struct http_target {
     struct rb_http_url url;
     struct rb_out text; /* of `url`, after a redirect */
     bool posts;
@@ -22,7 +22,7 @@ static enum rb_http_outcome fail(struct rb_http_call *call, enum rb_http_outcome
     return outcome;
 }
 
-static void send_request(struct rb_http_stream *stream, const struct target *target)
+static void send_request(struct rb_http_stream *stream, const struct http_target *target)
 {
     const struct rb_http_call *call = stream->call;
     struct rb_out text = { .max = REQUEST_BYTES_MAX };
@@ -40,7 +40,7 @@ static void send_request(struct rb_http_stream *stream, const struct target *tar
     rb_out_deinit(&text);
 }
 
-static enum rb_http_outcome exchange(struct rb_http_call *call, const struct target *target,
+static enum rb_http_outcome exchange(struct rb_http_call *call, const struct http_target *target,
                                      struct rb_http_reply *reply)
 {
     static const char *const whys[] = { [RB_HTTP_UNANSWERED] = "no complete HTTP response",
@@ -58,7 +58,7 @@ static enum rb_http_outcome exchange(struct rb_http_call *call, const struct tar
 }
 
 /* ANSWERED: the reply is a redirect, and `target` is the next one. */
-static enum rb_http_outcome follow(struct rb_http_call *call, struct target *target,
+static enum rb_http_outcome follow(struct rb_http_call *call, struct http_target *target,
                                    const struct rb_http_reply *reply)
 {
     const bool keeps_method = reply->status == 307 || reply->status == 308;
@@ -86,7 +86,7 @@ static enum rb_http_outcome follow(struct rb_http_call *call, struct target *tar
 
 enum rb_http_outcome rb_http_fetch(struct rb_http_call *call, struct rb_out *body)
 {
-    struct target target = { .posts = call->post_type != NULL };
+    struct http_target target = { .posts = call->post_type != NULL };
     if (!rb_http_url_parse(rb_slice_text(call->url), &target.url)) {
         return fail(call, RB_HTTP_UNANSWERED, "no valid host and port");
     }

@@ -15,7 +15,7 @@
 #define CHUNK_DIGITS_MAX 16
 #define LINE_BYTES_KEPT (2 * RB_HTTP_URL_BYTES_MAX)
 
-struct reader {
+struct reply_reader {
     struct rb_http_reply *reply;
     struct rb_slice unread;
     struct rb_out line;
@@ -24,7 +24,7 @@ struct reader {
     enum rb_http_outcome failure; /* what it means when a function returns false */
 };
 
-static bool has_more(struct reader *reader)
+static bool has_more(struct reply_reader *reader)
 {
     if (reader->unread.len == 0) {
         reader->unread = reader->reply->receive(reader->reply->ctx);
@@ -32,7 +32,7 @@ static bool has_more(struct reader *reader)
     return reader->unread.len > 0;
 }
 
-static struct rb_slice take(struct reader *reader, uint64_t len_max)
+static struct rb_slice take(struct reply_reader *reader, uint64_t len_max)
 {
     const struct rb_slice all = reader->unread;
     const size_t len = all.len < len_max ? all.len : len_max;
@@ -40,7 +40,7 @@ static struct rb_slice take(struct reader *reader, uint64_t len_max)
     return rb_slice_of(all.ptr, len);
 }
 
-static bool append(struct reader *reader, struct rb_out *text, struct rb_slice bytes)
+static bool append(struct reply_reader *reader, struct rb_out *text, struct rb_slice bytes)
 {
     rb_out_put(text, bytes);
     if (text->failed) {
@@ -50,7 +50,7 @@ static bool append(struct reader *reader, struct rb_out *text, struct rb_slice b
 }
 
 /* Gives the front of the next line, without its end. */
-static bool read_line(struct reader *reader, struct rb_slice *ret_line)
+static bool read_line(struct reply_reader *reader, struct rb_slice *ret_line)
 {
     struct rb_out *line = &reader->line;
     line->len = 0;
@@ -68,7 +68,7 @@ static bool read_line(struct reader *reader, struct rb_slice *ret_line)
     return false;
 }
 
-static bool read_status(struct reader *reader)
+static bool read_status(struct reply_reader *reader)
 {
     struct rb_slice line, word;
     uint64_t status = 0;
@@ -82,7 +82,7 @@ static bool read_status(struct reader *reader)
     return valid && status >= 100;
 }
 
-static bool take_header(struct reader *reader, struct rb_slice name, struct rb_slice value)
+static bool take_header(struct reply_reader *reader, struct rb_slice name, struct rb_slice value)
 {
     if (rb_slice_equal_fold(name, RB_S("Content-Length"))) {
         const uint64_t before = reader->length;
@@ -96,7 +96,7 @@ static bool take_header(struct reader *reader, struct rb_slice name, struct rb_s
            append(reader, reader->reply->location, value);
 }
 
-static bool read_head(struct reader *reader)
+static bool read_head(struct reply_reader *reader)
 {
     struct rb_slice line, name;
     bool fine = read_status(reader);
@@ -113,7 +113,7 @@ static bool read_head(struct reader *reader)
     return false;
 }
 
-static bool read_bytes(struct reader *reader, uint64_t len)
+static bool read_bytes(struct reply_reader *reader, uint64_t len)
 {
     uint64_t left = len;
     while (left > 0 && has_more(reader)) {
@@ -127,7 +127,7 @@ static bool read_bytes(struct reader *reader, uint64_t len)
 }
 
 /* Leaves the trailers unread. */
-static bool read_chunks(struct reader *reader)
+static bool read_chunks(struct reply_reader *reader)
 {
     struct rb_slice line, digits;
     while (read_line(reader, &line) && rb_slice_next_part(&line, ';', &digits)) {
@@ -151,7 +151,9 @@ static bool read_chunks(struct reader *reader)
 
 enum rb_http_outcome rb_http_reply_read(struct rb_http_reply *reply)
 {
-    struct reader reader = { .reply = reply, .length = NO_LENGTH, .failure = RB_HTTP_UNANSWERED };
+    struct reply_reader reader = { .reply = reply,
+                                   .length = NO_LENGTH,
+                                   .failure = RB_HTTP_UNANSWERED };
     reader.line = (struct rb_out){ .max = LINE_BYTES_KEPT };
     bool whole = read_head(&reader);
     if (whole && reply->status == 200) {

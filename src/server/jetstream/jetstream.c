@@ -42,7 +42,7 @@
 #define PROGRESS_NS UINT64_C(5000000000)
 #define STORE_PATH_BYTES (RB_CONFIG_TEXT_MAX * 4 + 64)
 
-enum phase { CONVERTS, OPENED, RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
+enum home_phase { CONVERTS, OPENED, RECOVERING, RECOVERED, RETIRES, TELLS, SERVES };
 
 struct home {
     struct rb_jetstream_part *part;
@@ -60,7 +60,7 @@ struct rb_jetstream_part {
     struct rb_jetstream *jetstream;
     struct rb_core *core;
     struct rb_keying *keying; /* NULL: there are no keys */
-    enum phase phase;
+    enum home_phase phase;
     bool changed, closing, failed;
     bool takes_frames;    /* of other servers */
     uint64_t progress_ns; /* time of the next line about recovery */

@@ -27,7 +27,7 @@
 #define NAME_KEPT 200u         /* of a longer one; its hash follows */
 #define TWINS_MAX 100u
 
-struct reading {
+struct export_reading {
     FILE *out;
     struct rb_log report, progress;
     uint64_t finding_count, stream_count, message_count;
@@ -37,7 +37,7 @@ struct reading {
 
 static void print_finding(void *ctx, enum rb_log_level level, const char *message)
 {
-    struct reading *const reading = ctx;
+    struct export_reading *const reading = ctx;
     reading->finding_count += level < RB_LOG_WRN;
     (void)fprintf(reading->out, "%s%s\n", level < RB_LOG_WRN ? "damage: " : "", message);
     (void)fflush(reading->out);
@@ -48,7 +48,7 @@ static void print_progress(void *ctx, enum rb_log_level level, const char *messa
     (void)fprintf(stderr, "%s\n", message);
 }
 
-static void tell_stream(struct reading *reading, const struct rb_js_stream *stream,
+static void tell_stream(struct export_reading *reading, const struct rb_js_stream *stream,
                         const struct rb_js_left_out *left_out, const char *place)
 {
     const struct rb_slice account = stream->account->ledger->name;
@@ -212,7 +212,7 @@ static bool sync_parent(int folder_fd, const char *parent)
 static bool export_stream(void *ctx, struct rb_inspection *inspection, struct rb_js_stream *stream,
                           char error[RB_JETSTREAM_ERROR_MAX])
 {
-    struct reading *const reading = ctx;
+    struct export_reading *const reading = ctx;
     struct rb_js_archiver archiver;
     enum rb_js_archived made = RB_JS_ARCHIVED_SOME;
     char path[PATH_MAX], place[PATH_MAX + 64];
@@ -279,7 +279,7 @@ static int open_target(const char *target, const char *store, char error[RB_JETS
 /* ---- both ---- */
 
 static int read_store(const struct rb_config *config, const char *directory,
-                      struct reading *reading, char error[RB_JETSTREAM_ERROR_MAX])
+                      struct export_reading *reading, char error[RB_JETSTREAM_ERROR_MAX])
 {
     const char *const tmp = getenv("TMPDIR");
     const struct rb_inspection_options options = {
@@ -310,7 +310,7 @@ static int read_store(const struct rb_config *config, const char *directory,
 int rb_jetstream_check_store(const struct rb_config *config, const char *directory, FILE *out,
                              char error[RB_JETSTREAM_ERROR_MAX])
 {
-    struct reading reading = { .out = out };
+    struct export_reading reading = { .out = out };
     char store[PATH_MAX];
     bool foreign;
     const bool own = rb_inspection_find(directory, store, &foreign);
@@ -323,7 +323,7 @@ int rb_jetstream_check_store(const struct rb_config *config, const char *directo
 int rb_jetstream_export_store(const struct rb_config *config, const char *directory,
                               const char *target, FILE *out, char error[RB_JETSTREAM_ERROR_MAX])
 {
-    struct reading reading = { .out = out, .target = target };
+    struct export_reading reading = { .out = out, .target = target };
     char store[PATH_MAX];
     if (!rb_inspection_find(directory, store, NULL)) {
         (void)snprintf(error, RB_JETSTREAM_ERROR_MAX, "there is no store of ringbus in \"%.300s\"",

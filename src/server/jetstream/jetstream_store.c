@@ -141,19 +141,19 @@ static int home_number(const char *name)
     return name[0] == '\0' || number >= RB_SHARDS_MAX ? -1 : number;
 }
 
-struct listing {
+struct store_listing {
     uint32_t home_count;
     bool clashes;               /* nats-server has an account that is named like a home */
     char foreign[NAME_MAX + 1]; /* a name that ringbus did not write; empty: none */
 };
 
-static enum rb_err list_homes(const char *path, struct listing *ret_listing, char *error)
+static enum rb_err list_homes(const char *path, struct store_listing *ret_listing, char *error)
 {
     DIR *directory = opendir(path);
     if (directory == NULL) {
         return refuse(error, RB_ERR_IO, "open %s: %s", path, strerror(errno));
     }
-    *ret_listing = (struct listing){ 0 };
+    *ret_listing = (struct store_listing){ 0 };
     for (struct dirent *entry; (entry = readdir(directory)) != NULL;) {
         int number = home_number(entry->d_name);
         if (number >= 0 && rb_js_takeover_is_account(path, entry->d_name)) {
@@ -174,7 +174,7 @@ static enum rb_err list_homes(const char *path, struct listing *ret_listing, cha
  * account of nats-server are in ".homes" instead, for good. */
 static enum rb_err find_homes(struct rb_jetstream *jetstream, char *error)
 {
-    struct listing listing = { 0 };
+    struct store_listing listing = { 0 };
     char *homes = jetstream->homes_directory;
     (void)snprintf(homes, sizeof(jetstream->homes_directory), "%s/.homes", jetstream->directory);
     const bool apart = access(homes, F_OK) == 0;

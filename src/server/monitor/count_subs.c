@@ -19,7 +19,7 @@
 
 #define AT_ONCE_MAX 10000 /* subscriptions of one subject that are counted at once */
 
-struct part {
+struct shard_count {
     struct rb_count_question question;
     uint64_t count;
     bool begun, in_conn; /* on the shard that is asked */
@@ -143,7 +143,7 @@ static bool is_asked(const struct rb_count_question *question, const struct rb_s
 }
 
 /* True: there is more to count. */
-static bool count_some(struct rb_core *core, struct part *part, uint32_t steps)
+static bool count_some(struct rb_core *core, struct shard_count *part, uint32_t steps)
 {
     for (; steps > 0; steps--) {
         const struct rb_sub *sub = part->in_conn ? rb_visit_sub(&part->visit) : NULL;
@@ -163,7 +163,7 @@ static bool count_some(struct rb_core *core, struct part *part, uint32_t steps)
 
 static bool count_here(void *shard, void *arg, uint32_t steps)
 {
-    struct part *part = arg;
+    struct shard_count *part = arg;
     struct rb_core *core = rb_shard_core(shard);
     uint32_t id = part->question.account;
     if (!part->begun) {
@@ -190,11 +190,11 @@ static bool count_here(void *shard, void *arg, uint32_t steps)
 enum rb_err rb_count_subs(struct rb_node *node, const struct rb_count_question *question,
                           int64_t timeout_ns, uint64_t *ret_count)
 {
-    struct part *part = malloc(sizeof(*part));
+    struct shard_count *part = malloc(sizeof(*part));
     if (part == NULL) {
         return RB_ERR_MEMORY;
     }
-    *part = (struct part){ .question = *question };
+    *part = (struct shard_count){ .question = *question };
     for (uint32_t i = 0; i < rb_node_shard_count(node); i++) {
         enum rb_err err = rb_node_ask_some(node, i, count_here, part, free, timeout_ns);
         if (err == RB_ERR_TIMEOUT) {

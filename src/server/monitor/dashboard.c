@@ -159,14 +159,14 @@ static void set_shards(const struct rb_monitor_view *view, struct rb_out *json)
 
 /* What every answer has */
 
-struct listing {
+struct finding_listing {
     const struct rb_dashboard *page;
     uint64_t counts[RB_FINDING_KINDS];
 };
 
 static void add_finding(void *ctx, const struct rb_finding *finding)
 {
-    struct listing *listing = ctx;
+    struct finding_listing *listing = ctx;
     const struct rb_doc_options *options = listing->page->options;
     struct rb_out *json = listing->page->json;
     const bool is_viewed = finding->stream.len > 0 &&
@@ -192,7 +192,7 @@ static void add_finding(void *ctx, const struct rb_finding *finding)
 
 static void set_findings(const struct rb_dashboard *page)
 {
-    struct listing listing = { .page = page };
+    struct finding_listing listing = { .page = page };
     rb_json_set_array(page->json, "findings");
     rb_findings(page->view, &(struct rb_finding_sink){ add_finding, &listing });
     rb_json_array_end(page->json);
@@ -251,7 +251,7 @@ enum {
     NEEDS_STREAM = 32,
 };
 
-static const struct view {
+static const struct dashboard_view {
     const char *name;
     bool (*write)(const struct rb_dashboard *page);
     uint32_t flags;
@@ -267,7 +267,7 @@ static const struct view {
       OF_ONE_SERVER | NEEDS_OPEN | NEEDS_CLOSED | NEEDS_CID },
 };
 
-static const struct view *find_view(const struct rb_doc_options *options)
+static const struct dashboard_view *find_view(const struct rb_doc_options *options)
 {
     for (size_t i = 0; i < sizeof(views) / sizeof(views[0]); i++) {
         if (strcmp(views[i].name, options->view) == 0) {
@@ -278,10 +278,10 @@ static const struct view *find_view(const struct rb_doc_options *options)
 }
 
 /* NULL: the view is of another server. Without a name it is of the one that the browser has asked. */
-static const struct view *view_here(const struct rb_monitor_view *view,
-                                    const struct rb_doc_options *options)
+static const struct dashboard_view *view_here(const struct rb_monitor_view *view,
+                                              const struct rb_doc_options *options)
 {
-    const struct view *found = find_view(options);
+    const struct dashboard_view *found = find_view(options);
     const bool named = options->server[0] == '\0' ? !options->for_peer
                                                   : strcmp(options->server, view->server_name) == 0;
     return found != NULL && (named || (found->flags & OF_ONE_SERVER) == 0) ? found : NULL;
@@ -289,7 +289,7 @@ static const struct view *view_here(const struct rb_monitor_view *view,
 
 bool rb_dashboard_check(const struct rb_doc_options *options, struct rb_doc_error *error)
 {
-    const struct view *found = find_view(options);
+    const struct dashboard_view *found = find_view(options);
     if (found == NULL) {
         return rb_doc_fail(error, 400, "unknown view: %s", options->view);
     }
@@ -309,7 +309,7 @@ bool rb_dashboard_check(const struct rb_doc_options *options, struct rb_doc_erro
 void rb_dashboard_plan(const struct rb_monitor_view *view, const struct rb_doc_options *options,
                        struct rb_report_request *request)
 {
-    const struct view *found = view_here(view, options);
+    const struct dashboard_view *found = view_here(view, options);
     const uint32_t flags = found == NULL ? 0 : found->flags;
     /* All servers know the absent streams, and one lists them. */
     rb_findings_plan(view, !options->for_peer, request);
@@ -328,7 +328,7 @@ bool rb_doc_dashboardz(const struct rb_monitor_view *view, const struct rb_doc_o
                        struct rb_out *json, struct rb_doc_error *error)
 {
     const struct rb_dashboard page = { view, options, json, error };
-    const struct view *found = view_here(view, options);
+    const struct dashboard_view *found = view_here(view, options);
     rb_json_object(json);
     rb_doc_head(view, json);
     rb_json_set_text(json, "ringbus_version", view->ringbus_version);

@@ -6,7 +6,7 @@
 
 /* What a table shows of the report. */
 struct row {
-    struct rb_js_place place;
+    struct rb_report_js_item place;
     bool stuck;
     uint64_t amount;
 };
@@ -42,8 +42,8 @@ static void offer(struct table *table, struct row row)
     table->rows[at] = row;
 }
 
-static struct rb_slice reason(const struct rb_monitor_view *view, const struct rb_js_place *place,
-                              struct rb_fault *fault)
+static struct rb_slice reason(const struct rb_monitor_view *view,
+                              const struct rb_report_js_item *place, struct rb_fault *fault)
 {
     const struct rb_slice own = place->consumer != NULL      ? place->consumer->why
                                 : place->stream->why.len > 0 ? place->stream->why
@@ -62,7 +62,7 @@ static bool has_offline_replica(const struct rb_report_stream *stream)
     return false;
 }
 
-static void look_at(void *ctx, const struct rb_js_place *place)
+static void look_at(void *ctx, const struct rb_report_js_item *place)
 {
     struct js_glance *glance = ctx;
     const struct rb_report_stream *stream = place->stream;
@@ -111,7 +111,7 @@ void rb_dashboard_replicas(const struct rb_report_stream *stream, struct rb_out 
     rb_json_array_end(json);
 }
 
-static void add_row(const struct rb_monitor_view *view, const struct rb_js_place *place,
+static void add_row(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                     struct rb_out *json)
 {
     struct rb_fault fault;

@@ -22,7 +22,7 @@ static bool is_listed_here(const struct rb_monitor_view *view,
 
 /* Rows */
 
-static void add_place(const struct rb_monitor_view *view, const struct rb_js_place *place,
+static void add_place(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                       struct rb_row *row)
 {
     rb_row_text(row, "account", place->account);
@@ -89,14 +89,14 @@ static void fill_consumer(const struct rb_monitor_view *view, const union rb_tab
 
 /* Tables */
 
-static void offer_stream(void *table, const struct rb_js_place *place)
+static void offer_stream(void *table, const struct rb_report_js_item *place)
 {
     if (is_listed_here(((struct rb_table *)table)->view, place->stream)) {
         rb_table_offer(table, (union rb_table_item){ .place = *place });
     }
 }
 
-static void offer_consumers(void *table, const struct rb_js_place *place)
+static void offer_consumers(void *table, const struct rb_report_js_item *place)
 {
     union rb_table_item item = { .place = *place };
     const uint32_t count = is_listed_here(((struct rb_table *)table)->view, place->stream)
@@ -126,14 +126,14 @@ bool rb_dashboard_consumers(const struct rb_dashboard *page)
 
 /* One stream, one consumer: each server with a replica says what it has. */
 
-struct search {
+struct stream_search {
     const struct rb_doc_options *options;
-    struct rb_js_place found;
+    struct rb_report_js_item found;
 };
 
-static void keep_named(void *ctx, const struct rb_js_place *place)
+static void keep_named(void *ctx, const struct rb_report_js_item *place)
 {
-    struct search *search = ctx;
+    struct stream_search *search = ctx;
     if (rb_slice_equal(place->account, rb_slice_text(search->options->account)) &&
         rb_slice_equal(place->stream->name, rb_slice_text(search->options->stream))) {
         search->found = *place;
@@ -141,16 +141,16 @@ static void keep_named(void *ctx, const struct rb_js_place *place)
 }
 
 /* Its `stream` is NULL if the server has none of that name. */
-static struct rb_js_place find_stream(const struct rb_dashboard *page)
+static struct rb_report_js_item find_stream(const struct rb_dashboard *page)
 {
-    struct search search = { .options = page->options };
+    struct stream_search search = { .options = page->options };
     rb_report_each_stream(page->view->report, keep_named, &search);
     return search.found;
 }
 
 /* The object stays open. */
 static void begin_detail(const struct rb_dashboard *page, rb_row_fill *fill,
-                         const struct rb_js_place *place)
+                         const struct rb_report_js_item *place)
 {
     rb_json_set_object(page->json, "detail");
     rb_json_set_bool(page->json, "leads", place->stream->leads);
@@ -161,7 +161,7 @@ static void begin_detail(const struct rb_dashboard *page, rb_row_fill *fill,
 
 bool rb_dashboard_stream(const struct rb_dashboard *page)
 {
-    const struct rb_js_place place = find_stream(page);
+    const struct rb_report_js_item place = find_stream(page);
     struct rb_table table = { page->view, page->options, fill_consumer };
     if (place.stream == NULL) {
         return true;
@@ -177,7 +177,7 @@ bool rb_dashboard_stream(const struct rb_dashboard *page)
 
 bool rb_dashboard_consumer(const struct rb_dashboard *page)
 {
-    struct rb_js_place place = find_stream(page);
+    struct rb_report_js_item place = find_stream(page);
     for (uint32_t i = 0; place.stream != NULL && i < place.stream->listed_count; i++) {
         place.consumer = &place.stream->consumers[i];
         if (rb_slice_equal(place.consumer->name, rb_slice_text(page->options->consumer))) {

@@ -9,7 +9,7 @@
 #define FINDINGS_MAX 64 /* with details; further findings are left out */
 #define IF_LOST ". If a majority is lost for good, read docs/operations.md and run: "
 
-struct finding {
+struct health_fault {
     int status;
     const char *type; /* NULL: healthy */
     bool unavailable; /* "status" without details is "unavailable" */
@@ -21,17 +21,17 @@ struct examination {
     const struct rb_monitor_view *view;
     const struct rb_doc_options *options;
     uint32_t count;
-    struct finding findings[FINDINGS_MAX];
+    struct health_fault findings[FINDINGS_MAX];
 };
 
-__attribute__((format(printf, 4, 5))) static struct finding *
+__attribute__((format(printf, 4, 5))) static struct health_fault *
 found(struct examination *e, int status, const char *type, const char *format, ...)
 {
-    static struct finding spare; /* takes findings beyond the limit; never read */
-    struct finding *finding = e->count < FINDINGS_MAX ? &e->findings[e->count++] : &spare;
+    static struct health_fault spare; /* takes findings beyond the limit; never read */
+    struct health_fault *finding = e->count < FINDINGS_MAX ? &e->findings[e->count++] : &spare;
     va_list args;
     va_start(args, format);
-    *finding = (struct finding){ .status = status, .type = type, .unavailable = true };
+    *finding = (struct health_fault){ .status = status, .type = type, .unavailable = true };
     (void)vsnprintf(finding->text, sizeof(finding->text), format, args);
     va_end(args);
     return finding;
@@ -52,7 +52,7 @@ static void examine_operators(struct examination *e)
 static bool examine_server(struct examination *e)
 {
     const struct rb_doc_options *options = e->options;
-    struct finding *finding = NULL;
+    struct health_fault *finding = NULL;
     if (options->stream[0] != '\0' && options->account[0] == '\0') {
         finding = found(e, 400, "BAD_REQUEST",
                         "\"account\" must not be empty when checking stream health");
@@ -83,7 +83,7 @@ static struct rb_slice word_of(struct rb_slice name, const char *placeholder)
 static void examine_stream(struct examination *e, const struct rb_report_js_account *account,
                            const struct rb_report_stream *stream)
 {
-    struct finding *finding;
+    struct health_fault *finding;
     if (stream->why.len == 0 && stream->behind.len == 0) {
         return;
     }
@@ -124,7 +124,7 @@ static void examine_named(struct examination *e, bool account_seen, bool stream_
                           bool consumer_seen)
 {
     const struct rb_doc_options *options = e->options;
-    struct finding *finding = NULL;
+    struct health_fault *finding = NULL;
     if (options->account[0] != '\0' && !account_seen) {
         e->count = 0;
         finding = found(e, 404, "ACCOUNT", "JetStream account \"%s\" not found", options->account);
@@ -216,7 +216,7 @@ static void add_details(const struct examination *e, struct rb_out *json)
 {
     rb_json_set_array(json, "errors");
     for (uint32_t i = 0; i < e->count; i++) {
-        const struct finding *finding = &e->findings[i];
+        const struct health_fault *finding = &e->findings[i];
         rb_json_object(json);
         rb_json_set_text(json, "type", finding->type);
         rb_json_opt_string(json, "account", finding->account);
@@ -245,7 +245,7 @@ bool rb_doc_healthz(const struct rb_monitor_view *view, const struct rb_doc_opti
     if (examine_server(&e) && examine_meta(&e)) {
         examine_jetstream(&e);
     }
-    const struct finding *first = e.count > 0 ? &e.findings[0] : NULL;
+    const struct health_fault *first = e.count > 0 ? &e.findings[0] : NULL;
     if (first != NULL) {
         (void)rb_doc_fail(error, first->status, "%.500s", first->text); /* for the log */
     }

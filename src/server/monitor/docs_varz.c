@@ -33,7 +33,7 @@ static const char *const page_paths[RB_PAGE_COUNT] = {
     [RB_PAGE_STACKSZ] = "/stacksz",
 };
 
-const char *rb_page_path(enum rb_page page)
+const char *rb_page_path(enum rb_monitor_page page)
 {
     return page_paths[page];
 }
@@ -357,7 +357,7 @@ static void set_requests(const struct rb_monitor_view *view, struct rb_out *json
 {
     rb_json_set_object(json, "http_req_stats");
     for (uint32_t i = 0; view->http_requests != NULL && i < RB_PAGE_COUNTED; i++) {
-        rb_json_opt_uint(json, rb_page_path((enum rb_page)i), view->http_requests[i]);
+        rb_json_opt_uint(json, rb_page_path((enum rb_monitor_page)i), view->http_requests[i]);
     }
     rb_json_object_end(json);
 }

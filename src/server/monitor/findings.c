@@ -249,15 +249,15 @@ static void find_lost_servers(const struct rb_jetstream_meta *meta,
     }
 }
 
-struct walk {
+struct finding_walk {
     const struct rb_monitor_view *view;
     const struct rb_finding_sink *sink;
 };
 
-static void visit_stream(void *ctx, const struct rb_js_place *of_stream)
+static void visit_stream(void *ctx, const struct rb_report_js_item *of_stream)
 {
-    const struct walk *walk = ctx;
-    struct rb_js_place place = *of_stream;
+    const struct finding_walk *walk = ctx;
+    struct rb_report_js_item place = *of_stream;
     rb_findings_of_stream(walk->view, &place, walk->sink);
     for (uint32_t i = 0; i < place.stream->listed_count; i++) {
         place.consumer = &place.stream->consumers[i];
@@ -287,5 +287,5 @@ void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sin
     find_near_limits(view, sink);
     find_bad_storage(view, sink);
     find_lost_servers(&view->jetstream.meta, sink);
-    rb_report_each_stream(view->report, visit_stream, &(struct walk){ view, sink });
+    rb_report_each_stream(view->report, visit_stream, &(struct finding_walk){ view, sink });
 }

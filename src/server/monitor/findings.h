@@ -52,7 +52,7 @@ struct rb_finding_sink {
 };
 
 /** A stream of a report, and perhaps one of its consumers. */
-struct rb_js_place {
+struct rb_report_js_item {
     struct rb_slice account, label;
     const struct rb_report_stream *stream;
     const struct rb_report_consumer *consumer;
@@ -70,20 +70,23 @@ void rb_findings_plan(const struct rb_monitor_view *view, bool absent,
 /** Gives all findings of the server. */
 void rb_findings(const struct rb_monitor_view *view, const struct rb_finding_sink *sink);
 /** Those of a stream without its consumers; those of place->consumer. */
-void rb_findings_of_stream(const struct rb_monitor_view *view, const struct rb_js_place *place,
+void rb_findings_of_stream(const struct rb_monitor_view *view,
+                           const struct rb_report_js_item *place,
                            const struct rb_finding_sink *sink);
-void rb_findings_of_consumer(const struct rb_js_place *place, const struct rb_finding_sink *sink);
+void rb_findings_of_consumer(const struct rb_report_js_item *place,
+                             const struct rb_finding_sink *sink);
 /** The most urgent of those. */
 struct rb_fault {
     enum rb_finding_kind kind; /* RB_FINDING_KINDS: there is none */
     char cause[RB_FINDING_CAUSE_MAX];
 };
-void rb_fault_of(const struct rb_monitor_view *view, const struct rb_js_place *place,
+void rb_fault_of(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                  struct rb_fault *ret_fault);
 
 /** Calls `visit` for each stream of the report, the absent ones too. `report` may be NULL. */
 void rb_report_each_stream(const struct rb_report *report,
-                           void (*visit)(void *ctx, const struct rb_js_place *place), void *ctx);
+                           void (*visit)(void *ctx, const struct rb_report_js_item *place),
+                           void *ctx);
 /** For the files of findings: sets the cause, and the kind's advice unless there is one, and gives the finding. */
 __attribute__((format(printf, 3, 4))) void rb_finding_give(const struct rb_finding_sink *sink,
                                                            struct rb_finding finding,

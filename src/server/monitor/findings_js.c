@@ -9,22 +9,23 @@
 #define REPEATED_MANY 10 /* messages; fewer follow from one restart of a worker */
 
 void rb_report_each_stream(const struct rb_report *report,
-                           void (*visit)(void *ctx, const struct rb_js_place *place), void *ctx)
+                           void (*visit)(void *ctx, const struct rb_report_js_item *place),
+                           void *ctx)
 {
     for (uint32_t i = 0; report != NULL && i < report->js_account_count; i++) {
         const struct rb_report_js_account *account = &report->js_accounts[i];
         for (uint32_t k = 0; k < account->listed_count; k++) {
-            visit(ctx,
-                  &(struct rb_js_place){ account->name, account->label, &account->streams[k] });
+            visit(ctx, &(struct rb_report_js_item){ account->name, account->label,
+                                                    &account->streams[k] });
         }
     }
     for (uint32_t i = 0; report != NULL && i < report->absent_count; i++) {
         const struct rb_report_absent *absent = &report->absents[i];
-        visit(ctx, &(struct rb_js_place){ absent->account, absent->label, &absent->stream });
+        visit(ctx, &(struct rb_report_js_item){ absent->account, absent->label, &absent->stream });
     }
 }
 
-static struct rb_finding at(enum rb_finding_kind kind, const struct rb_js_place *place)
+static struct rb_finding at(enum rb_finding_kind kind, const struct rb_report_js_item *place)
 {
     return (struct rb_finding){ .kind = kind,
                                 .account = place->account,
@@ -36,7 +37,7 @@ static struct rb_finding at(enum rb_finding_kind kind, const struct rb_js_place 
 
 /* Streams */
 
-static void find_absent(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+static void find_absent(const struct rb_report_js_item *place, const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
     struct rb_finding finding = at(RB_FINDING_STREAM_OFFLINE, place);
@@ -51,7 +52,7 @@ static void find_absent(const struct rb_js_place *place, const struct rb_finding
     }
 }
 
-static void find_unserved(const struct rb_monitor_view *view, const struct rb_js_place *place,
+static void find_unserved(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                           const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
@@ -75,7 +76,7 @@ static void find_unserved(const struct rb_monitor_view *view, const struct rb_js
     }
 }
 
-static void find_full(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+static void find_full(const struct rb_report_js_item *place, const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
     const uint64_t average_bytes = stream->messages == 0 ? 0 : stream->bytes / stream->messages;
@@ -93,7 +94,8 @@ static void find_full(const struct rb_js_place *place, const struct rb_finding_s
     }
 }
 
-static void find_dead_origins(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+static void find_dead_origins(const struct rb_report_js_item *place,
+                              const struct rb_finding_sink *sink)
 {
     const struct rb_report_stream *stream = place->stream;
     const struct rb_report_origin *first = NULL;
@@ -114,7 +116,8 @@ static void find_dead_origins(const struct rb_js_place *place, const struct rb_f
     }
 }
 
-static void find_late_followers(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+static void find_late_followers(const struct rb_report_js_item *place,
+                                const struct rb_finding_sink *sink)
 {
     for (uint32_t i = 0; i < place->stream->replica_count; i++) {
         const struct rb_report_replica *replica = &place->stream->replicas[i];
@@ -128,7 +131,8 @@ static void find_late_followers(const struct rb_js_place *place, const struct rb
     }
 }
 
-void rb_findings_of_stream(const struct rb_monitor_view *view, const struct rb_js_place *place,
+void rb_findings_of_stream(const struct rb_monitor_view *view,
+                           const struct rb_report_js_item *place,
                            const struct rb_finding_sink *sink)
 {
     if (place->stream->absent) {
@@ -147,7 +151,8 @@ void rb_findings_of_stream(const struct rb_monitor_view *view, const struct rb_j
 
 /* Consumers */
 
-void rb_findings_of_consumer(const struct rb_js_place *place, const struct rb_finding_sink *sink)
+void rb_findings_of_consumer(const struct rb_report_js_item *place,
+                             const struct rb_finding_sink *sink)
 {
     const struct rb_report_consumer *consumer = place->consumer;
     const struct rb_js_consumer_health *health = &consumer->health;
@@ -187,7 +192,7 @@ static void keep_most_urgent(void *ctx, const struct rb_finding *finding)
     }
 }
 
-void rb_fault_of(const struct rb_monitor_view *view, const struct rb_js_place *place,
+void rb_fault_of(const struct rb_monitor_view *view, const struct rb_report_js_item *place,
                  struct rb_fault *ret_fault)
 {
     const struct rb_finding_sink sink = { keep_most_urgent, ret_fault };

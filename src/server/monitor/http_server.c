@@ -38,12 +38,12 @@
 #define CONN_STUCK_NS UINT64_C(1000000000)
 #define TICK_NS INT64_C(250000000) /* interval at which deadlines are checked */
 
-enum state { READING, ASKED, SENDING, LINGERING, CLOSING };
+enum http_state { READING, ASKED, SENDING, LINGERING, CLOSING };
 
 struct conn {
     struct rb_list link; /* all, or free */
     struct rb_conn_id id;
-    enum state state;
+    enum http_state state;
     bool last;          /* close after this answer */
     bool refused;       /* the answer is an error that ends the connection */
     bool ended;         /* the peer has ended its side: its last request is still answered */

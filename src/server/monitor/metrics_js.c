@@ -2,7 +2,7 @@
  * -jsz=all.
  *
  * A family stands once, so each walks all accounts, streams or consumers again. The current object
- * of a walk is a `struct item`; the tables name the field that a family reads, and its conversion
+ * of a walk is a `struct metric_item`; the tables name the field that a family reads, and its conversion
  * to a number. Histograms of the log are in metrics_text.c.
  */
 #include <stdlib.h>
@@ -12,21 +12,21 @@
 
 #define OMITTED_BYTES 512 /* room for ringbus_metrics_omitted */
 
-struct item {
+struct metric_item {
     const struct rb_report_js_account *account;
     const struct rb_report_stream *stream;     /* NULL: of an account */
     const struct rb_report_origin *from;       /* NULL: not of an origin */
     const struct rb_report_consumer *consumer; /* NULL: not of a consumer */
 };
 
-enum kind {
+enum metric_kind {
     KIND_COUNT,  /* uint64_t; an account's missing limit is the largest number, as in /jsz */
     KIND_SIGNED, /* int64_t */
     KIND_AGO,    /* int64_t in ns, shown in seconds; below 0: no sample */
 };
 struct family {
     const char *name, *help;
-    enum kind kind;
+    enum metric_kind kind;
     size_t offset; /* in the struct that the table is about */
 };
 
@@ -109,7 +109,7 @@ static void add_server_labels(const struct rb_monitor_view *view, struct rb_out 
                                                           : ",is_meta_leader=\"false\"");
 }
 
-static void add_origin_labels(const struct item *item, struct rb_out *out)
+static void add_origin_labels(const struct metric_item *item, struct rb_out *out)
 {
     bool mirrors = item->stream->mirrors;
     rb_metric_label(out, mirrors ? "mirror_name" : "source_name", item->from->name, false);
@@ -117,7 +117,7 @@ static void add_origin_labels(const struct item *item, struct rb_out *out)
     rb_metric_label(out, mirrors ? "mirror_deliver" : "source_deliver", item->from->deliver, false);
 }
 
-static void add_labels(const struct rb_monitor_view *view, const struct item *item,
+static void add_labels(const struct rb_monitor_view *view, const struct metric_item *item,
                        struct rb_out *out)
 {
     add_server_labels(view, out);
@@ -149,7 +149,7 @@ static void add_labels(const struct rb_monitor_view *view, const struct item *it
 
 /* `base`: the struct that the family is about. */
 static void add_sample(const struct rb_monitor_view *view, const struct family *family,
-                       const struct item *item, const void *base, struct rb_out *out)
+                       const struct metric_item *item, const void *base, struct rb_out *out)
 {
     int64_t value;
     memcpy(&value, (const char *)base + family->offset, sizeof(value));
@@ -178,7 +178,7 @@ static int by_labels(const void *left, const void *right)
 /* Sources that differ only in their filters are one series: the sum of their lags, and the longest
  * silence. */
 static void add_origins(const struct rb_monitor_view *view, const struct family *family,
-                        const struct item *item, struct rb_out *out)
+                        const struct metric_item *item, struct rb_out *out)
 {
     uint32_t count = item->stream->from_count;
     struct rb_report_origin *from = count == 0 ? NULL : malloc(count * sizeof(*from));
@@ -197,14 +197,17 @@ static void add_origins(const struct rb_monitor_view *view, const struct family 
                 merged.active_ns = from[i].active_ns;
             }
         }
-        struct item one = { .account = item->account, .stream = item->stream, .from = &merged };
+        struct metric_item one = { .account = item->account,
+                                   .stream = item->stream,
+                                   .from = &merged };
         add_sample(view, family, &one, &merged, out);
     }
     free(from);
 }
 
 static void add_stream_samples(const struct rb_monitor_view *view, const struct family *family,
-                               const struct family *table, struct item *item, struct rb_out *out)
+                               const struct family *table, struct metric_item *item,
+                               struct rb_out *out)
 {
     const struct rb_report_stream *stream = item->stream;
     if (table == stream_families) {
@@ -233,11 +236,11 @@ static void add_table(const struct rb_monitor_view *view, const struct family *t
         for (uint32_t a = 0; a < report->js_account_count; a++) {
             const struct rb_report_js_account *account = &report->js_accounts[a];
             if (table == account_families) {
-                add_sample(view, family, &(struct item){ .account = account }, account, out);
+                add_sample(view, family, &(struct metric_item){ .account = account }, account, out);
                 continue;
             }
             for (uint32_t s = 0; s < account->listed_count && !out->failed; s++) {
-                struct item item = { .account = account, .stream = &account->streams[s] };
+                struct metric_item item = { .account = account, .stream = &account->streams[s] };
                 add_stream_samples(view, family, table, &item, out);
             }
         }

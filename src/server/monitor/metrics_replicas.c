@@ -8,7 +8,7 @@
 #include "server/monitor/metrics_inside.h"
 
 /* The stream that a walk is at. */
-struct place {
+struct sample_target {
     const struct rb_monitor_view *view;
     struct rb_out *out;
     const char *family;
@@ -17,8 +17,8 @@ struct place {
 };
 
 /* `label` NULL: the sample is about the stream itself. */
-static void add_replica_sample(const struct place *at, const char *label, struct rb_slice name,
-                               uint64_t value)
+static void add_replica_sample(const struct sample_target *at, const char *label,
+                               struct rb_slice name, uint64_t value)
 {
     rb_out_printf(at->out, "%s{", at->family);
     rb_metric_label(at->out, "account", at->account, true);
@@ -29,15 +29,15 @@ static void add_replica_sample(const struct place *at, const char *label, struct
     rb_out_printf(at->out, "} %llu\n", (unsigned long long)value);
 }
 
-static void add_healthy(const struct place *at)
+static void add_healthy(const struct sample_target *at)
 {
     struct rb_fault fault;
-    rb_fault_of(at->view, &(struct rb_js_place){ .stream = at->stream }, &fault);
+    rb_fault_of(at->view, &(struct rb_report_js_item){ .stream = at->stream }, &fault);
     add_replica_sample(at, NULL, RB_S(""),
                        fault.kind >= RB_FINDING_FIRST_WARNING && at->stream->behind.len == 0);
 }
 
-static void add_stalled(const struct place *at)
+static void add_stalled(const struct sample_target *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->listed_count; i++) {
         const struct rb_report_consumer *consumer = &at->stream->consumers[i];
@@ -47,7 +47,7 @@ static void add_stalled(const struct place *at)
     }
 }
 
-static void add_online(const struct place *at)
+static void add_online(const struct sample_target *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
         add_replica_sample(at, "peer", at->stream->replicas[i].server,
@@ -55,7 +55,7 @@ static void add_online(const struct place *at)
     }
 }
 
-static void add_lag(const struct place *at)
+static void add_lag(const struct sample_target *at)
 {
     for (uint32_t i = 0; at->stream->leads && i < at->stream->replica_count; i++) {
         add_replica_sample(at, "peer", at->stream->replicas[i].server, at->stream->replicas[i].lag);
@@ -64,7 +64,7 @@ static void add_lag(const struct place *at)
 
 static const struct replica_family {
     const char *name, *help;
-    void (*add)(const struct place *at);
+    void (*add)(const struct sample_target *at);
 } replica_families[] = {
     { "ringbus_stream_healthy",
       "0: the stream is offline, damaged or full, has no leader, has lost an origin, or catches up "
@@ -79,10 +79,10 @@ static const struct replica_family {
 
 struct replica_walk {
     const struct replica_family *family;
-    struct place place;
+    struct sample_target place;
 };
 
-static void visit(void *ctx, const struct rb_js_place *of)
+static void visit(void *ctx, const struct rb_report_js_item *of)
 {
     struct replica_walk *walk = ctx;
     walk->place.account = of->account;

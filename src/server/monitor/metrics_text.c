@@ -561,7 +561,7 @@ static void add_process(const struct rb_monitor_view *view, struct rb_out *out)
                          "Requests of monitoring pages.");
         for (uint32_t i = 0; i < RB_PAGE_COUNTED; i++) {
             rb_out_printf(out, "ringbus_monitor_requests_total{path=\"%s\"} %llu\n",
-                          rb_page_path((enum rb_page)i),
+                          rb_page_path((enum rb_monitor_page)i),
                           (unsigned long long)view->http_requests[i]);
         }
     }

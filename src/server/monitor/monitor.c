@@ -35,7 +35,7 @@
 #define PEERS_POLL_NS UINT64_C(2000000)
 
 /* The state of a thread that makes pages; each has its own. */
-struct reader {
+struct page_maker {
     struct rb_monitor *monitor;
     struct rb_monitor_source source;
     struct rb_process_usage usage;
@@ -45,7 +45,7 @@ struct reader {
 /* A request for the second thread. */
 struct job {
     struct rb_list link;
-    const struct page *page;
+    const struct monitor_page *page;
     struct rb_http_response response;
     struct rb_peer_pages *peers; /* invariant 5; NULL: the page is of this server alone */
     uint64_t peers_by_ns;
@@ -60,7 +60,7 @@ struct rb_monitor {
     struct rb_budget budget;
     struct rb_transport *transport;
     struct rb_http_server *server;
-    struct reader pages, health;
+    struct page_maker pages, health;
     struct rb_history history;
     pthread_t thread, maker;
     pthread_mutex_t lock;
@@ -80,13 +80,13 @@ struct rb_monitor {
 
 /* Pages */
 
-struct page {
-    enum rb_page page;
+struct monitor_page {
+    enum rb_monitor_page page;
     int doc; /* enum rb_monitor_doc; -1: not a JSON document */
     uint32_t indent;
 };
 
-static const struct page page_table[] = {
+static const struct monitor_page page_table[] = {
     { RB_PAGE_ROOT, -1, 0 },
     { RB_PAGE_VARZ, RB_DOC_VARZ, 2 },
     { RB_PAGE_CONNZ, RB_DOC_CONNZ, 2 },
@@ -108,7 +108,7 @@ static const struct page page_table[] = {
 };
 
 /* Returns the page at `path`, or NULL. */
-static const struct page *find_page(const struct rb_monitor *monitor, const char *path)
+static const struct monitor_page *find_page(const struct rb_monitor *monitor, const char *path)
 {
     size_t base_len = strlen(monitor->base); /* "" or "/base" */
     if (strncmp(path, monitor->base, base_len) != 0) {
@@ -138,7 +138,7 @@ static void plain(struct rb_http_response *response, int status, const char *tex
 }
 
 /* Opens a view and adds the monitor's own facts. */
-static bool open_view(struct reader *reader, struct rb_monitor_view *view,
+static bool open_view(struct page_maker *reader, struct rb_monitor_view *view,
                       uint64_t counts[RB_PAGE_COUNTED], struct rb_http_response *response)
 {
     struct rb_monitor *monitor = reader->monitor;
@@ -157,7 +157,7 @@ static bool open_view(struct reader *reader, struct rb_monitor_view *view,
     return true;
 }
 
-static bool collect(const struct reader *reader, struct rb_monitor_view *view,
+static bool collect(const struct page_maker *reader, struct rb_monitor_view *view,
                     const struct rb_report_request *request, struct rb_http_response *response)
 {
     const struct rb_monitor_source *source = &reader->source;
@@ -184,8 +184,9 @@ static void log_health(struct rb_monitor *monitor, const struct rb_doc_options *
     }
 }
 
-static void serve_doc(const struct reader *reader, const struct page *page, struct rb_slice query,
-                      struct rb_monitor_view *view, struct rb_http_response *response)
+static void serve_doc(const struct page_maker *reader, const struct monitor_page *page,
+                      struct rb_slice query, struct rb_monitor_view *view,
+                      struct rb_http_response *response)
 {
     enum rb_monitor_doc kind = (enum rb_monitor_doc)page->doc;
     struct rb_doc_options options;
@@ -223,7 +224,7 @@ static void serve_doc(const struct reader *reader, const struct page *page, stru
     }
 }
 
-static void serve_page(const struct reader *reader, const struct page *page,
+static void serve_page(const struct page_maker *reader, const struct monitor_page *page,
                        struct rb_monitor_view *view, struct rb_http_response *response)
 {
     switch (page->page) {
@@ -262,8 +263,8 @@ static void serve_page(const struct reader *reader, const struct page *page,
     }
 }
 
-static void make_page(struct reader *reader, const struct page *page, struct rb_slice query,
-                      struct rb_http_response *response)
+static void make_page(struct page_maker *reader, const struct monitor_page *page,
+                      struct rb_slice query, struct rb_http_response *response)
 {
     struct rb_monitor_view view;
     uint64_t counts[RB_PAGE_COUNTED];
@@ -393,8 +394,8 @@ static void *make_pages(void *arg)
 
 /* Queues a request for the second thread. Clients that went may have left requests behind, so the
  * limit of connections does not bound their number. */
-static void ask_for_page(struct rb_monitor *monitor, const struct page *page, struct rb_slice query,
-                         struct rb_http_response *response)
+static void ask_for_page(struct rb_monitor *monitor, const struct monitor_page *page,
+                         struct rb_slice query, struct rb_http_response *response)
 {
     struct job *job = malloc(sizeof(*job) + query.len);
     pthread_mutex_lock(&monitor->lock);
@@ -434,7 +435,7 @@ static void handle(void *ctx, const struct rb_http_request *request,
 {
     struct rb_monitor *monitor = ctx;
     char path[PATH_MAX_BYTES];
-    const struct page *page = NULL;
+    const struct monitor_page *page = NULL;
     if (rb_http_unescape(request->path, path, sizeof(path))) {
         page = find_page(monitor, path);
     }
@@ -658,10 +659,10 @@ enum rb_err rb_monitor_start(const struct rb_monitor_options *options,
     monitor->options = *options;
     monitor->secure = options->tls != NULL;
     monitor->tls = monitor->secure ? rb_tls_context_hold(options->tls) : NULL;
-    monitor->pages = (struct reader){ .monitor = monitor,
-                                      .source = options->source,
-                                      .history = &monitor->history };
-    monitor->health = (struct reader){ .monitor = monitor, .source = options->health };
+    monitor->pages = (struct page_maker){ .monitor = monitor,
+                                          .source = options->source,
+                                          .history = &monitor->history };
+    monitor->health = (struct page_maker){ .monitor = monitor, .source = options->health };
     rb_list_init(&monitor->asked);
     rb_list_init(&monitor->made);
     rb_list_init(&monitor->gathering);

@@ -26,7 +26,7 @@
 #include "server/collect/report.h"
 
 /** The pages whose requests /varz counts (http_req_stats), in the order of their names. */
-enum rb_page {
+enum rb_monitor_page {
     RB_PAGE_ROOT,
     RB_PAGE_ACCOUNTZ,
     RB_PAGE_ACCSTATZ,
@@ -49,7 +49,7 @@ enum rb_page {
     RB_PAGE_COUNT
 };
 /** "/varz" and so on. */
-const char *rb_page_path(enum rb_page page);
+const char *rb_page_path(enum rb_monitor_page page);
 
 /**
  * A subject with much traffic, from a shard's sampled table. `subject` lies in the view's source

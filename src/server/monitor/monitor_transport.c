@@ -8,14 +8,14 @@
 
 #define RECV_BUFFERS 4
 
-struct home {
+struct monitor_transport {
     struct rb_epoll_group *group;
     struct rb_transport *transport;
 };
 
 static enum rb_err create(void *ctx, struct rb_budget *budget, struct rb_transport **ret_transport)
 {
-    struct home *home = ctx;
+    struct monitor_transport *home = ctx;
     struct rb_epoll_options options = { .group = home->group,
                                         .budget = budget,
                                         .recv_buffers = RECV_BUFFERS };
@@ -30,13 +30,13 @@ static enum rb_err create(void *ctx, struct rb_budget *budget, struct rb_transpo
 
 static void wake(void *ctx)
 {
-    struct home *home = ctx;
+    struct monitor_transport *home = ctx;
     rb_epoll_group_wake(home->group, 0);
 }
 
 static void destroy(void *ctx)
 {
-    struct home *home = ctx;
+    struct monitor_transport *home = ctx;
     if (home->transport != NULL) {
         rb_transport_destroy(home->transport);
         home->transport = NULL;
@@ -45,14 +45,14 @@ static void destroy(void *ctx)
 
 static void release(void *ctx)
 {
-    struct home *home = ctx;
+    struct monitor_transport *home = ctx;
     rb_epoll_group_destroy(home->group);
     free(home);
 }
 
 enum rb_err rb_monitor_factory(struct rb_transport_factory *ret_factory)
 {
-    struct home *home = calloc(1, sizeof(*home));
+    struct monitor_transport *home = calloc(1, sizeof(*home));
     if (home == NULL) {
         return RB_ERR_MEMORY;
     }

@@ -36,7 +36,7 @@ void rb_row_identify(struct rb_row *row, struct rb_slice part);
 
 /** What a row is made from. It points into the report. */
 union rb_table_item {
-    struct rb_js_place place;
+    struct rb_report_js_item place;
     struct {
         const struct rb_report_conn *conn;
         const struct rb_report_leaf *leaf; /* NULL: it is none, or is closed */

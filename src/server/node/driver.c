@@ -38,7 +38,7 @@
 /* Kinds of completions that are left for disks; further ones have helper threads. */
 #define RING_DISKS_MAX 14
 
-struct home {
+struct driver_shard {
     struct rb_driver *driver;
     uint32_t index;
     struct rb_ring *ring;
@@ -58,7 +58,7 @@ struct rb_driver {
     bool with_pipes;
     uint32_t count;
     _Atomic uint32_t next_home;
-    struct home homes[];
+    struct driver_shard homes[];
 };
 
 /* Invariant 1 */
@@ -146,7 +146,7 @@ static enum rb_err open_port(struct rb_driver *driver, const struct rb_config_dp
     return rb_driver_capture(driver, config, why);
 }
 
-static enum rb_err open_port_side(struct home *home, struct rb_budget *budget,
+static enum rb_err open_port_side(struct driver_shard *home, struct rb_budget *budget,
                                   struct rb_mux_member *ret_member)
 {
     enum rb_err err =
@@ -224,7 +224,7 @@ enum rb_err rb_driver_create(const struct rb_driver_options *options, struct rb_
     driver->with_pipes = options->pipes;
     driver->count = count;
     for (uint32_t i = 0; i < count; i++) {
-        driver->homes[i] = (struct home){ .driver = driver, .index = i };
+        driver->homes[i] = (struct driver_shard){ .driver = driver, .index = i };
     }
     enum rb_err err = make_group(driver, options, why);
     if (err == RB_OK && strcmp(options->transport, "dpdk") == 0) {
@@ -278,7 +278,7 @@ void rb_driver_wake(struct rb_driver *driver, uint32_t shard)
     }
 }
 
-static enum rb_err open_base(struct home *home, struct rb_budget *budget,
+static enum rb_err open_base(struct driver_shard *home, struct rb_budget *budget,
                              struct rb_transport **ret_transport, char why[RB_DRIVER_WHY_MAX])
 {
     struct rb_driver *driver = home->driver;
@@ -308,11 +308,11 @@ static enum rb_err open_base(struct home *home, struct rb_budget *budget,
 
 static void wake_home(void *ctx)
 {
-    struct home *home = ctx;
+    struct driver_shard *home = ctx;
     rb_driver_wake(home->driver, home->index);
 }
 
-static enum rb_err open_pipes(struct home *home, struct rb_budget *budget,
+static enum rb_err open_pipes(struct driver_shard *home, struct rb_budget *budget,
                               struct rb_mux_member *ret_member)
 {
     struct rb_pipes_options options = { .budget = budget, .wake = wake_home, .wake_ctx = home };
@@ -324,8 +324,8 @@ static enum rb_err open_pipes(struct home *home, struct rb_budget *budget,
 }
 
 /* Invariant 3. Takes `base`, also when it fails. */
-static enum rb_err open_mux(struct home *home, struct rb_budget *budget, struct rb_transport *base,
-                            struct rb_transport **ret_transport)
+static enum rb_err open_mux(struct driver_shard *home, struct rb_budget *budget,
+                            struct rb_transport *base, struct rb_transport **ret_transport)
 {
     struct rb_driver *driver = home->driver;
     struct rb_mux_member members[3] = { { .t = base } };
@@ -354,7 +354,7 @@ static enum rb_err open_mux(struct home *home, struct rb_budget *budget, struct 
 enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shard, struct rb_budget *budget,
                            struct rb_transport **ret_transport, char why[RB_DRIVER_WHY_MAX])
 {
-    struct home *home = &driver->homes[shard];
+    struct driver_shard *home = &driver->homes[shard];
     struct rb_transport *base;
     why[0] = '\0';
     enum rb_err err = open_base(home, budget, &base, why);
@@ -376,7 +376,7 @@ enum rb_err rb_driver_open(struct rb_driver *driver, uint32_t shard, struct rb_b
 enum rb_err rb_driver_open_disk(struct rb_driver *driver, uint32_t shard, const char *path,
                                 struct rb_disk **ret_disk, char why[128])
 {
-    struct home *home = &driver->homes[shard];
+    struct driver_shard *home = &driver->homes[shard];
     struct rb_disk **disks =
         realloc(home->disks, (home->disk_count + 1) * sizeof(struct rb_disk *));
     if (disks == NULL) {
@@ -401,7 +401,7 @@ enum rb_err rb_driver_open_disk(struct rb_driver *driver, uint32_t shard, const 
 
 void rb_driver_close(struct rb_driver *driver, uint32_t shard)
 {
-    struct home *home = &driver->homes[shard];
+    struct driver_shard *home = &driver->homes[shard];
     if (home->transport != NULL) {
         rb_transport_destroy(home->transport);
         home->transport = NULL;

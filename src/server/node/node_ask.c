@@ -28,7 +28,7 @@ bool rb_node_post(struct rb_node *node, uint32_t shard, struct rb_task *task)
 }
 
 /* Shared by the asking thread and the shard; the last of the two frees it. */
-struct question {
+struct shard_question {
     struct rb_task task;
     struct rb_chore chore; /* of `some` */
     struct rb_node *node;
@@ -43,14 +43,14 @@ struct question {
     bool done, abandoned;
 };
 
-static void free_question(struct question *question)
+static void free_question(struct shard_question *question)
 {
     (void)pthread_mutex_destroy(&question->lock);
     (void)pthread_cond_destroy(&question->answered);
     free(question);
 }
 
-static void answered(struct question *question)
+static void answered(struct shard_question *question)
 {
     rb_shard_publish_mail(question->shard); /* shard.c, invariant 2 */
     pthread_mutex_lock(&question->lock);
@@ -68,7 +68,7 @@ static void answered(struct question *question)
 
 static bool answer_some(struct rb_chore *chore, uint32_t steps)
 {
-    struct question *question = RB_CONTAINER(chore, struct question, chore);
+    struct shard_question *question = RB_CONTAINER(chore, struct shard_question, chore);
     bool stops = atomic_load(&question->node->shared.stopping) != 0;
     if (question->some(question->shard, question->arg, stops ? 0 : steps)) {
         atomic_fetch_add(&question->slice_count, 1);
@@ -80,7 +80,7 @@ static bool answer_some(struct rb_chore *chore, uint32_t steps)
 
 static void answer(struct rb_shard *shard, struct rb_task *task)
 {
-    struct question *question = (struct question *)task;
+    struct shard_question *question = (struct shard_question *)task;
     question->shard = shard;
     if (question->ask != NULL) {
         question->ask(shard, question->arg);
@@ -93,7 +93,7 @@ static void answer(struct rb_shard *shard, struct rb_task *task)
 
 /* Waits for an answer; the caller holds `lock`. False: the time is over, and no slice was done
  * meanwhile. */
-static bool wait_for_answer(struct question *question, int64_t timeout_ns)
+static bool wait_for_answer(struct shard_question *question, int64_t timeout_ns)
 {
     uint32_t slices;
     do {
@@ -108,7 +108,7 @@ static bool wait_for_answer(struct question *question, int64_t timeout_ns)
 }
 
 /* Takes `question`. */
-static enum rb_err ask(struct rb_node *node, uint32_t index, struct question *question,
+static enum rb_err ask(struct rb_node *node, uint32_t index, struct shard_question *question,
                        int64_t timeout_ns)
 {
     question->task.run = answer;
@@ -133,7 +133,7 @@ static enum rb_err ask(struct rb_node *node, uint32_t index, struct question *qu
 enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask function, void *arg,
                         void (*arg_free)(void *arg), int64_t timeout_ns)
 {
-    struct question *question = calloc(1, sizeof(*question));
+    struct shard_question *question = calloc(1, sizeof(*question));
     if (question == NULL) {
         return RB_ERR_MEMORY;
     }
@@ -146,7 +146,7 @@ enum rb_err rb_node_ask(struct rb_node *node, uint32_t index, rb_ask function, v
 enum rb_err rb_node_ask_some(struct rb_node *node, uint32_t index, rb_ask_some some, void *arg,
                              void (*arg_free)(void *arg), int64_t timeout_ns)
 {
-    struct question *question = calloc(1, sizeof(*question));
+    struct shard_question *question = calloc(1, sizeof(*question));
     if (question == NULL) {
         return RB_ERR_MEMORY;
     }

@@ -105,11 +105,11 @@ static struct rb_ocsp_question question_at(const struct rb_tls_check *check,
                                       .times = *times };
 }
 
-enum inquiry { ANSWERED, WAITING, NO_RESPONDER, UNABLE };
+enum ocsp_inquiry { ANSWERED, WAITING, NO_RESPONDER, UNABLE };
 
 /* Gets the answer about the certificate at the check's position, in one call or in two. */
-static enum inquiry inquire(const struct rb_ocsp_binding *binding, struct rb_tls_check *check,
-                            struct rb_ocsp_answer *ret_answer)
+static enum ocsp_inquiry inquire(const struct rb_ocsp_binding *binding, struct rb_tls_check *check,
+                                 struct rb_ocsp_answer *ret_answer)
 {
     struct rb_ocsp *ocsp = binding->ocsp;
     if (check->query != NULL) {
@@ -122,7 +122,7 @@ static enum inquiry inquire(const struct rb_ocsp_binding *binding, struct rb_tls
     question.urls =
         binding->urls != NULL ? strdup(binding->urls) : rb_ocsp_join_urls(NULL, 0, question.cert);
     bool cached = !binding->status.mutual;
-    enum inquiry result = WAITING;
+    enum ocsp_inquiry result = WAITING;
     if (question.urls == NULL ||
         X509_digest(question.cert, EVP_sha256(), question.fingerprint, NULL) != 1) {
         result = UNABLE;
@@ -277,7 +277,7 @@ static enum rb_tls_result judge_chain(const struct rb_ocsp_binding *binding,
     }
     for (; check->position + 1 < sk_X509_num(check->chain); check->position++) {
         struct rb_ocsp_answer answer;
-        enum inquiry inquiry = inquire(binding, check, &answer);
+        enum ocsp_inquiry inquiry = inquire(binding, check, &answer);
         if (inquiry == WAITING) {
             return RB_TLS_WAIT;
         }
@@ -317,7 +317,7 @@ static enum rb_tls_result judge_staple(const struct rb_ocsp_binding *binding,
         const struct rb_ocsp_question question = question_at(check, &binding->peer.times);
         (void)rb_ocsp_verify(&question, check->staple, rb_ocsp_wall_ns(binding->ocsp), &answer);
     } else {
-        enum inquiry inquiry = inquire(binding, check, &answer);
+        enum ocsp_inquiry inquiry = inquire(binding, check, &answer);
         if (inquiry != ANSWERED) {
             return inquiry == WAITING ? RB_TLS_WAIT
                                       : refuse(binding, check, "", " missing OCSP Staple", "");

@@ -12,14 +12,14 @@
 #include "server/process/logfile.h"
 #include "server/process/syslog.h"
 
-struct target {
+struct log_target {
     struct rb_logfile *file;
     struct rb_syslog *syslog;
 };
 
 struct rb_logout {
     pthread_mutex_t lock;
-    struct target target; /* both NULL: standard error */
+    struct log_target target; /* both NULL: standard error */
     struct rb_log format;
     uint64_t lost_count; /* lines lost since the last report */
     char tag[64];
@@ -82,17 +82,17 @@ static void write_line(void *ctx, enum rb_log_level level, const char *message)
     (void)pthread_mutex_unlock(&logout->lock);
 }
 
-static void close_target(struct target *target)
+static void close_target(struct log_target *target)
 {
     rb_logfile_close(target->file);
     rb_syslog_close(target->syslog);
-    *target = (struct target){ 0 };
+    *target = (struct log_target){ 0 };
 }
 
 static enum rb_err open_target(struct rb_logout *logout, const struct rb_config *config,
-                               struct target *ret_target, char *error, size_t error_cap)
+                               struct log_target *ret_target, char *error, size_t error_cap)
 {
-    *ret_target = (struct target){ 0 };
+    *ret_target = (struct log_target){ 0 };
     if (config->log_file[0] != 0) {
         const struct rb_logfile_options options = { .path = config->log_file,
                                                     .size_limit = config->log_size_limit,
@@ -147,13 +147,13 @@ enum rb_err rb_logout_open(const struct rb_config *config, const char *tag, stru
 enum rb_err rb_logout_switch(struct rb_logout *logout, const struct rb_config *config, char *error,
                              size_t error_cap)
 {
-    struct target target;
+    struct log_target target;
     enum rb_err err = open_target(logout, config, &target, error, error_cap);
     if (err != RB_OK) {
         return err;
     }
     (void)pthread_mutex_lock(&logout->lock);
-    struct target old = logout->target;
+    struct log_target old = logout->target;
     logout->target = target;
     set_format(logout, config);
     (void)pthread_mutex_unlock(&logout->lock);

@@ -18,7 +18,7 @@
 
 #define LOOKS 4 /* at the shards' answers, between two signs */
 
-struct question {
+struct watchdog_question {
     struct rb_task task;
     _Atomic bool asked; /* and not answered yet */
 };
@@ -34,18 +34,18 @@ struct rb_watchdog {
     bool stopping; /* under the lock */
     bool refused;  /* the manager took no sign: logged once */
     uint32_t count;
-    struct question questions[];
+    struct watchdog_question questions[];
 };
 
 static void answer(struct rb_shard *shard, struct rb_task *task)
 {
-    atomic_store(&RB_CONTAINER(task, struct question, task)->asked, false);
+    atomic_store(&RB_CONTAINER(task, struct watchdog_question, task)->asked, false);
 }
 
 static void ask_all(struct rb_watchdog *watchdog)
 {
     for (uint32_t i = 0; i < watchdog->count; i++) {
-        struct question *question = &watchdog->questions[i];
+        struct watchdog_question *question = &watchdog->questions[i];
         question->task = (struct rb_task){ .run = answer };
         atomic_store(&question->asked, true);
         if (!rb_node_post(watchdog->node, i, &question->task)) {

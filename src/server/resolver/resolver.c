@@ -107,7 +107,7 @@ void rb_resolver_greet(struct rb_resolver *resolver)
 
 /* To shard 0 */
 
-struct sending {
+struct resolver_send {
     struct rb_task task;
     const struct rb_resolver_host *host; /* NULL: `msg` has just a subject in `reply`, and a body */
     struct rb_claims_msg msg;
@@ -115,7 +115,7 @@ struct sending {
 
 static void send_here(struct rb_shard *shard, struct rb_task *task)
 {
-    struct sending *sending = RB_CONTAINER(task, struct sending, task);
+    struct resolver_send *sending = RB_CONTAINER(task, struct resolver_send, task);
     struct rb_account *system = rb_account_system(rb_shard_core(shard));
     if (sending->host != NULL) {
         sending->host->ask(shard, &sending->msg);
@@ -128,11 +128,12 @@ static void send_here(struct rb_shard *shard, struct rb_task *task)
 static void post(struct rb_resolver *resolver, const struct rb_resolver_host *host,
                  const struct rb_claims_msg *msg)
 {
-    struct sending *sending =
+    struct resolver_send *sending =
         malloc(sizeof(*sending) + msg->account.len + msg->reply.len + msg->body.len);
     if (sending != NULL) {
-        *sending =
-            (struct sending){ { .run = send_here }, host, copy_msg(msg, (uint8_t *)(sending + 1)) };
+        *sending = (struct resolver_send){ { .run = send_here },
+                                           host,
+                                           copy_msg(msg, (uint8_t *)(sending + 1)) };
         if (!rb_node_post(resolver->node, 0, &sending->task)) {
             free(sending);
         }

@@ -326,7 +326,7 @@ void rb_jwt_writer_configure(struct rb_resolver *resolver, struct rb_resolver_jo
 
 /* LIST, PACK and COMPARE */
 
-struct listing {
+struct jwt_listing {
     struct rb_resolver *resolver;
     struct rb_slice reply;
     struct rb_out *json; /* NULL: it is a PACK */
@@ -335,7 +335,7 @@ struct listing {
 
 static void list_one(void *ctx, const char *account)
 {
-    struct listing *listing = ctx;
+    struct jwt_listing *listing = ctx;
     struct rb_resolver *resolver = listing->resolver;
     struct rb_jwt_file file;
     (void)rb_jwt_file_read(&resolver->directory, RB_SHELF_ACCOUNTS, account, &file);
@@ -361,7 +361,7 @@ void rb_jwt_writer_list(struct rb_resolver *resolver, struct rb_resolver_job *jo
     struct rb_out text = { .max = LIST_BYTES_MAX };
     rb_json_object(&text);
     rb_json_set_array(&text, "data");
-    walk(resolver, list_one, &(struct listing){ .resolver = resolver, .json = &text });
+    walk(resolver, list_one, &(struct jwt_listing){ .resolver = resolver, .json = &text });
     rb_json_array_end(&text);
     rb_json_key(&text, "server");
     resolver->host->write_server(resolver->node, &text);
@@ -380,7 +380,7 @@ void rb_jwt_writer_pack(struct rb_resolver *resolver, struct rb_resolver_job *jo
 {
     if (job->msg.reply.len > 0 && !rb_slice_equal(job->msg.body, own_hash(resolver))) {
         walk(resolver, list_one,
-             &(struct listing){ .resolver = resolver, .reply = job->msg.reply });
+             &(struct jwt_listing){ .resolver = resolver, .reply = job->msg.reply });
         if (job->msg.body.len == RB_JWT_HASH_BYTES) { /* of a server: tools send no hash */
             rb_jwt_writer_tell_deletions(resolver);
         }

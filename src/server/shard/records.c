@@ -30,7 +30,7 @@
 #define FORWARD_BYTES offsetof(struct rb_forward, mark)
 #define ATTACH_BYTES 16384 /* payloads from here on are attached */
 
-enum record_type {
+enum mail_record_type {
     RECORD_MSG = 1,
     RECORD_MORE,
     RECORD_FORWARD,

@@ -10,14 +10,14 @@
 #include "server/node/node.h"
 #include "server/system/events_inside.h"
 
-struct round {
+struct page_round {
     struct rb_task task;
     struct rb_list link; /* in events->rounds */
     uint64_t id;
     struct rb_peer_pages *pages;
 };
 
-static void free_round(struct round *round)
+static void free_round(struct page_round *round)
 {
     rb_peer_pages_release(round->pages);
     free(round);
@@ -26,7 +26,7 @@ static void free_round(struct round *round)
 void rb_peer_rounds_forget(struct rb_events *events, bool all)
 {
     for (struct rb_list *link = events->rounds.next, *next; link != &events->rounds; link = next) {
-        struct round *round = RB_CONTAINER(link, struct round, link);
+        struct page_round *round = RB_CONTAINER(link, struct page_round, link);
         next = link->next;
         if (all || atomic_load(&round->pages->ref_count) == 1 ||
             rb_peer_pages_settled(round->pages)) {
@@ -46,7 +46,7 @@ static bool on_page_answer(void *ctx, struct rb_slice tag, const struct rb_msg *
         !rb_slice_decimal(tag, 9, &index)) {
         return false;
     }
-    RB_LIST_EACH (struct round, round, &events->rounds, link) {
+    RB_LIST_EACH (struct page_round, round, &events->rounds, link) {
         if (round->id == id && index < round->pages->count) {
             rb_peer_page_set(&round->pages->pages[index], RB_PEER_ANSWERED, rb_msg_body(answer));
         }
@@ -56,7 +56,7 @@ static bool on_page_answer(void *ctx, struct rb_slice tag, const struct rb_msg *
 }
 
 /* Returns the state of the page afterwards. */
-static enum rb_peer_state ask_for_page(struct rb_events *events, const struct round *round,
+static enum rb_peer_state ask_for_page(struct rb_events *events, const struct page_round *round,
                                        uint32_t index)
 {
     char subject[RB_MEMBER_TEXT_MAX + 32], tag[48];
@@ -80,7 +80,7 @@ static enum rb_peer_state ask_for_page(struct rb_events *events, const struct ro
 
 static void begin_round(struct rb_shard *shard, struct rb_task *task)
 {
-    struct round *round = RB_CONTAINER(task, struct round, task);
+    struct page_round *round = RB_CONTAINER(task, struct page_round, task);
     struct rb_events *events = rb_shard_events(shard);
     round->id = ++events->round_id;
     for (uint32_t i = 0; i < round->pages->count; i++) {
@@ -96,9 +96,9 @@ static void begin_round(struct rb_shard *shard, struct rb_task *task)
 struct rb_peer_pages *rb_ask_peers(void *node, struct rb_slice query)
 {
     struct rb_peer_pages *pages = rb_peer_pages_create(rb_node_shared(node)->members, query);
-    struct round *round = pages == NULL || pages->count == 0 ? NULL : malloc(sizeof(*round));
+    struct page_round *round = pages == NULL || pages->count == 0 ? NULL : malloc(sizeof(*round));
     if (round != NULL) {
-        *round = (struct round){ .task.run = begin_round, .pages = pages };
+        *round = (struct page_round){ .task.run = begin_round, .pages = pages };
         atomic_fetch_add(&pages->ref_count, 1);
         if (!rb_node_post(node, 0, &round->task)) {
             free_round(round);

@@ -15,7 +15,7 @@ struct fixture {
     struct rb_js_placement placement;
     struct rb_js_stream_config config;
     struct rb_doc_strings keep, without, members;
-    struct rb_js_place place;
+    struct rb_js_placement_request place;
     struct rb_js_error error;
     char text[128];
 };
@@ -39,7 +39,7 @@ static void begin(struct fixture *f, int64_t replicas)
         server->incarnations[1] = 200 + i;
     }
     f->config = (struct rb_js_stream_config){ .name = RB_S("S"), .num_replicas = replicas };
-    f->place = (struct rb_js_place){ .config = &f->config, .cluster = RB_S("C") };
+    f->place = (struct rb_js_placement_request){ .config = &f->config, .cluster = RB_S("C") };
     f->members.items = f->items;
 }
 

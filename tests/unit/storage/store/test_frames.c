@@ -21,7 +21,7 @@ TEST(frames_keep_their_bytes)
 {
     struct rb_budget budget = { .limit_bytes = 12u << 20 };
     struct rb_frames frames;
-    struct rb_frame held[COUNT] = { 0 };
+    struct rb_store_frame held[COUNT] = { 0 };
     uint32_t sizes[COUNT] = { 0 }, random = 1;
     rb_frames_init(&frames, &budget);
     for (uint32_t step = 0; step < 3000 + COUNT; step++) {
@@ -53,7 +53,7 @@ TEST(frames_keep_their_bytes)
 TEST(a_hole_has_no_memory)
 {
     struct rb_frames frames;
-    struct rb_frame hole, stays, again;
+    struct rb_store_frame hole, stays, again;
     unsigned char resident[64];
     rb_frames_init(&frames, NULL);
     assert_true(rb_frames_take(&frames, 64 * PAGE, &hole));
