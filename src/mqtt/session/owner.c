@@ -74,7 +74,7 @@ static void decide(struct rb_mqtt_session *session)
     if (session->claim_count > 0 && rb_mqtt_owns(session, session->record)) {
         /* A claim has taken effect without an answer, so this session has to go on. */
         session->epoch = rb_mqtt_json_number(json_object_get(session->record, "epoch"));
-        session->state = RB_MQTT_CLAIM;
+        rb_mqtt_session_enter(session, RB_MQTT_CLAIM);
         rb_mqtt_wake(session);
         return;
     }
@@ -100,7 +100,7 @@ static void decide(struct rb_mqtt_session *session)
         rb_mqtt_abandon(session);
         return;
     }
-    session->state = RB_MQTT_CLAIM;
+    rb_mqtt_session_enter(session, RB_MQTT_CLAIM);
     session->doubt_count = session->account->doubt_count;
     rb_mqtt_greet(session->account);
     rb_mqtt_record_claim(session);

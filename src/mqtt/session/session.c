@@ -70,9 +70,25 @@ void rb_mqtt_fail_memory(struct rb_mqtt_session *session)
                  "memory budget spent");
 }
 
+void rb_mqtt_session_enter(struct rb_mqtt_session *session, enum rb_mqtt_state state)
+{
+    static const uint8_t comes_from[] = {
+        [RB_MQTT_LOAD] = 1 << RB_MQTT_HELLO | 1 << RB_MQTT_CLAIM | 1 << RB_MQTT_SLEEP,
+        [RB_MQTT_CLAIM] = 1 << RB_MQTT_LOAD,
+        [RB_MQTT_RESTORE] = 1 << RB_MQTT_CLAIM,
+        [RB_MQTT_ACTIVE] = 1 << RB_MQTT_RESTORE,
+        [RB_MQTT_LEAVE] = 1 << RB_MQTT_ACTIVE,
+        [RB_MQTT_SLEEP] = 1 << RB_MQTT_LOAD | 1 << RB_MQTT_LEAVE | 1 << RB_MQTT_END,
+        [RB_MQTT_END] = UINT8_MAX,
+    };
+    const bool allowed = (comes_from[state] >> session->state & 1) != 0;
+    rb_assert_slow(allowed);
+    session->state = state;
+}
+
 void rb_mqtt_abandon(struct rb_mqtt_session *session)
 {
-    session->state = RB_MQTT_END;
+    rb_mqtt_session_enter(session, RB_MQTT_END);
     rb_mqtt_writer_break(&session->writer);
     rb_mqtt_wake(session);
 }
@@ -102,7 +118,7 @@ void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
         return;
     }
     free_state(session);
-    session->state = RB_MQTT_SLEEP;
+    rb_mqtt_session_enter(session, RB_MQTT_SLEEP);
     session->sleep_ms = due_ms;
     rb_wheel_arm(&core->wheel, &session->timer.timer,
                  core->now_ns + (due_ms > now_ms ? due_ms - now_ms + 1 : 0) * RB_MQTT_MS_NS);
@@ -110,12 +126,12 @@ void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms)
 
 static void begin_restore(struct rb_mqtt_session *session)
 {
-    session->state = RB_MQTT_RESTORE;
+    rb_mqtt_session_enter(session, RB_MQTT_RESTORE);
     session->unsure = session->dirty = session->failing = false;
     rb_mqtt_begin_epoch(session);
     if (!rb_mqtt_record_restore(session)) {
         rb_mqtt_fail_memory(session);
-        session->state = RB_MQTT_END;
+        rb_mqtt_session_enter(session, RB_MQTT_END);
     }
     rb_mqtt_wake(session);
 }
@@ -156,7 +172,7 @@ static void load_pubrels(struct rb_mqtt_session *session)
 
 static void begin_leave(struct rb_mqtt_session *session)
 {
-    session->state = RB_MQTT_LEAVE;
+    rb_mqtt_session_enter(session, RB_MQTT_LEAVE);
     session->sub_at = session->sub_list.next;
     rb_mqtt_job_end(session);
     rb_mqtt_flights_leave(session);
@@ -170,7 +186,7 @@ static void step_restore(struct rb_mqtt_session *session)
     } else if (session->pubrel_seq != 0) {
         load_pubrels(session);
     } else {
-        session->state = RB_MQTT_ACTIVE;
+        rb_mqtt_session_enter(session, RB_MQTT_ACTIVE);
         session->sub_at = session->sub_list.next;
         rb_mqtt_wake(session);
     }
@@ -370,7 +386,7 @@ static void retry(struct rb_mqtt_session *session)
     session->loaded = false;
     session->unsure |= session->state == RB_MQTT_ACTIVE || session->state == RB_MQTT_LEAVE;
     if (session->state == RB_MQTT_CLAIM) {
-        session->state = RB_MQTT_LOAD;
+        rb_mqtt_session_enter(session, RB_MQTT_LOAD);
     }
     /* Sweeps pass over a record whose owner's shard lives. */
     const bool owns = session->state != RB_MQTT_LOAD || session->unsure;
@@ -403,7 +419,7 @@ static void begin_unattended(struct rb_mqtt_session *session)
     session->unattended = true;
     session->released = session->purges = session->dirty = session->acks_due = false;
     session->claim_count = 0;
-    session->state = RB_MQTT_LOAD;
+    rb_mqtt_session_enter(session, RB_MQTT_LOAD);
     rb_mqtt_wake(session);
 }
 
@@ -557,7 +573,7 @@ void rb_mqtt_session_begin(struct rb_mqtt_session *session, struct rb_mqtt_accou
     session->account = account;
     account->session_count++;
     rb_node_hash(session->id, session->hash);
-    session->state = RB_MQTT_LOAD;
+    rb_mqtt_session_enter(session, RB_MQTT_LOAD);
     rb_mqtt_review_pause(session);
     rb_mqtt_wake(session);
 }
@@ -568,7 +584,7 @@ void rb_mqtt_session_detach(struct rb_mqtt_session *session)
     rb_mqtt_will_arm(session);
     session->conn = NULL;
     if (session->state == RB_MQTT_HELLO) {
-        session->state = RB_MQTT_END;
+        rb_mqtt_session_enter(session, RB_MQTT_END);
     }
     rb_mqtt_wake(session);
 }

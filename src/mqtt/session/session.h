@@ -5,6 +5,8 @@
  *                     |   evicted first                                            |
  *                     `------------ SLEEP <--- its will or expiry is due soon -----'
  *
+ * A session can END from each state. It also goes to SLEEP from LOAD and END, if it finds a record that is due soon.
+ *
  * 1. The record in the stream names the session's owner and its epoch, and each write of it expects
  *    the sequence of the one before. Other writes have numbers of that epoch (js.h), or follow a
  *    write of the record that makes them harmless to later owners. So an owner that was replaced
@@ -421,6 +423,8 @@ void rb_mqtt_session_begin(struct rb_mqtt_session *session, struct rb_mqtt_accou
 void rb_mqtt_session_sleep(struct rb_mqtt_session *session, uint64_t due_ms);
 /** Call when the connection ends. */
 void rb_mqtt_session_detach(struct rb_mqtt_session *session);
+/** The only function that changes a session's state. */
+void rb_mqtt_session_enter(struct rb_mqtt_session *session, enum rb_mqtt_state state);
 /** Ends a session that cannot or need not write its record. */
 void rb_mqtt_abandon(struct rb_mqtt_session *session);
 /** Frees it at once; its requests have been dropped, or it has none. */
