@@ -6,7 +6,7 @@
  * shard. One home of each account gets its requests, and checks names, subjects and limits.
  *
  * One turn (rb_js_turn): completions of disk -> log -> committed commands applied -> bodies loaded
- * -> consumers deliver -> timers -> proposals to the log, one write. Everything that clients send
+ * -> timers -> consumers deliver -> proposals to the log, one write. Everything that clients send
  * comes in between, through internal subscriptions.
  */
 #pragma once

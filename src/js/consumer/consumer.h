@@ -3,8 +3,8 @@
  *
  * Only commands change state that survives a restart (CONSUMER, DELIVERED, ACKED, PAUSE, RESET);
  * requests, timers and interest exist on the leader only and are lost with it. Deliveries are
- * proposed in the turn that made them (one DELIVERED per consumer and turn), and clients do not
- * wait for that; acks take effect, and are confirmed, when ACKED is applied. Consumers with ack
+ * proposed in the turn that made them (one DELIVERED per consumer and turn), and clients wait for that
+ * only if the stream has other replicas; acks take effect, and are confirmed, when ACKED is applied. Consumers with ack
  * none or mem_storage propose no deliveries at each turn: their position is saved at most once a
  * second or not at all.
  *
@@ -162,7 +162,7 @@ static inline bool rb_js_consumer_hears_acks(const struct rb_js_consumer *consum
            consumer->config->ack_policy == RB_JS_ACK_ALL;
 }
 /**
- * Takes an ack that arrived at $JS.ACK.<stream>.<consumer>...; the stream's special has parsed the
+ * Takes an ack that arrived at $JS.ACK.<stream>.<consumer>...; the stream's leader has parsed the
  * subject.
  */
 void rb_js_consumer_ack(struct rb_js_consumer *consumer, uint64_t stream_seq, uint64_t consumer_seq,

@@ -533,7 +533,7 @@ void rb_js_consumer_overheard(struct rb_js_consumer *consumer, struct rb_slice r
                               uint64_t wait_ns);
 /** Forgets them; `tell`: with a status for each that may be open. */
 void rb_js_consumer_end_overheard(struct rb_js_consumer *consumer, bool tell);
-/** Function of the special MSG.NEXT. */
+/** Function of the subscription to MSG.NEXT. */
 bool rb_js_consumer_take_next(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 /** Subscribes `internal` to a subject of pull requests; `domain` may be empty. An error clears its `take`. */
 enum rb_err rb_js_listen_for_pulls(struct rb_js_account *account, struct rb_slice domain,

@@ -1,6 +1,6 @@
 /* consumer_log.c - the commands DELIVERED and ACKED of a consumer: their text and their proposal.
  *
- * Numbers are varints (consumer_varint.h). A *record* is a list of runs:
+ * Numbers are varints (base/varint.h). A *record* is a list of runs:
  *   signed  first sequence - (last sequence of the run before + 1), 0 before the first
  *   number  length << 2 | op
  *   number  deliveries so far, for ops AGAIN and SPENT

@@ -1,6 +1,6 @@
 /* consumer_pull.c - pull requests: received, queued, served in turn, ended with a status.
  *
- *   special --> check --> queue: [next ... last]   served: a message, then to the tail
+ *   request --> check --> queue: [next ... last]   served: a message, then to the tail
  *
  * 1. A request that is not complete moves behind the others of its priority after each message.
  * 2. Requests of clients that no longer listen are detected when a message for them is not

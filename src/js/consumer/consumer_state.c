@@ -1,6 +1,6 @@
 /* consumer_state.c - the state of a consumer as bytes, in checkpoints and archives, and as JSON.
  *
- * Numbers are varints (consumer_varint.h).
+ * Numbers are varints (base/varint.h).
  *
  * Checkpoint u32 bytes that follow; u8 1; u8 length, name; u32 id, epoch; u64 created; u32 length,
  * configuration as JSON;

@@ -201,7 +201,7 @@ bool rb_js_held_compared(struct rb_js_source *source);
 void rb_js_source_free(struct rb_js_source *source);
 
 /* source_message.c */
-/** Function of the special `messages`: takes messages and statuses of the consumer. */
+/** Function of the subscription `messages`: takes messages and statuses of the consumer. */
 bool rb_js_source_take(struct rb_account *account, void *ctx, const struct rb_msg *msg);
 
 /* source_listen.c */

@@ -11,7 +11,7 @@
 #define WAIT_MAX_NS UINT64_C(2000000000)
 #define RUN_MAX 128u /* requests of one turn, fewer if they take long; the rest runs in the next */
 
-/* A copy of a message that a special of a stream received. */
+/* A copy of a message that a subscription of a stream received. */
 struct deferred {
     struct rb_js_barrier barrier;
     rb_js_deferred_take take;

@@ -53,7 +53,7 @@ uint64_t rb_js_barriers_due(const struct rb_js *js);
 typedef void (*rb_js_deferred_take)(struct rb_js_account *account, struct rb_js_stream *stream,
                                     struct rb_slice name, const struct rb_msg *msg);
 /**
- * For requests that arrive at a special of the stream: if earlier commands are under way, keeps a
+ * For requests that arrive at a subscription of the stream: if earlier commands are under way, keeps a
  * copy of `msg` and calls `take` later. False: no command is under way, or there is no room; then
  * the caller handles the message at once.
  */
